@@ -33,15 +33,18 @@ use crate::edit::{pairs_of, unknown};
 use crate::{Cluster, ErrorKind, facts, procedure, resource};
 
 pub use create::{Created, New, create, delete};
+pub use database_replication::Position;
 pub use database_replication::State as Activity;
 pub use database_workload::Selection;
+pub use follow::{Source, follow};
 pub use operate::{
-    Promotion, check_switchover, plan_promotion, promote, rebuild, switchover, switchover_target,
+    Promotion, check_switchover, plan_promotion, plan_promotion_at, promote, rebuild, switchover,
+    switchover_target,
 };
 pub use pause::{pause, resume};
-pub use ready::wait_until_ready;
+pub use ready::{wait_until_ready, wait_until_serving};
 pub use restore::{KeptData, Restore, discard, discardable, kept_data};
-pub use settings::{restart, set};
+pub use settings::{restart, set, warnings_about};
 pub use status::{Archiver, Instance, Status, status};
 
 const AGENT: &str = "ocf:systole:postgresql";

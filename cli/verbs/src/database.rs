@@ -1,16 +1,20 @@
 //! `systole database`: replicated databases.
 
 mod create;
+mod follow;
 mod restore;
 mod status;
 
 use std::time::Duration;
 
 use admin_base::checks::Installed;
+use admin_base::secret_parameter;
 use admin_ops::ErrorKind;
 use admin_ops::database::{self, Selection};
+use admin_ops::edit::refusal;
 use admin_ops::status::health::sentence;
 use common_text::single_line;
+use crm_api::secret::Secret;
 
 use crate::outcome::CHANGES_PENDING;
 use crate::session::Session;
@@ -83,6 +87,8 @@ pub(crate) enum Verb {
         #[command(flatten)]
         waiting: WaitOptions,
     },
+    /// Shut down the primary, and follow the primary of another site
+    Follow(follow::Args),
     /// Promote a standby even though the node with the latest commits is missing, or stop following an outside
     /// primary
     Promote {
@@ -91,6 +97,9 @@ pub(crate) enum Verb {
         /// The standby; required unless the database follows an outside primary
         #[arg(long)]
         node: Option<String>,
+        /// For a follower: the WAL position that 'follow' has printed at the other site
+        #[arg(long, value_name = "TIMELINE:LSN", value_parser = follow::position)]
+        position: Option<database::Position>,
         /// Perform the promotion; without this option, only show what may be lost
         #[arg(long)]
         accept_data_loss: bool,
@@ -104,7 +113,7 @@ pub(crate) enum Verb {
 
 #[derive(clap::Args)]
 pub(crate) struct WaitOptions {
-    /// Wait until all standbys are streaming
+    /// Wait until the standbys that this concerns are streaming
     #[arg(long = "wait", value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = "86400")]
     seconds: Option<u64>,
 }
@@ -116,6 +125,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
     let consent = session.consent(Duration::ZERO);
     match verb {
         Verb::Create(args) => return create::run(session, &args),
+        Verb::Follow(args) => follow::run(session, &args)?,
         Verb::Status { name } => status::run(session, name)?,
         Verb::Restore(args) => return restore::restore(session, &args),
         Verb::Discard(args) => return restore::discard(session, &args),
@@ -144,6 +154,10 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
         }
         Verb::Set { name, settings, no_restart } => {
             database::set(session, &name, &settings, !no_restart, consent, &Installed, tell)?;
+            for warning in database::warnings_about(session, &name, &settings)? {
+                session.warn(&warning);
+            }
+
             let instances = database::status(session, &name)?.instances;
             let pending = instances.iter().filter(|instance| !instance.pending_restart.is_empty());
             match &pending.map(|instance| instance.node.as_str()).collect::<Vec<_>>()[..] {
@@ -175,11 +189,23 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
         }
         Verb::Rebuild { name, node, waiting } => {
             database::rebuild(session, &name, &node, consent, tell)?;
-            let text = waiting.wait(session, &name, &format!("{node} is streaming"))?;
+            let text = match waiting.seconds {
+                Some(seconds) => {
+                    database::wait_until_serving(
+                        session,
+                        &name,
+                        &node,
+                        Duration::from_secs(seconds),
+                        tell,
+                    )?;
+                    format!("{node} is streaming")
+                }
+                None => progress_hint(&name),
+            };
             print_done(json, "changed", &[&node], &text);
         }
-        Verb::Promote { name, node, accept_data_loss } => {
-            let promotion = database::plan_promotion(session, &name, node.as_deref())?;
+        Verb::Promote { name, node, position, accept_data_loss } => {
+            let promotion = database::plan_promotion_at(session, &name, node.as_deref(), position)?;
             if let Some(loss) = promotion.loss {
                 if !accept_data_loss {
                     let reason =
@@ -204,11 +230,21 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
     Ok(0)
 }
 
+fn progress_hint(name: &str) -> String {
+    format!("'systole database status {name}' shows the progress")
+}
+
+/// Reads a password from standard input.
+fn read_password() -> anyhow::Result<Secret> {
+    let text = secret_parameter::read_value().map_err(|error| refusal(error.exit, error.text))?;
+    Secret::new(text).map_err(|reason| ErrorKind::Usage.error(reason))
+}
+
 impl WaitOptions {
     /// Returns `done` if it has waited, and otherwise says how to follow the progress.
     fn wait(&self, session: &mut Session, name: &str, done: &str) -> anyhow::Result<String> {
         let Some(seconds) = self.seconds else {
-            return Ok(format!("'systole database status {name}' shows the progress"));
+            return Ok(progress_hint(name));
         };
         let json = session.json;
         let tell = &mut |text: &str| progress!(json, "{}", single_line(text));

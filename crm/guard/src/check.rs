@@ -105,9 +105,15 @@ impl Checker {
             let stopped = stopped_servers(&planned, &service.id);
             let is_affected = !stopped.is_subset(&stopped_servers(&anyway, &service.id));
             // Whoever stops all servers means to stop the service.
-            if is_affected && !self.servers(service).is_subset(&stopped) {
+            if self.servers(service).is_subset(&stopped) {
+                continue;
+            }
+            if is_affected {
                 verdict.reduces_copies = true;
                 verdict.objections.extend(self.check_copies(service, &stopped));
+            }
+            if ends_term(&planned, service) && !ends_term(&anyway, service) {
+                verdict.objections.extend(loss_with_primary(service));
             }
         }
         verdict
@@ -207,6 +213,9 @@ impl Checker {
         if must_keep_committing {
             objections.extend(self.check_copies(service, &[node].into()));
         }
+        if interruption == Interruption::Switchover {
+            objections.extend(loss_with_primary(service));
+        }
         objections
     }
 
@@ -302,6 +311,23 @@ fn protection(objection: &disruption::Objection) -> Objection {
         disruption::Objection::TooFew { may_pass, .. } => Rule::Limit { may_pass: *may_pass },
     };
     Objection::new(rule, objection.to_string())
+}
+
+fn loss_with_primary(service: &Service) -> Option<Objection> {
+    let Service { id, noun, lost_with_primary, .. } = service;
+    let reason =
+        format!("with another primary, the {noun} {id} loses {}", lost_with_primary.as_ref()?);
+    Some(Objection::new(Rule::Outage, reason))
+}
+
+/// Whether a plan demotes or stops a service's primary.
+fn ends_term(plan: &[Change], service: &Service) -> bool {
+    plan.iter().any(|change| {
+        change.resource.as_deref().map(base_name) == Some(&service.id)
+            && !change.blocked
+            && matches!(&*change.what, "Demote" | "Stop" | "Move")
+            && change.roles.0 == Role::Promoted
+    })
 }
 
 /// The nodes on which a plan stops a service's server. A demoted one rejoins at once.

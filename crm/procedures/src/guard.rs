@@ -58,7 +58,7 @@ pub enum Rule {
     },
     /// Enough servers would run, but they have not caught up.
     Replication,
-    /// A service would have nowhere to run.
+    /// A service would have nowhere to run, or lose a part of itself.
     Outage,
 }
 

@@ -27,6 +27,8 @@ pub struct Service {
     pub leader: Option<String>,
     /// The nodes that report, or that the configuration treats specially. Any other has the default.
     pub members: BTreeMap<String, Member>,
+    /// Describes what only the running primary has, and a change of the primary would destroy.
+    pub lost_with_primary: Option<String>,
     /// The problems of the replication from a running primary, such as lag.
     pub problems: Vec<Problem>,
 }

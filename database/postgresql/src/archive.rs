@@ -23,7 +23,7 @@ use crate::journal::Journal;
 use crate::observe::QUERY_TIME;
 use crate::sql::Connection;
 use crate::{processes, untrusted};
-pub(crate) use command::interrupt_server;
+pub(crate) use command::{expand, interrupt_server};
 use spool::Spool;
 pub(crate) use spool::{forget_copied_marks, keep_out_of_archive, save_pending};
 
@@ -181,6 +181,7 @@ impl Archive {
             let _lock = spool.lock()?;
             match task {
                 Task::Save(name) => spool.save(&name),
+                Task::SaveSkipped(name) => spool.save_skipped(&name),
                 Task::Discard(name) => spool.discard(&name),
                 Task::HandOver(name) => {
                     spool.hand_over(&name)?;

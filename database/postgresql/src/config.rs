@@ -103,6 +103,14 @@ pub(super) struct Outside {
 }
 
 impl Outside {
+    /// The role that the instances log in as, if its name is a plain word.
+    pub(super) fn user(&self) -> Option<&str> {
+        let value =
+            self.conninfo.split_whitespace().rev().find_map(|word| word.strip_prefix("user="))?;
+        let name = value.trim_matches('\'');
+        name.chars().all(|c| c.is_alphanumeric() || "_-.".contains(c)).then_some(name)
+    }
+
     fn of(context: &Context) -> Option<Outside> {
         Some(Outside {
             conninfo: context.parameter("follow")?.replace(char::is_control, " "),
@@ -153,6 +161,7 @@ impl Config {
         let policy = Policy {
             members: Members::parse(|name| context.parameter(name)).map_err(invalid)?,
             follows_outside: outside.is_some(),
+            resigned_timeline: context.parsed("resigned_timeline", "a timeline")?,
             has_poolers: !pooling.addresses.is_empty(),
             id: id(context).to_owned(),
             initial_primary: text("initial_primary"),

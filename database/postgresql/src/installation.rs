@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use nix::unistd::{User, geteuid};
@@ -13,8 +14,16 @@ use super::staging::Staging;
 use super::untrusted;
 
 const VERSION_MIN: u32 = 15;
-const PROGRAMS: [&str; 7] =
-    ["postgres", "initdb", "pg_basebackup", "pg_controldata", "pg_rewind", "pg_waldump", "psql"];
+const PROGRAMS: [&str; 8] = [
+    "postgres",
+    "initdb",
+    "pg_basebackup",
+    "pg_controldata",
+    "pg_isready",
+    "pg_rewind",
+    "pg_waldump",
+    "psql",
+];
 
 /// One version of PostgreSQL.
 #[derive(Clone, Debug)]
@@ -130,13 +139,33 @@ fn usual_directories() -> Vec<PathBuf> {
 /// Runs a short command, and returns its standard output.
 pub(super) fn output(command: &mut Command) -> anyhow::Result<String> {
     let program = Path::new(command.get_program()).display().to_string();
-    let Output { status, stdout, stderr } =
-        command.output().with_context(|| format!("cannot run {program}"))?;
+    let ended = command.output().with_context(|| format!("cannot run {program}"))?;
+    result_of(&program, ended)
+}
+
+/// As [`output`], with a timeout. The output must fit into a pipe.
+pub(super) fn output_within(command: &mut Command, timeout: Duration) -> anyhow::Result<String> {
+    const POLL: Duration = Duration::from_millis(10);
+
+    let program = Path::new(command.get_program()).display().to_string();
+    let began = Instant::now();
+    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let mut child = child.with_context(|| format!("cannot run {program}"))?;
+    while child.try_wait()?.is_none() {
+        if began.elapsed() >= timeout {
+            child.kill()?;
+            child.wait()?;
+            bail!("no answer within {} s", timeout.as_secs());
+        }
+        std::thread::sleep(POLL);
+    }
+    result_of(&program, child.wait_with_output()?)
+}
+
+fn result_of(program: &str, Output { status, stdout, stderr }: Output) -> anyhow::Result<String> {
     if !status.success() {
-        bail!(
-            "{}",
-            reason(&String::from_utf8_lossy(&stderr)).unwrap_or(format!("{program}: {status}"))
-        );
+        let reason = reason(&String::from_utf8_lossy(&stderr));
+        bail!("{}", reason.unwrap_or(format!("{program}: {status}")));
     }
     Ok(String::from_utf8_lossy(&stdout).into_owned())
 }

@@ -27,7 +27,7 @@ use super::installation::{Installation, output, reason};
 use super::journal::Journal;
 use super::layout::Layout;
 use super::processes::of_server;
-use super::settings::conninfo;
+use super::settings::{conninfo, outside_conninfo};
 use super::sql::Connection;
 use super::wal::Wal;
 use super::{diagnosis, former};
@@ -66,7 +66,7 @@ impl Work {
             Job::Restore { id, serial } => self.restore(*id, *serial),
             Job::UndoRestore => self.undo_restore(),
             Job::HandBack => former::hand_back(&self.config, &self.installation),
-            Job::Repair(Repair::Rewind, _) => self.rewind(),
+            Job::Repair(Repair::Rewind, node) => self.rewind(node),
             Job::Verify(end) => self.verify(*end),
             Job::Checkpoint => {
                 let sql = Connection::open(&self.config, self.config.response_timeout)?;
@@ -171,15 +171,16 @@ impl Work {
         })
     }
 
-    fn rewind(&self) -> anyhow::Result<()> {
+    fn rewind(&self, node: &str) -> anyhow::Result<()> {
+        const APPLICATION: &str = "systole_rewind";
         let (config, place) = (&self.config, &self.config.place);
+        let source = match &config.outside {
+            Some(outside) if node == OUTSIDE => outside_conninfo(config, outside, APPLICATION),
+            _ => conninfo(config, &self.source.details, APPLICATION),
+        };
         let rewind = || {
             let mut rewind = self.installation.command("pg_rewind");
-            rewind.arg("--source-server").arg(conninfo(
-                config,
-                &self.source.details,
-                "systole_rewind",
-            ));
+            rewind.arg("--source-server").arg(&source);
             rewind.arg("--no-ensure-shutdown").arg("--target-pgdata").arg(self.data());
             rewind
         };

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use database_replication::list;
 
-use crate::config::Config;
+use crate::config::{Config, Outside};
 use crate::installation::Installation;
 use crate::settings::{AUTO_FILE, HEADER, ROLE};
 use crate::untrusted;
@@ -18,6 +18,8 @@ pub(super) struct Logins {
     pub(super) own: String,
     hba_file: PathBuf,
     ident_file: PathBuf,
+    /// The role with which the members of a follower exchange WAL.
+    follow_user: Option<String>,
 }
 
 /// How the user's rules treat the agent, which connects through the socket as the server's user.
@@ -56,7 +58,8 @@ impl Logins {
             Some((_, path)) => PathBuf::from(path),
             None => locate("ident_file", "pg_ident.conf"),
         };
-        Logins { own, hba_file: locate("hba_file", "pg_hba.conf"), ident_file }
+        let follow_user = config.outside.as_ref().and_then(Outside::user).map(str::to_owned);
+        Logins { own, hba_file: locate("hba_file", "pg_hba.conf"), ident_file, follow_user }
     }
 
     fn rules(&self) -> String {
@@ -87,7 +90,11 @@ impl Logins {
         hba += &format!(
             "hostssl replication,postgres {ROLE} all scram-sha-256\nhost replication,all {ROLE} all reject\n"
         );
-        (hba + &rules, ident + &read_anchored(&self.ident_file))
+        hba += &rules;
+        if let Some(name) = &self.follow_user {
+            hba += &format!("hostssl replication \"{name}\" samenet scram-sha-256\n");
+        }
+        (hba, ident + &read_anchored(&self.ident_file))
     }
 }
 

@@ -1,5 +1,8 @@
 //! Periodic maintenance of a running server: the replication role, and the check of its settings.
 
+use std::path::PathBuf;
+
+use database_replication::vacuum::Horizon;
 use database_replication::{Durability, Profile};
 use postgres_protocol::password::scram_sha_256;
 
@@ -20,6 +23,21 @@ const PROFILE: &str = "
         (select '', row(type, database, user_name, address, netmask, auth_method, options)::text
          from pg_hba_file_rules where type <> 'local' and database <> '{replication}' limit 100))
     select name, hashtext(value) from configured";
+
+/// What keeps the oldest rows, and the age of the oldest row that is not frozen. A vacuum does not hold back others.
+const HORIZON: &str = "
+    select holder, age from (
+        select 'the slot ' || slot_name, greatest(age(xmin), age(catalog_xmin)) from pg_replication_slots
+        union all
+        select 'the prepared transaction ' || quote_literal(left(gid, 64)), age(transaction) from pg_prepared_xacts
+        union all
+        select 'the session with pid ' || pid, greatest(age(backend_xid), age(backend_xmin)) from pg_stat_activity
+        where pid not in (select pid from pg_stat_progress_vacuum)
+        union all
+        select '', 0
+    ) holders (holder, age) where age is not null order by age desc limit 1;
+    select max(greatest(age(datfrozenxid), mxid_age(datminmxid) / 2)), current_setting('autovacuum_freeze_max_age')
+    from pg_database where datconnlimit <> -2";
 
 /// Creates or updates the role, with the functions that `pg_rewind` calls. The server only gets a hash of the password,
 /// which is returned.
@@ -55,6 +73,9 @@ pub(super) struct Checked {
     pub(super) profile: Option<Profile>,
     pub(super) is_logical: bool,
     pub(super) problem: Option<String>,
+    pub(super) log_directory: Option<PathBuf>,
+    /// For a primary.
+    pub(super) vacuum_problems: Vec<String>,
 }
 
 pub(super) fn check_settings(sql: &Connection, config: &Config) -> Result<Checked, Error> {
@@ -63,6 +84,7 @@ pub(super) fn check_settings(sql: &Connection, config: &Config) -> Result<Checke
     let rows = sql.query(
         "select name, 'pending' from pg_settings where pending_restart
          and (source = 'configuration file' or lower(name) in (select lower(name) from pg_file_settings));
+         select 'log_directory', current_setting('log_directory') where current_setting('logging_collector')::bool;
          select 'wal_level', current_setting('wal_level');
          select name, lower(setting) from pg_file_settings
          where name in ('synchronous_commit', 'fsync') and applied;
@@ -76,6 +98,7 @@ pub(super) fn check_settings(sql: &Connection, config: &Config) -> Result<Checke
         match (name.as_str(), value.as_str()) {
             (_, "pending") => checked.pending_restart.push(name.clone()),
             ("wal_level", level) => checked.is_logical = level == "logical",
+            ("log_directory", path) => checked.log_directory = Some(config.place.data.join(path)),
             ("hba", error) => {
                 checked.problem = Some(format!("a line for pg_hba.conf is invalid: {error}"))
             }
@@ -91,6 +114,18 @@ pub(super) fn check_settings(sql: &Connection, config: &Config) -> Result<Checke
     checked.overridden = overridden(sql, config)?;
     checked.profile = Some(profile(sql)?);
     Ok(checked)
+}
+
+pub(super) fn horizon(sql: &Connection) -> Result<Horizon, Error> {
+    let values = sql.query(HORIZON, QUERY_TIME)?.concat();
+    let [holder, held_age, frozen_age, freeze_at] = &values[..] else {
+        return Err(Error::Failed("the server does not name its oldest transaction".to_owned()));
+    };
+    Ok(Horizon {
+        holder: held_age.parse().ok().map(|age| (holder.clone(), age)),
+        frozen_age: frozen_age.parse().unwrap_or(0),
+        freeze_at: freeze_at.parse().unwrap_or(u64::MAX),
+    })
 }
 
 fn overridden(sql: &Connection, config: &Config) -> Result<Vec<String>, Error> {

@@ -255,6 +255,14 @@ pub(crate) const METADATA: Metadata = Metadata {
         )
         .reloadable(),
         text(
+            "resigned_timeline",
+            None,
+            "Last timeline before following",
+            "'systole database follow' sets this, and 'promote' clears it. The instances then forget \
+             their replication records up to this timeline.",
+        )
+        .reloadable(),
+        text(
             "initdb_options",
             Some("--encoding=UTF8 --locale=C.UTF-8"),
             "Options for initdb",

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use database_replication::{Link, Log, Position, Quorum, Replay, Server};
+use database_replication::{History, Link, Log, Position, Quorum, Replay, Server};
 
 use super::activity::Sample;
 use super::installation::{Installation, output};
@@ -25,7 +25,10 @@ const STATE: &str = "
            max(case wait_event_type when 'Lock' then 'Lock' else wait_event end)
                filter (where backend_type = 'startup'),
            bool_or(backend_type = 'client backend' and wait_event ~* '^wal(write|insert|sync)$'),
-           pg_backend_pid()
+           pg_backend_pid(),
+           (select count(*) from pg_stat_replication
+            where state = 'streaming' and application_name !~ '^(systole|pg_basebackup$|pg_receivewal$)'
+              and pid not in (select active_pid from pg_replication_slots where slot_type = 'logical' and active))
     from pg_stat_activity;
     select r, case when r then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end,
            pg_last_wal_receive_lsn(), redo_lsn, timeline_id, current_setting('synchronous_standby_names'),
@@ -62,6 +65,9 @@ pub(super) struct Observer {
     pub(super) receiver_pid: Option<i32>,
     /// A session waits to write WAL.
     pub(super) awaits_wal: bool,
+    pub(super) outside_standbys: usize,
+    /// The latest timeline that a standby has heard of, with its history, if it forks before the end of its WAL.
+    pub(super) fork: Option<(u32, History)>,
 }
 
 impl Observer {
@@ -75,7 +81,7 @@ impl Observer {
             bail!("the server's state is incomplete")
         };
         let (
-            [pid, status, startup, waits_for, awaits_wal, session],
+            [pid, status, startup, waits_for, awaits_wal, session, outside_standbys],
             [recovers, end, received, redo, checkpoint, names, is_paused],
         ) = (&first[..], &second[..])
         else {
@@ -99,6 +105,8 @@ impl Observer {
         self.session_pid = session.parse().ok();
         self.receiver_pid = pid.parse().ok();
         self.awaits_wal = awaits_wal == "t";
+        self.outside_standbys = outside_standbys.parse().unwrap_or(0);
+        self.fork = wal.fork_before(position);
         self.replay = self.judge_replay(startup.parse().ok(), waits_for);
         if recovers != "t" {
             let mut links = BTreeMap::new();

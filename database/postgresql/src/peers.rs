@@ -1,19 +1,18 @@
 //! Tries replication connections to other members, each on its own thread.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::{Command, Stdio};
-use std::thread::{JoinHandle, sleep};
+use std::process::Command;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use database_replication::Reports;
+use database_replication::{Details, Reports};
 
 use super::config::Config;
-use super::installation::Installation;
+use super::installation::{Installation, output_within};
 use super::settings::conninfo;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(4);
-const POLL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 struct Peer {
@@ -49,24 +48,19 @@ impl Peers {
                 continue;
             }
 
-            let target = conninfo(config, &report.details, "systole_probe");
-            let mut psql = installation.command("psql");
-            psql.args(["--no-psqlrc", "--no-password", "--command=IDENTIFY_SYSTEM"]);
-            psql.arg(format!("--dbname={target} replication=true"));
+            let mut login = login(config, installation, &report.details);
+            let attempt = move || output_within(&mut login, TIMEOUT).is_ok();
             peer.tried_at = Some(Instant::now());
-            peer.attempt = Some(std::thread::spawn(move || succeeds(psql).unwrap_or(false)));
+            peer.attempt = Some(std::thread::spawn(attempt));
         }
     }
 }
 
-fn succeeds(mut command: Command) -> std::io::Result<bool> {
-    let began = Instant::now();
-    let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-    while child.try_wait()?.is_none() {
-        if began.elapsed() >= TIMEOUT {
-            child.kill()?;
-        }
-        sleep(POLL);
-    }
-    Ok(child.wait()?.success())
+/// A command that logs in to a member's server as its standbys do.
+pub(super) fn login(config: &Config, installation: &Installation, member: &Details) -> Command {
+    let target = conninfo(config, member, "systole_probe");
+    let mut psql = installation.command("psql");
+    psql.args(["--no-psqlrc", "--no-password", "--command=IDENTIFY_SYSTEM"]);
+    psql.arg(format!("--dbname={target} replication=true"));
+    psql
 }

@@ -1,30 +1,28 @@
 //! The server as a child of the supervisor.
 
-use std::fs::{self, File};
-use std::io::{Read, Seek, SeekFrom};
+use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use database_replication::Role;
 use database_replication::shutdown::{self, Activity, Shutdown};
+use database_replication::{Position, Role};
 use nix::sys::signal::{SigSet, Signal};
 
 use super::activity::{Sample, transfers};
 use super::config::Config;
 use super::directory::{Control, Directory, STANDBY_SIGNAL, write_file};
-use super::installation::{Installation, output, reason};
+use super::installation::{Installation, output};
 use super::observe::QUERY_TIME;
 use super::processes::{end_server, is_titled, of_server, resume_server, signal};
+use super::server_log::last_error;
 use super::settings::main_file;
 use super::sql::Connection;
 use super::watchdog::Watchdog;
 
 /// The time between observations of a shutdown.
 const SHUTDOWN_POLL: Duration = Duration::from_millis(250);
-/// How much of the end of a log is searched for the reason of a failure.
-const TAIL_BYTES: u64 = 4096;
 
 /// Settings that must be at least as high on a standby as on its primary, with their names in the control
 /// file.
@@ -62,6 +60,8 @@ struct Stopping {
     observed_at: Instant,
     transfers: Vec<String>,
     shutdown: Shutdown,
+    /// The shutdown checkpoint, once a primary has written it while WAL senders remain.
+    checkpoint: Option<Position>,
 }
 
 impl Postmaster {
@@ -159,6 +159,7 @@ impl Postmaster {
             observed_at: Instant::now(),
             transfers: Vec::new(),
             shutdown: Shutdown::default(),
+            checkpoint: None,
         });
         signal(self.pid, Signal::SIGINT);
         signal(self.pid, Signal::SIGCONT);
@@ -173,8 +174,14 @@ impl Postmaster {
         self.stopping.is_some()
     }
 
-    /// Follows a requested shutdown, and kills the server if it is overdue.
-    pub(super) fn watch_shutdown(&mut self, installation: &Installation, is_urgent: bool) {
+    /// Follows a requested shutdown, and kills the server if it is overdue. `is_handed_over` tells whether a successor
+    /// has a checkpoint.
+    pub(super) fn watch_shutdown(
+        &mut self,
+        installation: &Installation,
+        is_urgent: bool,
+        is_handed_over: impl FnOnce(Position) -> bool,
+    ) {
         let Some(stopping) = &mut self.stopping else { return };
         if stopping.observed_at.elapsed() < SHUTDOWN_POLL {
             return;
@@ -184,6 +191,15 @@ impl Postmaster {
         if activity == Activity::Archiving {
             // The server will never write again, so a promotion need not wait for its exit.
             self.role = Role::Standby;
+        }
+
+        let is_handed_over = stopping.checkpoint.is_some_and(is_handed_over);
+        if stopping.shutdown.ends_streams(stopping.since.elapsed(), is_handed_over) {
+            // This is repeated, because a sender can block once more while it reports its exit.
+            for pid in of_server(&self.data).into_iter().filter(|pid| is_titled(*pid, "walsender"))
+            {
+                signal(pid, Signal::SIGTERM);
+            }
         }
         if stopping.shutdown.is_overdue(stopping.since.elapsed(), activity, is_urgent) {
             crate::archive::interrupt_server(&self.data);
@@ -197,11 +213,14 @@ impl Stopping {
         self.observed_at = Instant::now();
         let pids = of_server(data);
         let runs = |kind: &str| pids.iter().any(|pid| is_titled(*pid, kind));
-        if runs("archiver")
-            && !runs("walsender")
-            && Control::read(installation, data).is_ok_and(|control| control.is_shut_down())
+        if (runs("archiver") || runs("walsender"))
+            && let Ok(control) = Control::read(installation, data)
+            && control.is_shut_down()
         {
-            return Activity::Archiving;
+            if !runs("walsender") {
+                return Activity::Archiving;
+            }
+            self.checkpoint = Some(control.reached());
         }
 
         // Refusing and logging connection attempts is no progress.
@@ -217,26 +236,4 @@ impl Stopping {
         }
         if is_busy || self.transfers != earlier { Activity::Working } else { Activity::Idle }
     }
-}
-
-/// The reason at the end of the server's latest log file.
-fn last_error(logs: &Path, data: &Path) -> Option<String> {
-    let mut files = crate::aside::entries(logs, "").ok()?;
-    files.retain(|file| {
-        !file.file_name().unwrap_or_default().to_string_lossy().starts_with("agent")
-    });
-
-    // The user's settings may send the log elsewhere.
-    let current = crate::untrusted::read_text(&data.join("current_logfiles")).unwrap_or_default();
-    files.extend(current.lines().filter_map(|line| Some(data.join(line.strip_prefix("stderr ")?))));
-
-    let modified = |file: &PathBuf| fs::metadata(file).and_then(|found| found.modified()).ok();
-    last_error_in(&files.into_iter().max_by_key(modified)?)
-}
-
-pub(super) fn last_error_in(log: &Path) -> Option<String> {
-    let (mut file, mut tail) = (File::open(log).ok()?, Vec::new());
-    file.seek(SeekFrom::Start(file.metadata().ok()?.len().saturating_sub(TAIL_BYTES))).ok()?;
-    file.take(TAIL_BYTES).read_to_end(&mut tail).ok()?;
-    reason(&String::from_utf8_lossy(&tail))
 }

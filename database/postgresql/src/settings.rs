@@ -84,6 +84,23 @@ pub(super) fn outside_conninfo(config: &Config, outside: &Outside, application: 
     )
 }
 
+/// For a stream from another member that follows the outside primary. Its data has no role of the agent yet, and
+/// its certificate is its own.
+pub(super) fn follower_conninfo(
+    config: &Config,
+    outside: &Outside,
+    peer: &Details,
+    node: &str,
+) -> String {
+    format!(
+        "{} host={} hostaddr='' port={} target_session_attrs=any sslmode=require sslrootcert=/nonexistent \
+         connect_timeout=2",
+        outside_conninfo(config, outside, &slot(node)),
+        quoted(&peer.host),
+        peer.port
+    )
+}
+
 pub(super) fn outside_password_file(config: &Config) -> PathBuf {
     config.place.home.join("pgpass-outside")
 }
@@ -148,6 +165,15 @@ pub(super) fn accept(config: &Config) -> anyhow::Result<()> {
     let port = config.port.to_string();
     let kept = [("hba", &config.hba), ("port", &port), ("settings", &config.settings)];
     write_if_changed(&config.place.home.join(KEPT_FILE), &serde_json::to_string(&kept)?)
+}
+
+/// `config` with the parameters of the last [`accept`].
+pub(super) fn with_accepted(config: &Config) -> Config {
+    Config {
+        settings: accepted(config, "settings"),
+        hba: accepted(config, "hba"),
+        ..config.clone()
+    }
 }
 
 pub(super) fn forget_accepted(config: &Config) -> std::io::Result<()> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use database_replication::slots::{self, Change, Decoding, Slot, View};
@@ -14,7 +14,7 @@ use crate::directory::write_file;
 use crate::observe::QUERY_TIME;
 use crate::settings::slot;
 use crate::sql::{Connection, Error, literal};
-use crate::untrusted;
+use crate::{feedback, untrusted};
 
 /// The creation of a logical slot waits for all open transactions.
 const CREATION_TIME: Duration = Duration::from_secs(600);
@@ -29,6 +29,8 @@ pub(super) struct Instance<'a> {
     pub(super) reports: &'a Reports,
     pub(super) state: State,
     pub(super) has_room: bool,
+    /// The end of the server's WAL.
+    pub(super) end: u64,
 }
 
 pub(super) struct Slots {
@@ -36,7 +38,11 @@ pub(super) struct Slots {
     pub(super) report: BTreeMap<String, Option<u64>>,
     /// See [`Profile::failover_slots`](database_replication::Profile::failover_slots).
     pub(super) for_failover: BTreeSet<String>,
+    /// See [`Details::logical_slots`](database_replication::Details::logical_slots).
+    pub(super) logical: BTreeSet<String>,
     lost: Vec<String>,
+    abandoned: Vec<String>,
+    idle_since: BTreeMap<String, Instant>,
     creation: Option<JoinHandle<Result<(), String>>>,
     creation_error: Option<String>,
 }
@@ -52,18 +58,37 @@ impl Slots {
             known: serde_json::from_slice(&text).unwrap_or_default(),
             report: BTreeMap::new(),
             for_failover: BTreeSet::new(),
+            logical: BTreeSet::new(),
             lost: Vec::new(),
+            abandoned: Vec::new(),
+            idle_since: BTreeMap::new(),
             creation: None,
             creation_error: None,
         }
     }
 
-    pub(super) fn problem(&self) -> Option<String> {
-        let Some(name) = self.lost.first() else { return self.creation_error.clone() };
-        Some(format!(
-            "the logical slot {name} was lost, and its consumer has missed changes: remove it from \
-             'slots', add it again, and synchronize the consumer anew"
-        ))
+    pub(super) fn problems(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        match self.lost.first() {
+            Some(name) => found.push(format!(
+                "the logical slot {name} was lost, and its consumer has missed changes: remove it from \
+                 'slots', add it again, and synchronize the consumer anew"
+            )),
+            None => found.extend(self.creation_error.clone()),
+        }
+        if let Some(name) = self.abandoned.first() {
+            found.push(format!(
+                "the slot {name} has no consumer, and holds back VACUUM: start its consumer, or drop the slot"
+            ));
+        }
+        found
+    }
+
+    fn track_idleness(&mut self, existing: &mut BTreeMap<String, Slot>) {
+        self.idle_since.retain(|name, _| existing.get(name).is_some_and(|slot| !slot.is_active));
+        for (name, slot) in existing.iter_mut().filter(|(_, slot)| !slot.is_active) {
+            slot.idle = self.idle_since.entry(name.clone()).or_insert_with(Instant::now).elapsed();
+        }
     }
 
     pub(super) fn maintain(&mut self, instance: &Instance<'_>) -> anyhow::Result<()> {
@@ -75,11 +100,19 @@ impl Slots {
         let others = instance.nodes.iter().filter(|node| *node != instance.node);
         let needs = |node: &String| reports.get(node).map(|report| report.needs);
         let members = &others.map(|node| (slot(node), needs(node))).collect();
-        let existing = &list(sql, instance.version)?;
+        let mut existing = list(sql, instance.version)?;
+        self.track_idleness(&mut existing);
+        let existing = &existing;
         let view = View { state, existing, members, permanent: &config.slots, reports, has_room };
 
         let usable = existing.iter().filter(|(_, slot)| slot.fails_over && !slot.is_lost);
         self.for_failover = usable.map(|(name, _)| name.clone()).collect();
+
+        let is_kept = |name: &&String| {
+            existing.get(*name).is_some_and(|slot| !slot.is_physical && !slot.is_lost)
+        };
+        self.logical =
+            config.slots.iter().map(|slot| &slot.name).filter(is_kept).cloned().collect();
 
         let mut known = self.known.clone();
         let plan = slots::plan(&view, &mut known);
@@ -89,6 +122,7 @@ impl Slots {
         }
         self.report = plan.report;
         self.lost = plan.lost;
+        self.abandoned = plan.abandoned;
         if !plan.changes.iter().any(|change| matches!(change, Change::CreateLogical(..))) {
             self.creation_error = None;
         }
@@ -101,7 +135,7 @@ impl Slots {
         result.context("cannot update the replication slots")
     }
 
-    fn apply(&mut self, change: Change, instance: &Instance<'_>) -> Result<(), Error> {
+    fn apply(&mut self, change: Change, instance: &Instance<'_>) -> anyhow::Result<()> {
         let call = match change {
             Change::Create(name) => {
                 format!("pg_create_physical_replication_slot({}, true)", literal(&name))
@@ -113,6 +147,9 @@ impl Slots {
                 to >> 32,
                 to & 0xffff_ffff
             ),
+            Change::Release(name) => {
+                return feedback::release(instance.config, &name, instance.end);
+            }
             Change::CreateLogical(name, decoding) => {
                 let (config, version) = (instance.config.clone(), instance.version);
                 let create = move || {
@@ -123,7 +160,8 @@ impl Slots {
                 return Ok(());
             }
         };
-        instance.sql.query(&format!("select {call}"), QUERY_TIME).map(drop)
+        instance.sql.query(&format!("select {call}"), QUERY_TIME)?;
+        Ok(())
     }
 }
 
@@ -132,13 +170,16 @@ fn list(sql: &Connection, version: u32) -> Result<BTreeMap<String, Slot>, Error>
         if version >= 17 { "failover, synced and pg_is_in_recovery()" } else { "false, false" };
     // A logical slot without a confirmed position is still being created, and vanishes if that fails.
     let query = format!(
-        "select slot_name, slot_type, active, restart_lsn, wal_status, {failover} from pg_replication_slots
+        "select slot_name, slot_type, active, restart_lsn, wal_status, {failover},
+                coalesce(xmin, catalog_xmin) is not null and wal_status is distinct from 'lost'
+         from pg_replication_slots
          where not temporary and (slot_type = 'physical' or confirmed_flush_lsn is not null)"
     );
 
     let mut slots = BTreeMap::new();
     for row in sql.query(&query, QUERY_TIME)? {
-        let [name, kind, is_active, restart, status, fails_over, is_copy] = &row[..] else {
+        let [name, kind, is_active, restart, status, fails_over, is_copy, holds_back] = &row[..]
+        else {
             continue;
         };
         let slot = Slot {
@@ -148,6 +189,8 @@ fn list(sql: &Connection, version: u32) -> Result<BTreeMap<String, Slot>, Error>
             is_lost: status == "lost",
             fails_over: fails_over == "t",
             is_copy: is_copy == "t",
+            holds_back_vacuum: holds_back == "t",
+            idle: Duration::ZERO,
         };
         slots.insert(name.clone(), slot);
     }

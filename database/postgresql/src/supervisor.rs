@@ -17,13 +17,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail};
 use database_replication::{Data, Decision, Health, Job, Local, Member, Position, Report};
-use database_replication::{Request, Role, Server, State};
+use database_replication::{Request, Role, Server, State, shutdown};
 
 use super::archive::Archive;
 use super::cluster::{self, Cluster};
 use super::config::Config;
 use super::control::{self, Order, Status};
-use super::directory::{Control, Directory, space};
+use super::directory::{Control, Directory};
 use super::inspection::Inspection;
 use super::installation::Installation;
 use super::jobs::Signals;
@@ -31,16 +31,19 @@ use super::journal::Journal;
 use super::logins::Logins;
 use super::maintenance::Checked;
 use super::observe::{Known, Observer, QUERY_TIME};
+use super::outside::Evidence;
 use super::password::PasswordFile;
 use super::peers::Peers;
 use super::poolers::Poolers;
 use super::progress::{ProgressFiles, ProgressWriter};
+use super::self_test::SelfTest;
 use super::server::Postmaster;
+use super::server_log::Refusals;
 use super::settings::{self, Replication};
 use super::slots::Slots;
 use super::sql::Connection;
 use super::watchdog::Watchdog;
-use super::{METADATA, diagnosis, jobs};
+use super::{METADATA, diagnosis, jobs, room};
 use resource_agents_agents::ocf::Context;
 
 /// The time between steps. It grows once the member is steady, and once nothing has changed for [`BUSY_TIME`].
@@ -57,8 +60,6 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// The loop counts as hung after an iteration this long. It may have to wait for an adopted server to shut
 /// down.
 const LOOP_TIME: Duration = Duration::from_secs(120);
-/// With less free space a server is not promoted, and drops the slots of absent members.
-const ROOM_MIN: u64 = 64 << 20;
 const PROMOTED_BY_HAND: &str = "it was promoted by hand, and is being converted back to a standby";
 
 enum Event {
@@ -110,6 +111,9 @@ struct Supervisor {
     postmaster: Option<Postmaster>,
     sql: Option<Connection>,
     observer: Observer,
+    refusals: Refusals,
+    self_test: SelfTest,
+    outside: Evidence,
     replication: Replication,
     upstream: Option<String>,
     job: Option<(Job, Arc<Signals>)>,
@@ -122,6 +126,8 @@ struct Supervisor {
     end: Option<Position>,
     checked: Checked,
     settings_error: Option<String>,
+    /// The settings were undone after the running server had used them, so they are not tried again unasked.
+    has_undone_settings: bool,
     /// The password hash that this supervisor gave the replication role, unless that has to be done again.
     role_hash: Option<String>,
     upkeep_at: Option<Instant>,
@@ -184,6 +190,9 @@ pub(super) fn run() -> anyhow::Result<()> {
         postmaster: None,
         sql: None,
         observer: Observer::default(),
+        refusals: Refusals::default(),
+        self_test: SelfTest::default(),
+        outside: Evidence::default(),
         replication: Replication::default(),
         upstream: None,
         job: None,
@@ -193,6 +202,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         end: None,
         checked: Checked::default(),
         settings_error: None,
+        has_undone_settings: false,
         role_hash: None,
         upkeep_at: None,
         checked_at: None,
@@ -267,9 +277,7 @@ impl Supervisor {
             let first = self.await_event(inbox, pause);
             first.into_iter().chain(inbox.try_iter().take(64)).for_each(|event| self.handle(event));
             lock(&self.shown).at = Instant::now();
-            if let Some(postmaster) = &mut self.postmaster {
-                postmaster.watch_shutdown(&self.installation, self.is_stopping);
-            }
+            self.watch_shutdown();
             if self.is_stopping {
                 pause = PAUSES[1];
                 self.postmaster
@@ -286,6 +294,19 @@ impl Supervisor {
         self.release_poolers();
         setup::withdraw(&self.config);
         self.journal.note("instance stopped");
+    }
+
+    fn watch_shutdown(&mut self) {
+        let Some(postmaster) = &mut self.postmaster else { return };
+        let policy = &self.config.policy;
+
+        // The successor of a database that is about to follow is no member, so all standbys are waited for.
+        let is_handed_over = |checkpoint| {
+            let reports = self.cluster.amender().reports().unwrap_or_default();
+            policy.resigned_timeline.is_none()
+                && shutdown::is_handed_over(&self.node, checkpoint, &policy.members, &reports)
+        };
+        postmaster.watch_shutdown(&self.installation, self.is_stopping, is_handed_over);
     }
 
     /// Nobody would be left to resume the poolers after the last instance. Each withdraws its report before it
@@ -403,6 +424,7 @@ impl Supervisor {
         self.sql = None;
         self.upstream = None;
         self.watchdog.watch(None);
+        self.self_test = SelfTest::default();
         self.directory.reopen().unwrap_or_else(|error| self.failed(&error));
 
         // A server may crash or be killed while it shuts down. Its next start is then a crash recovery.
@@ -528,8 +550,8 @@ impl Supervisor {
             }
         };
         self.end = server.log().map(|log| log.position).or(self.end);
-        let free = space(&self.config.place.data.join("pg_wal")).map_or(u64::MAX, |(free, _)| free);
         let (upstream, stored) = (self.upstream.clone(), self.directory.stored());
+        self.watch_stream(&server);
         let symptoms = self.symptoms(&data, &server);
         Local {
             symptoms,
@@ -541,7 +563,7 @@ impl Supervisor {
             stored,
             noted_serial: self.directory.marker.noted_serial,
             staged: self.directory.staged.clone(),
-            has_room: free >= ROOM_MIN,
+            has_room: room::has_room_for_primary(&self.config.place),
         }
     }
 

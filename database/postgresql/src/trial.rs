@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -171,6 +171,26 @@ impl<'a> Trial<'a> {
             text += &cause.map(|(_, cause)| format!(": {cause}")).unwrap_or_default();
         }
         bail!("no server could start with them: {}", self.with_real_paths(&text))
+    }
+
+    /// Fails if the other members could not reach the server at this address after its next start.
+    pub(super) fn check_address(&self, host: &str) -> anyhow::Result<()> {
+        let Ok(own) = host.parse::<IpAddr>() else { return Ok(()) };
+        let covers = |item: &str| match item.parse::<IpAddr>() {
+            Ok(address) => {
+                address == own || (address.is_unspecified() && address.is_ipv4() == own.is_ipv4())
+            }
+            // A name may resolve to it.
+            Err(_) => !item.is_empty() && (item != "localhost" || own.is_loopback()),
+        };
+
+        let listed = self.setting("listen_addresses")?;
+        if self.real.policy.instances > 1 && !listed.split(',').map(str::trim).any(covers) {
+            bail!(
+                "listen_addresses lacks {own}, at which the other nodes connect: add it, or use '*'"
+            );
+        }
+        Ok(())
     }
 
     fn run_postmaster(&self) -> anyhow::Result<String> {

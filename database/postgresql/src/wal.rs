@@ -11,7 +11,7 @@ use database_replication::{History, Position};
 
 /// A history file for a timeline that is skipped. A server promotes onto the first number that has no file, and does not
 /// follow a timeline without a parent.
-const SKIPPED: &str = "# Systole has skipped this timeline.\n";
+pub(super) const SKIPPED: &str = "# Systole has skipped this timeline.\n";
 
 /// A listing of the directory.
 pub(super) struct Wal {
@@ -78,6 +78,16 @@ impl Wal {
     pub(super) fn newest_timeline(&self) -> u32 {
         let is_real = |timeline: &u32| self.history(*timeline) != History::default();
         self.histories.iter().rev().copied().find(is_real).unwrap_or(1)
+    }
+
+    /// The newest timeline and its history, if a server at this position cannot follow it.
+    pub(super) fn fork_before(&self, position: Position) -> Option<(u32, History)> {
+        if self.histories.last().is_none_or(|newest| *newest <= position.timeline) {
+            return None;
+        }
+        let newest = self.newest_timeline();
+        let history = self.history(newest);
+        (newest > position.timeline && !history.contains(position)).then_some((newest, history))
     }
 
     /// The timelines that have a segment with the byte at `offset`, the latest first.

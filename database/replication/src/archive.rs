@@ -6,6 +6,8 @@
 //!
 //! Invariants:
 //! - A pending file is discarded only when the ledger has it.
+//! - The archive gets a history file for every timeline number, also one that a failed promotion has left unused. A
+//!   restore looks for no timeline beyond the first missing file.
 //! - Files that a running server will archive are left to it: many commands fail forever on a duplicate.
 
 mod ledger;
@@ -35,6 +37,8 @@ const SHUTDOWN_DELAY_MAX: Duration = Duration::from_secs(10);
 /// The first timeout of the command. It grows with each failure, in case the archive is only slow.
 const COMMAND_TIME: Duration = Duration::from_secs(30);
 const COMMAND_TIME_MAX: Duration = Duration::from_secs(600);
+/// The most consecutive timeline numbers that are filled in. The ledger could not remember many more.
+const SKIPPED_MAX: usize = 16;
 
 /// The part of a [`Report`] about the archive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,6 +112,8 @@ pub enum Task {
     Archive(String, Duration),
     /// Copy the file out of the data directory, where the server may recycle it.
     Save(String),
+    /// Like `Save`, for the history file of a skipped timeline. Without the file, save a placeholder.
+    SaveSkipped(String),
     /// Give a saved file to the server's archiver.
     HandOver(String),
     /// The file is no longer pending.
@@ -322,7 +328,11 @@ impl Archiver {
     /// A file stops being pending when the server or a task has archived it, or the operator deletes it.
     fn note_finished_files(&mut self, view: &View<'_>) {
         let pending = &view.files.ready | &view.files.saved;
+        let skipped = self.skipped_histories(view);
         for segment in self.pending.difference(&pending).filter_map(|name| view.segment(name)) {
+            if skipped.contains(&segment) {
+                self.memory.ledger.add(segment.timeline, 0..1);
+            }
             self.memory.ledger.add_segment(segment);
         }
 
@@ -342,6 +352,23 @@ impl Archiver {
             }
         }
         gaps
+    }
+
+    /// The history files that are not known to be archived, of the numbers between the running primary's timelines.
+    fn skipped_histories(&self, view: &View<'_>) -> Vec<Segment> {
+        let Some(primary) = view.running_primary() else { return Vec::new() };
+        let ends = primary.history.ancestors().iter().copied().chain(primary.position);
+        let timelines: Vec<u32> = ends.map(|end| end.timeline).collect();
+
+        // No restore begins on a timeline that was not archived.
+        let ledger = &self.memory.ledger;
+        let mut skipped = Vec::new();
+        for pair in timelines.windows(2).filter(|pair| ledger.has_timeline(pair[0])) {
+            let numbers = (pair[0].saturating_add(1)..pair[1]).take(SKIPPED_MAX);
+            skipped.extend(numbers.map(|timeline| Segment { timeline, number: 0 }));
+        }
+        skipped.retain(|history| !ledger.contains(*history));
+        skipped
     }
 
     /// The missing segments that this primary received as a standby.
@@ -469,6 +496,14 @@ impl Archiver {
             return Some(Task::Discard(name.clone()));
         }
 
+        if view.is_primary() && settings.mode == Mode::AsPrimary {
+            let skipped = self.skipped_histories(view);
+            let mut names = skipped.iter().map(|history| history.name(view.segment_bytes));
+            if let Some(name) = names.find(|name| !self.pending.contains(name)) {
+                return Some(Task::SaveSkipped(name));
+            }
+        }
+
         // A standby archives in place while that works, but must not retain all new log for long.
         if view.is_primary() || self.failures > 0 || !settings.has_command {
             return backlog.difference(&view.files.saved).next().cloned().map(Task::Save);
@@ -496,11 +531,13 @@ impl View<'_> {
         Some(first.number.saturating_mul(self.segment_bytes))
     }
 
-    fn current_timeline(&self) -> Option<u32> {
+    fn running_primary(&self) -> Option<&Report> {
         let Shared { record, reports } = self.shared?;
-        let record = record.as_ref()?;
-        election::running_primary(record, reports)?;
-        Some(record.timeline)
+        election::running_primary(record.as_ref()?, reports)
+    }
+
+    fn current_timeline(&self) -> Option<u32> {
+        Some(self.running_primary()?.position?.timeline)
     }
 
     /// The server archives in order. A power cut can lose marks, so a file without one is not archived.

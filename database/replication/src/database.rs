@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Durability, Members, Record, Report, Reports, State, election};
+use crate::{Durability, Members, OUTSIDE, Record, Report, Reports, State, election};
 
 /// A streaming standby has caught up once it lags by less than one WAL segment.
 pub(crate) const LAG_MAX_BYTES: u64 = 16 << 20;
@@ -64,6 +64,10 @@ impl Database {
     pub fn serves_on(&self, node: &str) -> bool {
         let Some(report) = self.reports.get(node) else { return false };
         match report.state {
+            // It only catches up with another member.
+            State::Streaming if self.follows_outside => {
+                report.details.upstream.as_deref().is_none_or(|node| node == OUTSIDE)
+            }
             State::Primary | State::Streaming => true,
             // A delayed standby only connects once it has replayed the log that it has.
             State::Detached if self.is_delayed(node) && report.problem.is_none() => {
@@ -110,10 +114,28 @@ impl Database {
         primary == node && self.connected_voters() >= record.quorum.copies as usize
     }
 
-    /// The number of voters that are connected to the primary.
+    /// The number of voters that are connected to the primary, and keep up with it.
     pub(crate) fn connected_voters(&self) -> usize {
         let (Some(record), Some((_, primary))) = (&self.record, self.primary()) else { return 0 };
-        primary.lag.keys().filter(|node| record.quorum.voters.contains(*node)).count()
+        let counts = |node: &&String| {
+            record.quorum.voters.contains(*node) && !primary.lagging.contains(*node)
+        };
+        primary.lag.keys().filter(counts).count()
+    }
+
+    /// The permanent logical slots of the primary that no promotable standby has.
+    pub fn slots_bound_to_primary(&self) -> Vec<&str> {
+        let Some((primary, report)) = self.primary() else { return Vec::new() };
+        let has_copy = |slot: &String| {
+            self.reports.iter().any(|(node, standby)| {
+                let profile = standby.profile.as_ref();
+                node != primary
+                    && self.members.may_lead(node)
+                    && profile.is_some_and(|profile| profile.failover_slots.contains(slot))
+            })
+        };
+        let bound = report.details.logical_slots.iter().filter(|slot| !has_copy(slot));
+        bound.map(String::as_str).collect()
     }
 
     /// Adds the servers' problems, and where to see more, to the reason for a failure.

@@ -38,14 +38,15 @@ pub mod shutdown;
 pub mod slots;
 mod stopwatch;
 mod summary;
+pub mod vacuum;
 mod voters;
 
 pub use database::{Database, best_standby};
 pub use local::{Data, Files, Job, JobError, Link, Local, Log, Repair, Role, Server};
 pub use local::{Rejection, Replay, Staged, Symptoms};
-pub use member::{Action, DRAIN_TIME, Decision, Health, Member, OUTSIDE, Shared};
+pub use member::{Action, DRAIN_TIME, Decision, Health, Member, Shared};
 pub use members::Members;
-pub use policy::{Durability, Policy, Rejoin};
+pub use policy::{Durability, OUTSIDE, Policy, Rejoin};
 pub use position::{History, Position};
 pub use preflight::{Question, Survey};
 pub use profile::Profile;

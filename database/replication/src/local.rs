@@ -206,6 +206,13 @@ pub struct Symptoms {
     pub read_error: Option<String>,
     pub rejection: Option<Rejection>,
     pub replay: Replay,
+    /// An operator has paused replay.
+    pub is_paused: bool,
+    /// How often since its start the server has asked its upstream for log that was removed there. It only asks
+    /// once it has replayed its own log, and has found no more in the archive.
+    pub refusals: u32,
+    /// The upstream's timeline forks before the end of this server's log.
+    pub has_forked: bool,
     /// Replay cannot go on, because the primary has raised a limit above this server's. A start raises it too.
     pub has_low_limits: bool,
     /// A standby has a connection to an upstream, even if it does not stream yet.

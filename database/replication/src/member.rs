@@ -22,7 +22,6 @@ mod standby;
 use std::time::Duration;
 
 use self::hand_back::HandBack;
-pub use self::outside::OUTSIDE;
 pub use self::poolers::DRAIN_TIME;
 use self::recovery::Recovery;
 use crate::voters::Voters;
@@ -59,6 +58,8 @@ pub enum Action {
     NoteSerial(u64),
     /// Discard the stored state, which describes other files than those in the data directory.
     Adopt,
+    /// Discard the stored record, because the database follows an outside primary from now on.
+    Forget,
     /// Start the server. A standby gets no upstream and [`Quorum::closed`]; a primary keeps its last quorum.
     Start(Role),
     /// Stop the server gracefully, or forcibly after a timeout.
@@ -193,6 +194,7 @@ pub struct Member {
     readiness: readiness::Readiness,
     restore: Option<restore::Restore>,
     hand_back: HandBack,
+    following: outside::Following,
     is_hands_off: bool,
     wants_discard: bool,
     starts: Attempts,
@@ -237,6 +239,7 @@ impl Member {
             readiness: readiness::Readiness::default(),
             restore: None,
             hand_back: HandBack::default(),
+            following: outside::Following::default(),
             is_hands_off: false,
             wants_discard: false,
             starts: Attempts::default(),
@@ -524,7 +527,7 @@ impl Member {
                 self.confirmed_at = None;
                 self.standby.started_at = now;
             }
-            Action::Adopt => self.progress = Progress::default(),
+            Action::Adopt | Action::Forget => self.progress = Progress::default(),
             Action::CancelJob if now < self.jobs.next => return None,
             Action::CancelJob => self.jobs.next = now + BACKOFF.0,
             Action::Stop | Action::Kill => {
@@ -532,6 +535,8 @@ impl Member {
                 // An inquiry is still open if an operator has started the server since its crash.
                 self.recovery.restart_inquiry(now);
             }
+            // A restart that was meant to repair the stream does not end the problem.
+            Action::Follow(Some(_)) if self.standby.has_restarted => {}
             Action::Promote(_) | Action::Follow(Some(_)) => self.waiting_since = None,
             _ => {}
         }
@@ -662,6 +667,7 @@ impl Member {
                 report.acknowledged = acknowledged.offset;
             }
             report.is_rewind_source = *has_checkpoint;
+            report.lagging.clone_from(&self.flow.lagging);
             for (node, link) in &self.flow.links {
                 report.lag.insert(node.clone(), log.position.offset.saturating_sub(link.flushed));
             }

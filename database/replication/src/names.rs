@@ -39,6 +39,11 @@ pub fn hands_off(id: &str) -> String {
     format!("{id}-hands-off")
 }
 
+/// The id of the resource with the primary's address.
+pub fn address(id: &str) -> String {
+    format!("{id}-address")
+}
+
 /// The node attribute with the promotion score.
 pub fn score(id: &str) -> String {
     format!("master-{id}")

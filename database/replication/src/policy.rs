@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use crate::Members;
 
+/// Stands for a primary outside the cluster where a node is expected. It is no valid node name.
+pub const OUTSIDE: &str = "the outside primary";
+
 /// The behaviour of a primary with too few standbys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
@@ -89,6 +92,9 @@ pub struct Policy {
     pub members: Members,
     /// Until it is promoted, the database streams from a primary outside the cluster.
     pub follows_outside: bool,
+    /// The last timeline of its own, if an operator has turned the database into such a follower. Only records up
+    /// to this one may be forgotten, so an old configuration cannot make a later primary a follower.
+    pub resigned_timeline: Option<u32>,
     /// Connection poolers are paused for planned changes of the primary.
     pub has_poolers: bool,
 }

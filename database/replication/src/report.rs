@@ -115,6 +115,8 @@ pub struct Report {
     pub reaches: BTreeSet<String>,
     /// For the primary: the bytes that each connected standby has yet to flush. Silent ones are omitted.
     pub lag: BTreeMap<String, u64>,
+    /// For the primary: those of them that take seconds to acknowledge a commit.
+    pub lagging: BTreeSet<String>,
     /// A persistent problem and its remedy.
     pub problem: Option<String>,
     /// What the member knows about the log archive.
@@ -208,6 +210,16 @@ pub struct Details {
     pub kept_data: Vec<String>,
     /// The supervisor leaves the server to the operator.
     pub is_hands_off: bool,
+    /// For the primary: the permanent logical slots that it has.
+    pub logical_slots: BTreeSet<String>,
+    /// The number of connected standbys that are no members. Release 0.2.0 does not report it.
+    pub outside_standbys: Option<usize>,
+    /// See [`Policy::resigned_timeline`](crate::Policy::resigned_timeline).
+    pub resigned_timeline: Option<u32>,
+    /// For a database that is set to follow an outside primary: the log ends with a primary's clean shutdown.
+    pub ends_in_shutdown: bool,
+    /// Whether that primary answers. It is only asked while the log ends that way.
+    pub is_outside_running: Option<bool>,
 }
 
 impl Report {

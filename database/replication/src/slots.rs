@@ -6,15 +6,23 @@
 //! Invariants:
 //! - A slot is advanced only to a position that its consumer has confirmed.
 //! - A logical slot that has been lost is never created again: its consumer would skip changes unnoticed.
+//! - A physical slot without a consumer holds back no vacuum for long, but still retains the log.
 //! - Slots that the operator has created are not touched, apart from a former primary's failover slots.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use crate::{Reports, State};
 
 /// Name prefix of the members' slots.
 pub const PREFIX: &str = "systole_node_";
 const PERMANENT_MAX: usize = 16;
+/// How long an idle slot keeps protecting its consumer's queries from vacuum. It covers a reconnection.
+const FEEDBACK_TIME: Duration = Duration::from_secs(10);
+/// A slot that cannot be released is reported once it has held back vacuum this long without a consumer. A standby's
+/// is rarely used at all, whereas a primary's consumer may just be restarting.
+const REPORT_AFTER_ON_STANDBY: Duration = Duration::from_secs(30);
+const REPORT_AFTER_ON_PRIMARY: Duration = Duration::from_secs(600);
 
 /// A slot for a consumer outside the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,6 +87,10 @@ pub struct Slot {
     pub fails_over: bool,
     /// It is such a copy, which only the server may change.
     pub is_copy: bool,
+    /// It keeps vacuum from removing rows. A standby's feedback passes that on to its upstream.
+    pub holds_back_vacuum: bool,
+    /// How long it has had no consumer.
+    pub idle: Duration,
 }
 
 /// The inputs of a decision.
@@ -97,6 +109,8 @@ pub enum Change {
     Create(String),
     CreateLogical(String, Decoding),
     Advance(String, u64),
+    /// Clear the last feedback of a physical slot's consumer.
+    Release(String),
     Drop(String),
 }
 
@@ -107,6 +121,8 @@ pub struct Plan {
     pub report: BTreeMap<String, Option<u64>>,
     /// The logical slots that the primary has lost.
     pub lost: Vec<String>,
+    /// The slots that hold back vacuum without a consumer, and that only the operator may drop.
+    pub abandoned: Vec<String>,
 }
 
 /// `known` has the permanent slots that have existed on any member. The driver persists it.
@@ -130,7 +146,20 @@ pub fn plan(view: &View<'_>, known: &mut BTreeSet<String>) -> Plan {
 
         if view.is_obsolete(name, slot, is_permanent, known) {
             plan.changes.push(Change::Drop(name.clone()));
-        } else if let Some(needs) = view.confirmed(name, is_permanent)
+            continue;
+        }
+
+        if slot.holds_back_vacuum {
+            let is_own = slot.is_physical && (is_permanent || name.starts_with(PREFIX));
+            if is_own && slot.idle >= FEEDBACK_TIME {
+                plan.changes.push(Change::Release(name.clone()));
+            }
+            if slot.idle >= view.time_before_report() {
+                plan.abandoned.push(name.clone());
+            }
+        }
+
+        if let Some(needs) = view.confirmed(name, is_permanent)
             && slot.is_physical
             && slot.restart.is_some_and(|restart| restart < needs)
         {
@@ -171,6 +200,10 @@ pub fn plan(view: &View<'_>, known: &mut BTreeSet<String>) -> Plan {
 }
 
 impl View<'_> {
+    fn time_before_report(&self) -> Duration {
+        if self.state == State::Primary { REPORT_AFTER_ON_PRIMARY } else { REPORT_AFTER_ON_STANDBY }
+    }
+
     fn is_obsolete(
         &self,
         name: &str,
@@ -216,6 +249,8 @@ mod tests {
         is_lost: false,
         fails_over: false,
         is_copy: false,
+        holds_back_vacuum: false,
+        idle: Duration::ZERO,
     };
     const LOGICAL: Slot = Slot { is_physical: false, ..PHYSICAL };
 
@@ -292,6 +327,21 @@ mod tests {
         };
         assert_eq!(changes(&[]), []);
         assert_eq!(changes(&[("sub", None)]), [Change::Drop("sub".into())]);
+    }
+
+    #[test]
+    fn an_idle_slot_is_released_if_it_is_ours_and_reported_otherwise() {
+        let plan_after = |seconds| {
+            let slot =
+                Slot { holds_back_vacuum: true, idle: Duration::from_secs(seconds), ..PHYSICAL };
+            let existing = [("systole_node_c", slot.clone()), ("theirs", slot)];
+            decide(State::Streaming, &existing, "", &[], &mut BTreeSet::new())
+        };
+
+        assert_eq!(plan_after(2).changes, []);
+        assert_eq!(plan_after(10).changes, [Change::Release("systole_node_c".into())]);
+        assert!(plan_after(10).abandoned.is_empty());
+        assert!(plan_after(30).abandoned.contains(&"theirs".to_owned()));
     }
 
     #[test]

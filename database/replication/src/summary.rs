@@ -16,6 +16,7 @@ impl Database {
             instances: self.instances,
             needed: self.servers_needed(),
             leader: self.record.as_ref().map(|record| record.primary.clone()),
+            lost_with_primary: self.lost_with_primary(),
             ..Service::default()
         };
 
@@ -25,6 +26,14 @@ impl Database {
         self.mark_standbys(&mut service);
         service.problems = self.problems(&service);
         service
+    }
+
+    fn lost_with_primary(&self) -> Option<String> {
+        match &self.slots_bound_to_primary()[..] {
+            [] => None,
+            [slot] => Some(format!("the logical slot {slot}")),
+            slots => Some(format!("the logical slots {}", slots.join(", "))),
+        }
     }
 
     fn mode(&self) -> Mode {
@@ -101,7 +110,8 @@ impl Database {
             let Some((_, primary)) = self.primary() else { continue };
             let is_synchronous = record.quorum.copies > 0 && record.quorum.voters.contains(node);
             let counts = is_synchronous || self.durability == Durability::Async;
-            let is_close = primary.lag.get(node).is_none_or(|lag| *lag < LAG_MAX_BYTES);
+            let is_close = primary.lag.get(node).is_none_or(|lag| *lag < LAG_MAX_BYTES)
+                && !primary.lagging.contains(node);
             member.has_caught_up =
                 report.state == State::Streaming && counts && is_close && !lacks_candidate;
         }
@@ -114,7 +124,7 @@ impl Database {
 
         if service.has(primary, |member| member.writes == Writes::Waiting) {
             let cause = format!(
-                "Commits of {id} are waiting: {} of the {} required standbys are connected",
+                "Commits of {id} are waiting: {} of the {} required standbys are connected and keep up",
                 self.connected_voters(),
                 record.quorum.copies
             );

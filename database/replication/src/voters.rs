@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::{Durability, Link, Policy, Quorum, Record, Reports};
 
-/// Grace period for a voter with a running instance that is disconnected, or lags under `async`.
+/// Grace period for a voter with a running instance that is disconnected, or lags unless the durability is strict.
 const GRACE: Duration = Duration::from_secs(2);
 /// Time allowed for the server's replication processes to reload a setting.
 const RELOAD_TIME: Duration = Duration::from_millis(100);
@@ -41,6 +41,8 @@ pub(crate) struct Observed<'a> {
     pub(crate) flushed: u64,
     pub(crate) enforced: &'a Quorum,
     pub(crate) links: &'a BTreeMap<String, Link>,
+    /// See [`Report::lagging`](crate::Report::lagging).
+    pub(crate) lagging: &'a BTreeSet<String>,
     pub(crate) has_job: bool,
 }
 
@@ -135,7 +137,8 @@ impl Voters {
         let is_healthy = |node: &String| {
             server.links.get(node).is_some_and(|link| match policy.durability {
                 Durability::Async => server.flushed.saturating_sub(link.flushed) <= policy.max_lag,
-                _ => link.has_caught_up || recorded.contains(node),
+                Durability::Degrade => link.has_caught_up && !server.lagging.contains(node),
+                Durability::Strict => link.has_caught_up || recorded.contains(node),
             })
         };
         self.unhealthy_since.retain(|node, _| recorded.contains(node) && !is_healthy(node));

@@ -8,6 +8,7 @@ mod access;
 mod adoption;
 pub mod database;
 mod database_restore;
+pub mod follow;
 mod primitives;
 mod refusals;
 mod settings;
@@ -32,6 +33,7 @@ pub use self::switchover::Switchover;
 const KINDS: &[Reader] = &[
     Reader::of::<Adoption>(),
     Reader::of::<DatabaseRestore>(),
+    Reader::of::<follow::Follow>(),
     Reader::of::<Settings>(),
     Reader::of::<Switchover>(),
 ];

@@ -335,7 +335,12 @@ impl Settings {
     fn successor<'a>(&self, database: &'a Database, primary: &Report) -> Option<&'a str> {
         let standby = best_standby(primary, &database.reports, &database.barred)?;
         let report = &database.reports[standby];
-        if self.only_node().is_some() || needs_restart(report) || report.unready.is_some() {
+        let would_lose_slot = !database.slots_bound_to_primary().is_empty();
+        if self.only_node().is_some()
+            || would_lose_slot
+            || needs_restart(report)
+            || report.unready.is_some()
+        {
             return None;
         }
         Some(standby)

@@ -25,6 +25,9 @@ pub struct Switchover {
     accepts_unready: bool,
     /// The former primary, once the promotion has been requested.
     from: Option<String>,
+    /// Its timeline. Release 0.2.0 does not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    timeline: Option<u32>,
 }
 
 impl Switchover {
@@ -34,6 +37,7 @@ impl Switchover {
             to: to.to_owned(),
             accepts_unready: false,
             from: None,
+            timeline: None,
         }
     }
 
@@ -80,6 +84,7 @@ impl Switchover {
             interruption: Interruption::Switchover,
         });
         self.from = Some(primary.to_owned());
+        self.timeline = database.record.as_ref().map(|record| record.timeline);
         Ok(action.into())
     }
 }
@@ -118,18 +123,22 @@ impl Kind for Switchover {
             return Ok(Step::Done(format!("{to} is the primary")));
         }
 
+        // A failover has made the request obsolete. It may have chosen the former primary again.
+        if let (Some((primary, _)), Some(record)) = (database.primary(), &database.record) {
+            let has_new_term = self.timeline.is_some_and(|timeline| timeline < record.timeline);
+            if primary != to && (primary != from || has_new_term) {
+                return Err(
+                    Cause::Failed.because(format!("{primary} was promoted in place of {to}"))
+                );
+            }
+        }
+
         if seen.is_at_rest(id) {
             if !database.reports.contains_key(to) {
                 return Ok(Step::stalled(format!("{id} no longer runs on {to}")));
             }
-            if age.suggests_lost_request() {
-                // A failover has made the request obsolete.
-                if database.primary().is_some_and(|(primary, _)| primary != from && primary != to) {
-                    return Err(Cause::Failed.because("another node was promoted"));
-                }
-                if database.commits_on(from) {
-                    return self.request(seen);
-                }
+            if age.suggests_lost_request() && database.commits_on(from) {
+                return self.request(seen);
             }
         }
 

@@ -122,11 +122,8 @@ impl World {
             }
             Fault::PromoteUnasked if self.promoted.is_none() => self.set_role(at, Role::Primary),
             Fault::Ask(request) => {
-                host.is_only_copy &= request != Request::Rebuild;
                 self.may_lose |= request == Request::AcceptDataLoss;
-                if let Some(instance) = &mut host.instance {
-                    instance.member.request(self.now - instance.began, request);
-                }
+                host.ask(self.now, request);
             }
             Fault::RestoreBackup(has_record) => {
                 self.record = self.backups.get(2).filter(|_| has_record).cloned();

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use database_replication::{Data, Files, Health, Job, Link, Local, Log, Member, Quorum, Record};
-use database_replication::{Progress, Rejection, Replay, Report, Role, Server, Staged, Symptoms};
+use database_replication::{
+    Progress, Rejection, Replay, Report, Request, Role, Server, Staged, Symptoms,
+};
 
 use crate::server::{Disk, Phase, Process};
 
@@ -77,6 +79,8 @@ pub(crate) struct Host {
     pub(crate) snapshot: Snapshot,
     /// It has the only copy of acknowledged commits, and no operator has given them up.
     pub(crate) is_only_copy: bool,
+    /// An operator has ordered a new copy that has not been made yet.
+    pub(crate) was_told_to_rebuild: bool,
     /// Its server has no free connection for a rewind.
     pub(crate) is_busy: bool,
     /// Since when its storage has completed no write.
@@ -112,6 +116,15 @@ impl Host {
         if let Some(instance) = &mut self.instance {
             instance.member.server_ended(now - instance.began, "killed".to_owned());
             instance.next_step = now;
+        }
+    }
+
+    /// Passes an operator's request to the member.
+    pub(crate) fn ask(&mut self, now: Duration, request: Request) {
+        self.is_only_copy &= request != Request::Rebuild;
+        self.was_told_to_rebuild |= request == Request::Rebuild;
+        if let Some(instance) = &mut self.instance {
+            instance.member.request(now - instance.began, request);
         }
     }
 
@@ -183,6 +196,9 @@ impl Host {
         if process.replay == Replay::Active && process.holds_back {
             symptoms.replay = Replay::Delayed;
         }
+        symptoms.is_paused = process.replay == Replay::Held;
+        symptoms.refusals = process.refusals;
+        symptoms.has_forked = process.has_forked;
         symptoms.has_receiver = process.connected.is_some();
         symptoms.awaits_log =
             process.role == Role::Primary && (process.is_log_stuck || self.is_slow);

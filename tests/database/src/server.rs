@@ -24,6 +24,8 @@ pub(crate) struct Disk {
     pub(crate) newest_timeline: u32,
     pub(crate) is_tainted: bool,
     pub(crate) unfinished: Option<Repair>,
+    /// After a rewind, the server needs the log from here on to become consistent.
+    pub(crate) rewound_to: usize,
     /// It was not shut down in an orderly way.
     pub(crate) is_dirty: bool,
     /// A file is missing that every new session needs.
@@ -74,18 +76,23 @@ impl Disk {
         History::new(self.ends.iter().copied().filter(|end| end.timeline < at.timeline).collect())
     }
 
+    /// Whether a standby at this position has not diverged from this log.
+    pub(crate) fn continues(&self, standby: Position) -> bool {
+        let end = self.end();
+        (standby.timeline == end.timeline && standby.offset <= end.offset)
+            || self.history(end).contains(standby)
+    }
+
     /// Whether a standby at this position can stream from here.
     pub(crate) fn serves(&self, standby: Position) -> bool {
-        let end = self.end();
-        let fits = (standby.timeline == end.timeline && standby.offset <= end.offset)
-            || self.history(end).contains(standby);
-        fits && standby.offset >= self.oldest as u64
+        self.continues(standby) && standby.offset >= self.oldest as u64
     }
 
     /// A rewind finds nothing to do if both are on timelines with the same number.
     pub(crate) fn rewind_from(&mut self, source: &Disk) {
         if self.end().timeline != source.end().timeline {
-            *self = source.clone();
+            let common = self.log.iter().zip(&source.log).take_while(|(own, theirs)| own == theirs);
+            *self = Disk { rewound_to: common.count(), ..source.clone() };
         }
         (self.unfinished, self.is_tainted) = (Some(Repair::Rewind), false);
     }
@@ -123,6 +130,8 @@ pub(crate) struct Process {
     /// The standbys whose senders keep their connections, but do nothing.
     pub(crate) stuck_senders: BTreeSet<usize>,
     pub(crate) is_log_stuck: bool,
+    pub(crate) refusals: u32,
+    pub(crate) has_forked: bool,
 }
 
 impl Process {
@@ -140,6 +149,8 @@ impl Process {
             holds_back: false,
             stuck_senders: BTreeSet::new(),
             is_log_stuck: false,
+            refusals: 0,
+            has_forked: false,
         }
     }
 }

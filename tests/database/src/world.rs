@@ -13,7 +13,7 @@ use std::time::Duration;
 use database_replication::{
     Action, Durability, Job, Policy, Quorum, Record, Rejoin, Repair, Report,
 };
-use database_replication::{Members, Replay, Role, Shared, State};
+use database_replication::{Members, Replay, Request, Role, Shared, State};
 use membership_base::Rng;
 
 use self::manager::Promoted;
@@ -103,6 +103,7 @@ impl World {
                 response_timeout: Duration::from_secs(15),
                 members: Members::default(),
                 follows_outside: false,
+                resigned_timeline: None,
                 has_poolers: false,
             },
             names,
@@ -246,10 +247,21 @@ impl World {
                     .map(|host| host.report.as_ref().map(|r| (r.state, &r.problem)));
                 return Err(format!("redundancy does not return: {:?}", Vec::from_iter(problems)));
             }
+            self.rebuild_spared_data();
             self.tick()?;
         }
         let primary = self.primary().and_then(|at| self.hosts[at].disk.as_ref());
         primary.filter(|_| !self.may_lose).map_or(Ok(()), |disk| self.acknowledged.are_in(disk))
+    }
+
+    /// Does what a delayed standby asks of the operator.
+    fn rebuild_spared_data(&mut self) {
+        for at in 0..self.hosts.len() {
+            let problem = self.report(at).and_then(|report| report.problem.as_ref());
+            if problem.is_some_and(|text| text.contains("the standby is delayed")) {
+                self.hosts[at].ask(self.now, Request::Rebuild);
+            }
+        }
     }
 
     fn is_redundant(&self) -> bool {
@@ -427,7 +439,18 @@ impl World {
         };
         let is_promotion = matches!(action, Action::Promote(_));
 
-        if self.is_hands_off && touches_server {
+        let is_delayed = self.policy.members.delay(&host.name).is_some();
+        let has_replica = !host.is_unusable
+            && host
+                .disk
+                .as_ref()
+                .zip(self.record.as_ref())
+                .is_some_and(|(disk, record)| disk.system == record.system);
+        let is_repair = matches!(action, Action::Begin(Job::Repair(..)));
+
+        if is_repair && is_delayed && has_replica && !host.was_told_to_rebuild {
+            self.violate(at, "its delayed data is repaired without an order");
+        } else if self.is_hands_off && touches_server {
             self.violate(at, &format!("{action:?} while hands are off"));
         } else if is_promotion && !self.policy.members.may_lead(&host.name) {
             self.violate(at, "it is promoted, although it may not lead");
@@ -457,7 +480,7 @@ impl World {
                 host.stored = Some(record);
             }
             Action::NoteSerial(serial) => host.noted_serial = serial,
-            Action::Adopt => host.stored = None,
+            Action::Adopt | Action::Forget => host.stored = None,
             Action::Start(role) => {
                 assert!(host.process.is_none());
                 assert!(matches!(instance.job, None | Some(Job::Checkpoint)));

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use database_replication::{Durability, Outcome, Request, State};
+use database_replication::{Durability, Outcome, Repair, Request, State};
 use tests_database::{Fault, World};
 
 use crate::routine::wait_until;
-use crate::scenarios::{A, B, C, wait};
+use crate::scenarios::{A, B, C, wait, with};
 
 /// The world checks that nothing is promoted once the data has been handed back.
 #[test]
@@ -39,14 +39,18 @@ fn an_adoption_is_either_undone_or_completed() {
     assert!((100..590).contains(&undone), "{undone}");
 }
 
+fn all_stream(world: &World) -> bool {
+    // The outside primary comes after the nodes.
+    [A, B, C].iter().all(|node| {
+        world.upstream(*node) == Some(C + 1)
+            && world.report(*node).is_some_and(|r| r.state == State::Streaming)
+    })
+}
+
 fn following_outside(seed: u64) -> World {
     let mut world = World::new(seed, 3, Durability::Strict, 1);
     world.follow_outside();
-    wait_until(&mut world, |world| {
-        [A, B, C]
-            .iter()
-            .all(|node| world.report(*node).is_some_and(|r| r.state == State::Streaming))
-    });
+    wait_until(&mut world, all_stream);
     world
 }
 
@@ -81,4 +85,74 @@ fn the_promotion_keeps_all_that_any_node_has_received_from_outside() {
         assert_eq!(record.floor.offset, received as u64, "seed {seed}");
         assert!(!record.is_async && world.repairs.is_empty());
     }
+}
+
+#[test]
+fn members_that_have_lost_the_outside_primary_exchange_their_log() {
+    for seed in 0..10 {
+        let mut world = following_outside(seed);
+        world.inject(A, Fault::Unplug);
+        wait(&mut world, 5);
+        world.stop_outside();
+        world.inject(A, Fault::Heal);
+        wait(&mut world, 20);
+        assert_eq!(world.log_length(A), world.log_length(B).max(world.log_length(C)));
+    }
+}
+
+#[test]
+fn sites_swap_without_a_repair_even_if_a_node_misses_it() {
+    with(3, |world| {
+        for _ in 0..3 {
+            let absent = (world.primary().unwrap() + 1) % 3;
+            world.inject(absent, Fault::PowerOff);
+            wait(world, 5);
+            world.resign(0).unwrap();
+            world.inject(absent, Fault::Heal);
+            wait_until(world, all_stream);
+            assert!(world.record().is_none());
+
+            world.stop_outside();
+            world.stop_following();
+            world.settle().unwrap();
+        }
+        assert_eq!(world.repairs, []);
+    });
+}
+
+#[test]
+fn a_site_with_more_log_than_its_new_primary_is_rewound() {
+    with(3, |world| {
+        wait(world, 5);
+        world.resign(10).unwrap();
+        wait(world, 2);
+        wait_until(world, all_stream);
+        assert!([A, B, C].iter().all(|node| world.repairs.contains(&(*node, Repair::Rewind))));
+
+        world.stop_outside();
+        world.stop_following();
+    });
+}
+
+#[test]
+fn an_old_configuration_does_not_make_a_primary_a_follower_again() {
+    with(3, |world| {
+        let resigned = world.record().unwrap().timeline;
+        world.resign(0).unwrap();
+        wait_until(world, all_stream);
+        world.stop_outside();
+        world.stop_following();
+        world.settle().unwrap();
+
+        world.configure(|policy| {
+            policy.follows_outside = true;
+            policy.resigned_timeline = Some(resigned);
+        });
+        for node in [A, B, C] {
+            world.inject(node, Fault::KillAgent);
+        }
+        world.inject(A, Fault::RestoreBackup(false));
+        wait(world, 30);
+        assert!(world.record().is_some_and(|record| record.timeline > resigned));
+    });
 }

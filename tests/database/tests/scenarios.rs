@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use database_replication::{Durability, Repair, Request, State};
-use tests_database::{Damage, Fault, World};
+use database_replication::{Durability, Repair, Replay, Request, State};
+use tests_database::{Damage, Fault, Stall, World};
 
 pub(crate) const A: usize = 0;
 pub(crate) const B: usize = 1;
@@ -300,4 +300,46 @@ fn an_adoption_without_data_creates_nothing() {
 
     assert_eq!(world.report(A).unwrap().system, None);
     assert!(problem(&world, A).contains("no complete database to adopt"));
+}
+
+#[test]
+fn a_paused_standby_is_not_replaced_when_its_stream_breaks() {
+    with(3, |world| {
+        world.inject(C, Fault::Stall(Stall::Replay(Replay::Held)));
+        wait(world, 10);
+        world.inject(C, Fault::Unplug);
+        world.inject(A, Fault::Recycle);
+        wait(world, 60);
+        assert!(!world.repairs.iter().any(|(node, _)| *node == C));
+        world.inject(C, Fault::Crash);
+    });
+}
+
+#[test]
+fn a_delayed_standby_without_the_next_log_waits_for_an_order() {
+    with(3, |world| {
+        world.set_members(&[("delay", "c:2s")]).unwrap();
+        world.inject(C, Fault::Unplug);
+        wait(world, 10);
+        world.inject(A, Fault::Recycle);
+        world.inject(C, Fault::Heal);
+        wait(world, 60);
+        assert!(!world.repairs.iter().any(|(node, _)| *node == C));
+        assert!(problem(world, C).contains("systole database rebuild db --node c"));
+    });
+}
+
+#[test]
+fn a_rewound_node_whose_log_was_recycled_is_copied() {
+    with(2, |world| {
+        world.inject(B, Fault::Unplug);
+        wait(world, 1);
+        world.inject(A, Fault::PowerOff);
+        world.inject(B, Fault::Heal);
+        wait(world, 20);
+        world.inject(B, Fault::Recycle);
+        world.inject(A, Fault::Heal);
+        world.settle().unwrap();
+        assert_eq!(world.repairs.last(), Some(&(A, Repair::Copy)));
+    });
 }

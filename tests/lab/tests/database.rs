@@ -2,9 +2,11 @@
 //! resource-agents, and PostgreSQL 16 to 18 from conda-forge.
 
 mod adoption;
+mod aftermath;
 mod archive;
 mod failures;
 mod forgetting;
+mod laggards;
 mod layout;
 mod manual;
 mod members;
@@ -15,6 +17,7 @@ mod privileges;
 mod restore;
 mod routine;
 mod settings;
+mod sites;
 mod stalls;
 
 use std::time::Instant;

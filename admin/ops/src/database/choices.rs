@@ -169,6 +169,9 @@ pub(super) fn make(
         ));
     }
 
+    warnings
+        .extend(get(params, "slots").and_then(|slots| parameters::slot_warning(slots, version)));
+
     let changes = adopt::changes(&surveys);
     Ok(Created { port, version, primary, nodes: nodes.all, changes, warnings })
 }

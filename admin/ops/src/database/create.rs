@@ -11,12 +11,12 @@ use crm_api::Request;
 use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_procedures::kinds::Work;
 use database_replication::{list, names};
-use database_workload::Adoption;
 use database_workload::database::forget_record;
+use database_workload::{Adoption, follow};
 
 use super::adopt::AdoptedResource;
 use super::parameters::{self, default, get};
-use super::{AGENT, ProgressFn, Snapshot, check, choices, find, follow, parameter, primitives};
+use super::{AGENT, ProgressFn, Snapshot, check, choices, find, parameter, primitives};
 use crate::disruption::DisruptionPolicy;
 use crate::edit::{self, difference, xml_id};
 use crate::procedure::{self, Follower};
@@ -81,7 +81,7 @@ pub struct Created {
 }
 
 pub(super) fn address_id(id: &str) -> String {
-    format!("{id}-address")
+    names::address(id)
 }
 
 pub(super) fn read_address_id(id: &str) -> String {
@@ -214,7 +214,7 @@ fn given_parameters(
 }
 
 /// Stores or deletes a secret parameter. Returns false if the user may not.
-fn keep_secret(
+pub(super) fn keep_secret(
     cluster: &mut Cluster,
     id: &str,
     name: &str,
@@ -312,7 +312,7 @@ fn configured(
         entries.iter().try_fold(cib.clone(), |cib, entry| text::with_entry(&cib, entry))?;
     former.into_iter().try_for_each(|former| former.replace(&mut after, &clone))?;
     if get(params, "follow").is_some() {
-        follow::hold_back(&mut after, id)?;
+        after = change::after(&after, &follow::hold_back(&after, id)).map_err(edit::refused)?;
     }
     forget_record(&mut after, id);
     Ok(after)

@@ -6,7 +6,7 @@ use crm_failover::promotion::Occasion;
 use crm_procedures::claims::Claims;
 use crm_procedures::guard::{Disruption, Interruption};
 use crm_procedures::kinds::Work;
-use database_replication::{OUTSIDE, Request, State, election};
+use database_replication::{OUTSIDE, Position, Request, State, election};
 use database_workload::Switchover;
 use database_workload::database::best_standby;
 
@@ -114,11 +114,28 @@ pub fn plan_promotion(
     id: &str,
     node: Option<&str>,
 ) -> anyhow::Result<Promotion> {
+    plan_promotion_at(cluster, id, node, None)
+}
+
+/// As [`plan_promotion`]. A follower also has to reach the `position` at which the other site has stopped.
+///
+/// # Errors
+/// See [`plan_promotion`].
+pub fn plan_promotion_at(
+    cluster: &mut Cluster,
+    id: &str,
+    node: Option<&str>,
+    position: Option<Position>,
+) -> anyhow::Result<Promotion> {
     let snapshot = Snapshot::read(cluster, id)?;
     if snapshot.database.follows_outside {
-        return follow::plan_promotion(&snapshot, node);
+        return follow::plan_promotion(cluster, id, node, position);
     }
 
+    if position.is_some() {
+        let reason = format!("{id} follows no outside primary, so --position does not apply");
+        return Err(ErrorKind::Usage.error(reason));
+    }
     let Some(node) = node else {
         let reason = format!("{id} follows no outside primary: name the standby with --node");
         return Err(ErrorKind::Usage.error(reason));

@@ -92,6 +92,22 @@ fn check_value(name: &str, value: &str) -> Result<(), String> {
     if is_valid { Ok(()) } else { Err(format!("{name}={value} is not {expected}")) }
 }
 
+/// Says that the logical slots in the parameter `slots` cannot fail over with this major version.
+pub(super) fn slot_warning(text: &str, version: u32) -> Option<String> {
+    const FAILOVER_SINCE: u32 = 17;
+
+    let all = slots::parse(text).ok()?;
+    let slot = all.iter().find(|slot| slot.decoding.is_some())?;
+    if version >= FAILOVER_SINCE {
+        return None;
+    }
+    Some(format!(
+        "PostgreSQL {version} cannot copy the logical slot {} to the standbys: a failover loses it, and planned work \
+         that changes the primary needs --force. PostgreSQL {FAILOVER_SINCE} keeps it",
+        slot.name
+    ))
+}
+
 fn is_endpoint(text: &str) -> bool {
     let Some((host, port)) = text.trim().rsplit_once(':') else { return false };
     let is_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {

@@ -43,6 +43,31 @@ pub fn wait_until_ready(
     settle::settle(cluster, timeout, |_| {}).map(drop)
 }
 
+/// Waits until the instance on one node follows the primary, whatever the state of the others.
+///
+/// # Errors
+/// If that takes longer than `timeout`.
+pub fn wait_until_serving(
+    cluster: &mut Cluster,
+    id: &str,
+    node: &str,
+    timeout: Duration,
+    on_progress: ProgressFn<'_>,
+) -> anyhow::Result<()> {
+    let mut told = None;
+    wait(cluster, id, (&format!("{node} is not streaming"), timeout), |snapshot| {
+        let line = progress(node, snapshot.report(node)?);
+        if let Some(text) = line.as_ref().filter(|_| line != told) {
+            on_progress(text);
+        }
+        told = line;
+
+        let database = &snapshot.database;
+        Ok(database.serves_on(node) && !database.awaits_vote_of(node))
+    })
+    .map(drop)
+}
+
 /// Describes an instance, unless its state is brief.
 fn progress(node: &str, report: &Report) -> Option<String> {
     let is_brief = matches!(report.state, State::Waiting | State::Starting | State::Detached);

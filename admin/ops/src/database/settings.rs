@@ -46,6 +46,23 @@ pub fn set(
         .map(drop)
 }
 
+/// What the operator should know about these `NAME=VALUE` items.
+///
+/// # Errors
+/// If an item is malformed, or there is no such database.
+pub fn warnings_about(
+    cluster: &mut Cluster,
+    id: &str,
+    items: &[String],
+) -> anyhow::Result<Vec<String>> {
+    let changes = parse(id, items)?;
+    let Some(slots) = changes.parameters.get("slots") else { return Ok(Vec::new()) };
+
+    let snapshot = Snapshot::read(cluster, id)?;
+    let version = snapshot.database.reports.values().map(|report| report.details.version).max();
+    Ok(Vec::from_iter(version.and_then(|version| parameters::slot_warning(slots, version))))
+}
+
 /// Restarts servers: the standbys one at a time, and then the primary. Returns a description of the result.
 ///
 /// # Errors
@@ -83,7 +100,7 @@ fn check_parameters(
     if let Some(source) = changed.get("follow") {
         if !source.is_empty() && snapshot.database.record.is_some() {
             return Err(unsafe_refusal(format!(
-                "{id} has had a primary of its own, so it cannot follow another: create a database with --follow"
+                "{id} has had a primary of its own, so use 'systole database follow {id}' to make it a follower"
             )));
         }
         if source.is_empty() && snapshot.database.follows_outside {

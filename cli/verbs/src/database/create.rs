@@ -3,14 +3,11 @@
 use std::net::IpAddr;
 
 use admin_base::checks::Installed;
-use admin_base::secret_parameter;
-use admin_ops::ErrorKind;
 use admin_ops::database::{self, Created, New};
-use admin_ops::edit::{pair, refusal};
+use admin_ops::edit::pair;
 use common_text::single_line;
-use crm_api::secret::Secret;
 
-use super::WaitOptions;
+use super::{WaitOptions, read_password};
 use crate::outcome::CHANGES_PENDING;
 use crate::print_done;
 use crate::session::Session;
@@ -77,13 +74,8 @@ impl Args {
         }
         params.extend(self.port.map(|port| ("port".to_owned(), port.to_string())));
 
-        let mut follow_password = None;
-        if self.follow_password_stdin {
-            let text =
-                secret_parameter::read_value().map_err(|error| refusal(error.exit, error.text))?;
-            let secret = Secret::new(text);
-            follow_password = Some(secret.map_err(|reason| ErrorKind::Usage.error(reason))?);
-        }
+        let follow_password =
+            if self.follow_password_stdin { Some(read_password()?) } else { None };
 
         Ok(New {
             id: self.name.clone(),

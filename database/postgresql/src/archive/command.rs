@@ -16,7 +16,7 @@ const POLL: Duration = Duration::from_millis(20);
 /// The timeout while a repair waits. A command that is killed may leave a partial file in the archive.
 const HURRIED_TIME: Duration = Duration::from_secs(10);
 
-pub(super) fn expand(template: &str, path: &Path, name: &str) -> String {
+pub(crate) fn expand(template: &str, path: &Path, name: &str) -> String {
     let expand_part = |part: &str| part.replace("%f", name).replace("%p", &path.to_string_lossy());
     template.split("%%").map(expand_part).collect::<Vec<_>>().join("%")
 }

@@ -12,7 +12,7 @@ use database_replication::archive::{Listing, timeline_of};
 use nix::fcntl::{Flock, FlockArg};
 
 use crate::config::Place;
-use crate::directory::{Marker, space, system};
+use crate::directory::{Marker, space, system, write_file};
 use crate::untrusted;
 
 /// Saving must not take the space that the server needs to run.
@@ -76,6 +76,13 @@ impl Spool {
             copy(&original, &self.directory.join(name))?;
         }
         self.mark_done(name)
+    }
+
+    pub(super) fn save_skipped(&self, name: &str) -> anyhow::Result<()> {
+        if self.wal.join(name).try_exists()? {
+            return self.save(name);
+        }
+        write_file(&self.directory.join(name), crate::wal::SKIPPED)
     }
 
     pub(super) fn hand_over(&self, name: &str) -> anyhow::Result<()> {

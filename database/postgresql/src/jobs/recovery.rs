@@ -15,9 +15,14 @@ use super::restore::spawn_logged;
 use crate::directory::{Control, STANDBY_SIGNAL, write_file};
 use crate::installation::Installation;
 use crate::settings::{self, AUTO_FILE, RECOVERY_TARGETS};
+use crate::wal::Wal;
 use crate::{processes, untrusted};
 
 const RECOVERY_SIGNAL: &str = "recovery.signal";
+/// The search of the archive ends after this many timelines in a row without a history. Each stands for a promotion
+/// that failed.
+const MISSING_MAX: u32 = 8;
+const TIMELINES_MAX: u32 = 4096;
 /// What the restore command may have set, apart from the managed settings.
 const RECOVERY_COMMANDS: [&str; 3] =
     ["archive_cleanup_command", "recovery_end_command", "restore_command"];
@@ -64,9 +69,11 @@ impl Work {
 
         // A timeline that was chosen without asking the archive may be in it already, so it is kept out of it.
         let is_requested = self.request_recovery()?;
-        let uses_archive =
-            is_requested && !installation.setting(data, &file, "restore_command")?.is_empty();
-        if !uses_archive {
+        let restore_command = installation.setting(data, &file, "restore_command")?;
+        let uses_archive = is_requested && !restore_command.is_empty();
+        if uses_archive {
+            self.bridge_missing_histories(installation, &restore_command)?;
+        } else {
             server.args(["--archive_mode=off", "--restore_command=false"]);
         }
         if !is_requested {
@@ -89,6 +96,58 @@ impl Work {
         }
         settings::remove_from_auto_file(data, &[&list::MANAGED[..], &RECOVERY_COMMANDS].concat())?;
         Ok(())
+    }
+
+    /// The server looks for no timeline beyond the first one whose history file is missing, and would report success
+    /// without their commits. Release 0.2.0 has left such holes in archives, so this looks further.
+    fn bridge_missing_histories(
+        &self,
+        installation: &Installation,
+        restore_command: &str,
+    ) -> anyhow::Result<()> {
+        let control = Control::read(installation, self.data())?;
+        let first = control.reached().timeline;
+
+        let mut newest = first;
+        let mut has_hole = false;
+        let mut timeline = first;
+        while timeline - newest < MISSING_MAX && timeline - first < TIMELINES_MAX {
+            timeline += 1;
+            if self.is_archived(installation, restore_command, timeline)? {
+                has_hole |= timeline > newest + 1;
+                newest = timeline;
+            }
+        }
+
+        if has_hole {
+            self.journal.note(&format!("the archive lacks history files before timeline {newest}"));
+            Wal::list(self.data(), control.segment_bytes())?.skip_to(first, newest)?;
+        }
+        Ok(())
+    }
+
+    fn is_archived(
+        &self,
+        installation: &Installation,
+        restore_command: &str,
+        timeline: u32,
+    ) -> anyhow::Result<bool> {
+        // The server uses this name too, and removes what is left under it.
+        let target = Path::new("pg_wal/RECOVERYHISTORY");
+        let script =
+            crate::archive::expand(restore_command, target, &format!("{timeline:08X}.history"));
+        let mut fetch = installation.shell(&script.replace("%r", &"0".repeat(24)));
+        fetch.current_dir(self.data());
+
+        let fetched = self.data().join(target);
+        durable::remove(&fetched)?;
+        // Most of these files do not exist, so the command's complaints would only mislead.
+        let discarded = File::options().write(true).open("/dev/null")?;
+        self.wait_for(&mut spawn_logged(&mut fetch, &discarded)?, || false)?;
+        let has_parent = untrusted::read_text(&fetched)
+            .is_ok_and(|text| text.lines().any(|line| line.starts_with(char::is_numeric)));
+        durable::remove(&fetched)?;
+        Ok(has_parent)
     }
 
     /// The user's settings. Unlike the agent's main file, they leave the recovery target alone.

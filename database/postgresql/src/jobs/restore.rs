@@ -16,7 +16,7 @@ use super::{Work, delete_all, delete_contents};
 use crate::directory::{Marker, identifier, is_empty, set_generation, system, write_file};
 use crate::installation::{Installation, output, version_of};
 use crate::layout::Layout;
-use crate::server::last_error_in;
+use crate::server_log::last_error_in;
 use crate::settings::AUTO_FILE;
 use crate::staging::Staging;
 use crate::{aside, processes, untrusted};

@@ -1,15 +1,19 @@
 //! Applies the parameters, and keeps the server's files up to date.
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use database_replication::OUTSIDE;
+use database_replication::{Details, OUTSIDE};
 
 use super::{CHECK_EVERY, Supervisor};
 use crate::config::Config;
 use crate::logins::Logins;
 use crate::server::Postmaster;
-use crate::settings;
 use crate::trial::{self, Trial};
+use crate::{peers, self_test, settings};
+
+/// The time for a postmaster to reload its settings and its certificate.
+const RELOAD_TIME: Duration = Duration::from_millis(300);
 
 impl Supervisor {
     pub(super) fn configure(&mut self, config: Config) {
@@ -28,18 +32,52 @@ impl Supervisor {
             self.replication.upstream = self.outside_stream();
         }
 
+        let former = settings::with_accepted(&self.config);
+        let was_reachable = former.settings != self.config.settings && self.try_own_login().is_ok();
+
         let accepted = self.try_settings().and_then(|()| settings::accept(&self.config));
         self.settings_error = accepted.err().map(|error| format!("{error:#}"));
-        self.locate_logins();
+        self.has_undone_settings = false;
+        self.reload();
 
+        if was_reachable && self.settings_error.is_none() {
+            self.undo_if_unreachable(&former);
+        }
+    }
+
+    fn reload(&mut self) {
+        self.locate_logins();
         self.write_settings(true).unwrap_or_else(|error| self.failed(&error));
         self.reloaded_at = Instant::now();
+    }
+
+    /// A scratch server accepts no connections, so the running one has to show that standbys can still log in.
+    fn undo_if_unreachable(&mut self, former: &Config) {
+        std::thread::sleep(RELOAD_TIME);
+        let Err(reason) = self.try_own_login().or_else(|_| self.try_own_login()) else { return };
+
+        self.settings_error = Some(format!("no standby could connect with them: {reason}"));
+        self.has_undone_settings = true;
+        settings::accept(former).unwrap_or_else(|error| self.failed(&error));
+        self.reload();
+    }
+
+    fn try_own_login(&self) -> Result<(), String> {
+        if self.sql.is_none() || self.config.policy.instances < 2 {
+            return Err("there is nothing to try".to_owned());
+        }
+        self_test::attempt(self.own_login())
+    }
+
+    pub(super) fn own_login(&self) -> Command {
+        peers::login(&self.config, &self.installation, &self.last.details)
     }
 
     /// What the settings need, such as a certificate, may have been provided since they were refused.
     pub(super) fn retry_settings(&mut self) {
         let is_due = self.reloaded_at.elapsed() >= CHECK_EVERY;
-        if is_due && self.settings_error.is_some() && self.try_settings().is_ok() {
+        let is_refused = self.settings_error.is_some() && !self.has_undone_settings;
+        if is_due && is_refused && self.try_settings().is_ok() {
             self.apply_settings();
         }
     }
@@ -59,6 +97,7 @@ impl Supervisor {
             return trial.check_syntax();
         }
         trial.run()?;
+        trial.check_address(&self.last.details.host)?;
         trial::check_sessions(config)
     }
 
@@ -80,6 +119,12 @@ impl Supervisor {
         let outside = self.config.outside.as_ref()?;
         let conninfo = settings::outside_conninfo(&self.config, outside, &self.node);
         Some((conninfo, settings::outside_slot(outside, &self.node)))
+    }
+
+    /// The same for another member that follows it.
+    pub(super) fn follower_stream(&self, peer: &Details) -> Option<(String, String)> {
+        let outside = self.config.outside.as_ref()?;
+        Some((settings::follower_conninfo(&self.config, outside, peer, &self.node), String::new()))
     }
 
     /// Reloads the server if a file changed or `must_reload` is set.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use anyhow::Context;
-use database_replication::{Action, Job, OUTSIDE, Quorum, Report, Role, Shared};
+use database_replication::{Action, Job, OUTSIDE, Position, Quorum, Repair, Report, Role, Shared};
 
 use super::{Event, Supervisor, setup};
 use crate::inspection::Inspection;
@@ -45,6 +45,10 @@ impl Supervisor {
                 self.journal.note("the data directory has been replaced, and is adopted as it is");
                 self.directory.adopt()?;
             }
+            Action::Forget => {
+                self.journal.note("the database follows an outside primary from now on");
+                self.directory.update(|marker| marker.record = None)?;
+            }
             Action::Start(role) => {
                 self.journal.note(&format!("starting the server as {role:?}"));
                 if let Err(error) = self.start_server(role) {
@@ -69,6 +73,9 @@ impl Supervisor {
                 self.replication.upstream = match node.as_deref() {
                     None => None,
                     Some(OUTSIDE) => self.outside_stream(),
+                    Some(node) if shared.is_some_and(|shared| shared.record.is_none()) => {
+                        self.follower_stream(&report(node).details)
+                    }
                     Some(node) => {
                         let conninfo = settings::stream_conninfo(
                             &self.config,
@@ -100,6 +107,7 @@ impl Supervisor {
             Action::Begin(job) => {
                 self.journal.note(&format!("{job:?} begins"));
                 let source = match &job {
+                    Job::Repair(Repair::Rewind, node) if node == OUTSIDE => self.outside_history(),
                     Job::Repair(_, node) => report(node),
                     _ => Report::default(),
                 };
@@ -124,6 +132,15 @@ impl Supervisor {
             Action::ResumePoolers { awaits_address } => self.poolers.resume(awaits_address),
         }
         Ok(())
+    }
+
+    /// What a rewind needs to know of the outside primary, from the history file that the server has fetched.
+    fn outside_history(&self) -> Report {
+        let Some((timeline, history)) = self.observer.fork.clone() else {
+            return Report::default();
+        };
+        let position = history.fork().map(|fork| Position { timeline, ..fork });
+        Report { position, history, ..Report::default() }
     }
 
     fn start_server(&mut self, role: Role) -> anyhow::Result<()> {

@@ -5,14 +5,12 @@ use std::time::{Duration, Instant};
 
 use database_replication::{Details, Report, State};
 
-use super::{PAUSES, ROOM_MIN, Supervisor, UPKEEP_EVERY};
-use crate::directory::space;
+use super::{PAUSES, Supervisor, UPKEEP_EVERY};
+use crate::room;
 use crate::server::Postmaster;
 
 /// How long a manual change is reported.
 const NOTICE_TIME: Duration = Duration::from_secs(600);
-/// Warn if free space is below both a tenth of the disk and this size.
-const ROOM_LOW: u64 = 5 << 30;
 /// Stands among the settings that need a restart.
 const NEW_PROGRAM: &str = "new binaries";
 
@@ -48,8 +46,15 @@ impl Supervisor {
             has_kept_commits: self.member.progress().is_kept,
             kept_data: self.kept_data.iter().map(|path| path.display().to_string()).collect(),
             is_hands_off: self.cluster.is_hands_off,
+            outside_standbys: Some(self.observer.outside_standbys),
+            resigned_timeline: self.config.policy.resigned_timeline,
+            ends_in_shutdown: self.outside.ends_in_shutdown,
+            is_outside_running: self.outside.is_running,
             ..Details::default()
         };
+        if state == State::Primary {
+            details.logical_slots.clone_from(&self.slots.logical);
+        }
 
         // Tools treat the settings as applied, so the server must have had time to process them.
         let is_checked = self.checked_at.is_some_and(|at| at >= self.reloaded_at + PAUSES[1]);
@@ -85,15 +90,8 @@ impl Supervisor {
         let recent = |entry: &Option<(String, Instant)>, time: Duration| {
             entry.clone().filter(|(_, at)| at.elapsed() < time).map(|(text, _)| text)
         };
-        let mut problems = Vec::new();
-
-        if let Some((free, total)) = space(&self.config.place.data.join("pg_wal"))
-            && free < (total / 10).clamp(ROOM_MIN, ROOM_LOW)
-        {
-            problems.push(
-                "its disk is nearly full: free some space, or the server will stop".to_owned(),
-            );
-        }
+        let mut problems =
+            room::problems(&self.config.place, self.checked.log_directory.as_slice());
 
         let is_troubled = of_member.is_some();
         problems.extend(of_member);
@@ -105,12 +103,15 @@ impl Supervisor {
         if let Some(error) = &self.settings_error {
             problems.push(format!("its settings are not applied: {error}"));
         }
-        if self.config.outside.is_some() && self.cluster.record.is_some() {
+        let is_resigning = self.config.policy.resigned_timeline.is_some();
+        if self.config.outside.is_some() && self.cluster.record.is_some() && !is_resigning {
             problems
                 .push("the parameter follow has no effect after a promotion: remove it".to_owned());
         }
         problems.extend(self.checked.problem.clone());
-        problems.extend(self.slots.problem());
+        problems.extend(self.checked.vacuum_problems.iter().cloned());
+        problems.extend(self.self_test.problem());
+        problems.extend(self.slots.problems());
         problems.extend(self.poolers.problem());
         problems.extend(recent(&self.notice, NOTICE_TIME));
 

@@ -3,12 +3,13 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use database_replication::{Data, Server, Symptoms};
+use database_replication::{Data, Log, Role, Server, Symptoms};
 use nix::sys::signal::Signal;
 
 use super::{Shown, Supervisor, lock};
 use crate::cluster::Amender;
 use crate::observe::QUERY_TIME;
+use crate::outside::Evidence;
 use crate::watchdog::Watchdog;
 use crate::{diagnosis, processes, settings};
 
@@ -47,6 +48,32 @@ pub(super) fn report_for_hung_loop(
 }
 
 impl Supervisor {
+    /// Collects what explains why a standby does not stream.
+    pub(super) fn watch_stream(&mut self, server: &Server) {
+        let is_detached = matches!(
+            server,
+            Server::Standby { is_streaming: false, .. } | Server::Starting(Role::Standby)
+        );
+        if is_detached && self.upstream.is_some() {
+            self.refusals.update(&self.config.place);
+        } else {
+            self.refusals.pause();
+        }
+
+        // A stream may come from a standby of the other site, so a quiet one is examined too.
+        let follows = self.config.outside.is_some();
+        let is_quiet = |log: &Log| is_detached || self.last.position == Some(log.position);
+        match server {
+            Server::Standby { log, .. }
+                if follows && log.received <= log.position.offset && is_quiet(log) =>
+            {
+                let segment_bytes = self.directory.control().segment_bytes();
+                self.outside.update(&self.config, &self.installation, log.position, segment_bytes);
+            }
+            _ => self.outside = Evidence::default(),
+        }
+    }
+
     pub(super) fn symptoms(&self, data: &Data, server: &Server) -> Symptoms {
         let mut symptoms = Symptoms::default();
         if let Some(log) = server.log() {
@@ -58,6 +85,8 @@ impl Supervisor {
                 profile.failover_slots.clone_from(&self.slots.for_failover);
             }
             symptoms.replay = self.observer.replay;
+            symptoms.is_paused = self.observer.is_replay_paused;
+            symptoms.has_forked = self.observer.fork.is_some();
             symptoms.has_low_limits = self.observer.has_low_limits;
             symptoms.has_receiver = self.observer.receiver_pid.is_some();
             symptoms.awaits_log = is_primary && self.observer.awaits_wal;
@@ -66,6 +95,7 @@ impl Supervisor {
             symptoms.read_error = diagnosis::read_error(&self.config.place.data);
         }
 
+        symptoms.refusals = self.refusals.count;
         symptoms.storage_stall = self.watchdog.storage_stall();
         symptoms.rejection = self.watchdog.rejection();
         symptoms.reaches = self.peers.reached();

@@ -8,7 +8,8 @@ use database_replication::{Local, Shared, State};
 use super::{CHECK_EVERY, PAUSES, Supervisor, UPKEEP_EVERY};
 use crate::directory::Control;
 use crate::layout::Layout;
-use crate::{aside, former, jobs, maintenance, server, settings, slots};
+use crate::self_test::SelfTest;
+use crate::{aside, former, jobs, maintenance, room, server, settings, slots};
 
 impl Supervisor {
     pub(super) fn upkeep(
@@ -26,7 +27,8 @@ impl Supervisor {
         self.list_kept_data();
 
         let is_stopping = self.postmaster.as_ref().is_none_or(|server| server.is_stopping());
-        if local.server.log().is_none() || is_stopping {
+        let Some(log) = local.server.log() else { return Ok(()) };
+        if is_stopping {
             return Ok(());
         }
         self.upkeep_at = Some(Instant::now());
@@ -63,11 +65,13 @@ impl Supervisor {
                 nodes: &self.cluster.nodes,
                 reports,
                 state,
-                has_room: local.has_room,
+                has_room: room::has_room_for_wal(&self.config.place),
+                end: log.position.offset,
             });
         }
 
         self.inspection.advance(&self.config);
+        self.test_own_login(state);
         let is_checked = self
             .checked_at
             .is_some_and(|at| at >= self.reloaded_at + UPKEEP_EVERY && at.elapsed() < CHECK_EVERY);
@@ -78,11 +82,26 @@ impl Supervisor {
         maintained
     }
 
+    fn test_own_login(&mut self, state: State) {
+        // Only a primary of this cluster creates the role.
+        let has_role =
+            self.cluster.record.is_some() && matches!(state, State::Primary | State::Streaming);
+        if has_role && self.config.policy.instances > 1 {
+            let login = self.own_login();
+            self.self_test.advance(login);
+        } else {
+            self.self_test = SelfTest::default();
+        }
+    }
+
     fn check_server(&mut self, state: State) -> anyhow::Result<()> {
         let Some(sql) = &self.sql else { return Ok(()) };
         self.checked = maintenance::check_settings(sql, &self.config)?;
         self.checked_at = Some(Instant::now());
         self.replication.is_logical = self.checked.is_logical;
+        if state == State::Primary {
+            self.checked.vacuum_problems = maintenance::horizon(sql)?.problems();
+        }
 
         if state == State::Primary && maintenance::role_hash(sql)? != self.role_hash {
             self.journal

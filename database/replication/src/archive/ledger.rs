@@ -100,6 +100,10 @@ impl Ledger {
         self.0.retain(|timeline, _| *timeline <= latest);
     }
 
+    pub(super) fn has_timeline(&self, timeline: u32) -> bool {
+        self.0.contains_key(&timeline)
+    }
+
     pub(super) fn contains(&self, segment: Segment) -> bool {
         let mut ranges = self.0.get(&segment.timeline).into_iter().flatten();
         ranges.any(|range| range.contains(&segment.number))

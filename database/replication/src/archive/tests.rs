@@ -27,6 +27,8 @@ struct World {
     has_library: bool,
     accepts_gap: bool,
     duplicates: u32,
+    /// The timeline of a promotion that has failed.
+    skipped: Option<u32>,
 }
 
 impl World {
@@ -90,7 +92,9 @@ impl World {
             state: if is_primary { State::Primary } else { State::Streaming },
             system: Some(record.system),
             position: Some(at(record.timeline)),
-            history: History::new((1..record.timeline).map(at).collect()),
+            history: History::new(
+                (1..record.timeline).filter(|one| Some(*one) != self.skipped).map(at).collect(),
+            ),
             ..Report::default()
         };
 
@@ -129,7 +133,7 @@ impl World {
                 ready.remove(&file);
                 saved.remove(&file);
             }
-            Some(Task::Save(file)) => {
+            Some(Task::Save(file) | Task::SaveSkipped(file)) => {
                 ready.remove(&file);
                 saved.insert(file);
             }
@@ -261,4 +265,17 @@ fn an_adoption_starts_with_an_empty_ledger() {
 
     world.step_without_record("b", 0);
     assert_eq!(world.nodes["b"].archiver.progress().ledger, Ledger::default());
+}
+
+#[test]
+fn a_skipped_timeline_gets_a_history_file_once() {
+    for has_library in [false, true] {
+        let mut world = World { has_library, skipped: Some(2), ..World::after_failover(1..6) };
+        world.promote("b", 3);
+        world.run(&["b"]);
+        assert!(world.archive.remove("00000002.history"));
+
+        world.run(&["a", "b"]);
+        world.assert_complete();
+    }
 }

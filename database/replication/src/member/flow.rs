@@ -1,6 +1,6 @@
 //! Judges a primary's standbys by what they acknowledge. An open connection proves nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::Link;
@@ -10,13 +10,40 @@ use crate::stopwatch::Stopwatch;
 const SILENCE_TIME: Duration = Duration::from_secs(5);
 /// Its connection is then ended at this interval, because a stuck sender keeps it from connecting again.
 const DISCONNECT_TIME: Duration = Duration::from_secs(15);
+/// A standby lags if a commit waits this long for it, which is as bad for a client as silence.
+const LAG_TIME: Duration = SILENCE_TIME;
+/// It stops lagging once it acknowledges this fast. The gap keeps a slow standby from joining and leaving in turn.
+const PROMPT_TIME: Duration = Duration::from_secs(1);
 
+#[derive(Clone, Default)]
 struct Stream {
     flushed: u64,
     is_behind: bool,
+    /// An offset that the standby has yet to acknowledge, and when the primary had written it.
+    goal: Option<(u64, Duration)>,
+    is_lagging: bool,
     /// When the standby last advanced, or had nothing to fetch.
     alive_at: Duration,
     disconnected_at: Duration,
+}
+
+impl Stream {
+    fn track_lag(&mut self, now: Duration, end: u64) {
+        if let Some((goal, since)) = self.goal {
+            if self.flushed < goal {
+                self.is_lagging |= now >= since + LAG_TIME;
+                return;
+            }
+            self.is_lagging &= now >= since + PROMPT_TIME;
+        }
+
+        if self.is_behind {
+            self.goal = Some((end, now));
+        } else {
+            self.goal = None;
+            self.is_lagging = false;
+        }
+    }
 }
 
 /// The streams of one run of the server.
@@ -26,6 +53,8 @@ pub(super) struct Flow {
     running: Stopwatch,
     /// The connected standbys that are not silent.
     pub(super) links: BTreeMap<String, Link>,
+    /// See [`Report::lagging`](crate::Report::lagging).
+    pub(super) lagging: BTreeSet<String>,
     /// See [`Report::is_blocked`](crate::Report::is_blocked).
     pub(super) is_blocked: bool,
     pub(super) committing: Stopwatch,
@@ -41,14 +70,20 @@ impl Flow {
         copies: u32,
         counts: impl Fn(&String) -> bool,
     ) {
+        self.lagging.clear();
         for (node, link) in links {
-            let new = Stream { flushed: 0, is_behind: false, alive_at: now, disconnected_at: now };
+            let new = Stream { alive_at: now, disconnected_at: now, ..Stream::default() };
             let stream = self.streams.entry(node.clone()).or_insert(new);
             if !stream.is_behind || link.flushed != stream.flushed {
                 stream.alive_at = now;
             }
             stream.flushed = link.flushed;
             stream.is_behind = link.flushed < end;
+
+            stream.track_lag(now, end);
+            if stream.is_lagging {
+                self.lagging.insert(node.clone());
+            }
         }
 
         let is_alive = |node: &String| {

@@ -1,16 +1,41 @@
 //! A database that follows a primary outside the cluster.
 //!
 //! It has no record, so no member has a score, and each streams from that primary. When the operator ends this,
-//! the data of one member is adopted like that of any other server.
+//! the data of one member is adopted like that of any other server. A database that has had a primary becomes such a
+//! follower when its record is deleted, if the operator has allowed its members to forget their copies.
 
+use std::time::Duration;
+
+use super::standby::STALL_TIME;
 use super::{Action, Member, Next, View};
-use crate::{Data, Job, Repair, Replay, Role, Server};
+use crate::{Data, Job, Local, OUTSIDE, Rejoin, Repair, Replay, Reports, Role, Server, State};
 
-/// Stands for that primary where a node is expected. It is no valid node name.
-pub const OUTSIDE: &str = "the outside primary";
+/// How long a member tries to connect to another one, and then to the outside primary again. It covers a connection
+/// timeout and a retry.
+const ATTEMPT_TIME: Duration = Duration::from_secs(3);
+
+/// The state of a member that follows. Those that have lost the outside primary exchange their log, so that any of
+/// them can be promoted.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Following {
+    /// When the stream from another member was last set up, or seen to work.
+    alive_at: Duration,
+    /// No other member is tried before this time.
+    next_attempt: Duration,
+    /// The server was stopped for a rewind, so it no longer shows the fork.
+    needs_rewind: bool,
+}
 
 impl Member {
-    pub(super) fn follow_outside(&mut self, view: View<'_>) -> Next {
+    /// Whether the stored record is one that the operator has given up.
+    pub(super) fn has_resigned(&self, local: &Local) -> bool {
+        let (Some(stored), Some(last)) = (&local.stored, self.policy.resigned_timeline) else {
+            return false;
+        };
+        self.policy.follows_outside && stored.timeline <= last && !self.progress.is_kept
+    }
+
+    pub(super) fn follow_outside(&mut self, view: View<'_>, reports: &Reports) -> Next {
         let View { now, local, .. } = view;
         self.progress.has_followed_outside = true;
 
@@ -29,18 +54,30 @@ impl Member {
             return Next::Stuck(format!("its data is no replica of {OUTSIDE}: run '{rebuild}'"));
         }
 
+        if let Some(next) = self.rewind_to_outside(view) {
+            return next;
+        }
+
+        let upstream = self.choose_source(view, reports);
         match local.server {
             Server::Down if now < self.starts.next => {
                 Next::Wait(format!("the server does not start: {}", self.starts.reason))
             }
             Server::Down => Next::Do(Action::Start(Role::Standby)),
             _ if self.wants_restart => Next::Do(Action::Stop),
-            _ if local.upstream.as_deref() != Some(OUTSIDE) => {
-                Next::Do(Action::Follow(Some(OUTSIDE.to_owned())))
+            _ if local.upstream.as_ref() != Some(&upstream) => {
+                Next::Do(Action::Follow(Some(upstream)))
             }
+            _ if upstream != OUTSIDE => Next::Wait(format!(
+                "it is not streaming from {OUTSIDE}, and fetches the latest WAL from {upstream}"
+            )),
+            _ if local.symptoms.is_paused => Next::Stuck(
+                "its replay is paused: run 'select pg_wal_replay_resume()' there".to_owned(),
+            ),
             Server::Standby { is_streaming, .. }
                 if is_streaming || local.symptoms.replay == Replay::Delayed =>
             {
+                self.standby.recovered();
                 self.reset_backoff();
                 Next::Steady
             }
@@ -49,5 +86,76 @@ impl Member {
                  '{rebuild}'"
             )),
         }
+    }
+
+    /// The next step of a rewind, if the outside primary's timeline forks before the end of this member's log.
+    fn rewind_to_outside(&mut self, view: View<'_>) -> Option<Next> {
+        let View { now, local, .. } = view;
+        let position = local.server.log().map(|log| log.position).unwrap_or_default();
+        self.standby.track_stall(view, position, 0);
+
+        let has_forked = local.symptoms.has_forked && self.standby.has_stalled_for(now, STALL_TIME);
+        if !has_forked && !self.following.needs_rewind {
+            return None;
+        }
+
+        let may_rewind = self.standby.may_retry_rewind()
+            && self.policy.rejoin != Rejoin::Copy
+            && !self.progress.is_kept
+            && !local.is_replaced;
+        let reason = self.reason_to_spare(local, true);
+        if reason.is_some() || !may_rewind {
+            self.following.needs_rewind = false;
+            return Some(self.spare(view, reason.unwrap_or("cannot be rewound")));
+        }
+
+        // The server goes on serving readers between the attempts.
+        if now < self.jobs.next {
+            return Some(Next::Wait(format!(
+                "it has WAL that {OUTSIDE} lacks, and cannot be rewound: {}; this is retried, and '{}' makes a \
+                 new copy",
+                self.jobs.reason,
+                self.rebuild_command()
+            )));
+        }
+        if local.server != Server::Down {
+            self.following.needs_rewind = true;
+            return Some(Next::Do(Action::Stop));
+        }
+        self.following.needs_rewind = false;
+        Some(Next::Do(Action::Begin(Job::Repair(Repair::Rewind, OUTSIDE.to_owned()))))
+    }
+
+    /// The outside primary, or a member that has lost it too and has received more.
+    fn choose_source(&mut self, View { now, local, .. }: View<'_>, reports: &Reports) -> String {
+        let Server::Standby { log, is_streaming, .. } = &local.server else {
+            return OUTSIDE.to_owned();
+        };
+        let Some(own) = reports.get(&self.name) else { return OUTSIDE.to_owned() };
+
+        let ahead = reports.iter().filter(|(_, other)| {
+            other.state == State::Detached
+                && other.system == own.system
+                && other.position > Some(log.position)
+                && other.continues(log.position)
+        });
+        let best = ahead.max_by_key(|(_, other)| other.position).map(|(node, _)| node);
+        let follows_member = local.upstream.as_deref().is_some_and(|node| node != OUTSIDE);
+        let Some(best) = best else { return OUTSIDE.to_owned() };
+
+        // A delayed standby is behind by intent.
+        let may_begin = !is_streaming
+            && local.upstream.is_some()
+            && now >= self.following.next_attempt
+            && self.policy.members.delay(&self.name).is_none();
+        if (follows_member && *is_streaming) || (!follows_member && may_begin) {
+            self.following.alive_at = now;
+            self.following.next_attempt = now + 2 * ATTEMPT_TIME;
+            return best.clone();
+        }
+        if follows_member && now < self.following.alive_at + ATTEMPT_TIME {
+            return best.clone();
+        }
+        OUTSIDE.to_owned()
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use super::stalls::has_sound_successor;
 use super::{Action, Member, Next, Shared, View};
 use crate::voters::{Observed, Step};
 use crate::{Durability, Job, Quorum, Record, Server};
@@ -49,7 +50,9 @@ impl Member {
 
         let Server::Primary { log, enforced, links, has_checkpoint } = &local.server else {
             let is_late = term.down_since.is_some_and(|at| now >= at + self.policy.restart_within);
-            if is_late || term.crashes.len() >= CRASHES_MAX {
+            // Without a successor, giving up would only make the same recovery begin again.
+            let can_fail_over = has_sound_successor(view, &self.policy.members, &self.name);
+            if (is_late && can_fail_over) || term.crashes.len() >= CRASHES_MAX {
                 return self.fail(format!("the server does not recover: {}", self.starts.reason));
             }
             return match local.server {
@@ -57,6 +60,10 @@ impl Member {
                     let linked = term.linked.clone();
                     self.resume(view, &written, &linked)
                 }
+                Server::Starting(_) if term.down_since.is_some() => Next::Wait(
+                    "the primary is in crash recovery: its server log shows the progress"
+                        .to_owned(),
+                ),
                 _ => Next::Wait("the primary does not answer queries".to_owned()),
             };
         };
@@ -97,8 +104,9 @@ impl Member {
         }
 
         let links = &self.flow.links;
+        let lagging = &self.flow.lagging;
         let has_job = local.job.is_some();
-        let server = Observed { flushed: log.position.offset, enforced, links, has_job };
+        let server = Observed { flushed: log.position.offset, enforced, links, lagging, has_job };
         match self.voters.step(now, &self.policy, &written, reports, &server) {
             Step::Write { quorum, is_async } => {
                 Next::Do(Action::Write(Record { serial, quorum, is_async, ..written }))
@@ -126,7 +134,7 @@ impl Member {
         }
         let is_async = self.policy.durability == Durability::Async;
         if self.policy.instances > 1 && connected == 0 {
-            let why = if is_async { "within max_lag" } else { "streaming" };
+            let why = if is_async { "within max_lag" } else { "streaming and caught up" };
             return Next::Stuck(format!("no standby is {why}, so no other node can take over"));
         }
         if connected < quorum.voters.len() {

@@ -203,6 +203,7 @@ impl Member {
         }
         if let Some((position, node)) = most_advanced
             && position > own
+            && !self.gives_up_fetch(now, record, own)
         {
             return self.catch_up(view, node, reports, own);
         }
@@ -215,6 +216,13 @@ impl Member {
             return wait_for("the server to apply its log");
         }
         Next::Do(Action::Write(self.next_timeline(now, record, reports, own)))
+    }
+
+    /// Data from an outside primary lacks the role with which members log in, until a primary has created it. They
+    /// have exchanged their log while they followed, and the operator has been told of any difference.
+    fn gives_up_fetch(&self, now: Duration, record: &Record, own: Position) -> bool {
+        let Some((position, since)) = self.promotion.catching_up else { return false };
+        record.is_from_outside() && position == own && now >= since + OPTIONAL_STALL_TIME
     }
 
     /// A member that is not needed for the election, but could show that a restarted one has lost log. An

@@ -1,11 +1,12 @@
 //! Promotion scores. A member has a score only if its promotion can succeed.
 //!
-//! Scores steer the scheduler and do not affect safety. They do not change when the primary fails, so that a
+//! Scores steer the scheduler and do not affect safety. They seldom change when the primary fails, so that a
 //! failover is not planned twice.
 
 use std::time::Duration;
 
 use super::{Member, Shared, View};
+use crate::database::LAG_MAX_BYTES;
 use crate::{Request, Role, election};
 
 /// High enough to outweigh the stickiness of resources colocated with the primary.
@@ -21,6 +22,8 @@ const LAST_RESORT: u32 = 5;
 
 /// How long a standby keeps its score while it does not stream from a running primary.
 const GRACE: Duration = Duration::from_secs(5);
+/// Without a primary, the positions no longer move, so a smaller distance between standbys counts.
+const FETCH_BYTES_MAX: u64 = 1 << 20;
 
 impl Member {
     pub(super) fn score(&self, view: View<'_>) -> Option<u32> {
@@ -86,6 +89,9 @@ impl Member {
 
         // Only final positions are compared, or the scores would change with every commit.
         let is_behind = winner.final_for.is_some() && own.final_for.is_some() && position < best;
+        // But a standby that is far behind is not chosen first, because its promotion would wait for its slow link.
+        let distance_max = if primary.is_some() { LAG_MAX_BYTES } else { FETCH_BYTES_MAX };
+        let is_behind = is_behind || best.offset.saturating_sub(position.offset) >= distance_max;
         let is_recorded = record.primary_and_voters().any(|node| *node == self.name);
         Some(if is_recorded && !is_behind { VOTER } else { BEHIND })
     }

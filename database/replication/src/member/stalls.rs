@@ -215,7 +215,7 @@ impl Member {
     }
 }
 
-fn has_sound_successor(view: View<'_>, members: &Members, own_name: &str) -> bool {
+pub(super) fn has_sound_successor(view: View<'_>, members: &Members, own_name: &str) -> bool {
     let Some(Shared { record: Some(record), reports }) = view.shared else { return false };
     let is_sound = |node: &str, report: &Report| node != own_name && !report.is_impaired;
     let may_lead = reports.iter().any(|(node, one)| is_sound(node, one) && members.may_lead(node));

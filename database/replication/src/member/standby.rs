@@ -1,14 +1,15 @@
 //! The standby role: obtains data, follows the primary, and repairs the data if following fails.
 //!
 //! Data is only rewound or replaced while the record's primary is running, and is not known to lack
-//! acknowledged commits that the data has.
+//! acknowledged commits that the data has. No timeout alone leads to a repair, and a delayed or paused standby is
+//! only repaired on an operator's order.
 
 use std::time::Duration;
 
 use super::{Action, Member, Next, Shared, View};
 use crate::election::{self, Obstacle};
 use crate::{
-    Data, Files, Job, Position, Progress, Record, Rejoin, Repair, Report, Reports, Request,
+    Data, Files, Job, Local, Position, Progress, Record, Rejoin, Repair, Report, Reports, Request,
 };
 use crate::{Replay, Role, Server, State};
 
@@ -16,8 +17,10 @@ use crate::{Replay, Role, Server, State};
 const CHECKPOINT_TIME: Duration = Duration::from_secs(20);
 /// How long the creation of a database waits for all instances to report that they have no data.
 const CENSUS_TIME: Duration = Duration::from_secs(10);
-/// How long a standby may make no progress before its server is restarted, or its data is replaced.
-const STALL_TIME: Duration = Duration::from_secs(5);
+/// How long a standby may make no progress before the member looks for the cause.
+pub(super) const STALL_TIME: Duration = Duration::from_secs(5);
+/// The refusals that show that log is unobtainable. Each follows a new search of the archive, which may fail briefly.
+const REFUSALS_MIN: u32 = 3;
 /// How long a standby's server may recover from its own log before it also gets the primary's.
 const OWN_LOG_TIME: Duration = Duration::from_secs(10);
 /// The same for a former primary, whose own log is more likely to have diverged.
@@ -39,7 +42,7 @@ pub(super) struct Standby {
     refused_starts: u32,
     pub(super) started_at: Duration,
     stall: Option<Stall>,
-    has_restarted: bool,
+    pub(super) has_restarted: bool,
     /// Until then, the preferred upstream is not used.
     detour_until: Duration,
 }
@@ -50,6 +53,8 @@ struct Stall {
     upstream_timeline: u32,
     /// When either of them last changed.
     since: Duration,
+    /// [`Symptoms::refusals`](crate::Symptoms::refusals) at that time.
+    earlier_refusals: u32,
 }
 
 impl Standby {
@@ -81,11 +86,29 @@ impl Standby {
         }
     }
 
-    fn track_stall(&mut self, view: View<'_>, position: Position, upstream_timeline: u32) {
-        let is_detached = matches!(view.local.server, Server::Standby { is_streaming: false, .. });
+    pub(super) fn may_retry_rewind(&self) -> bool {
+        self.rewinds < TRIES_MAX
+    }
+
+    /// Forgets the failures, once the server streams.
+    pub(super) fn recovered(&mut self) {
+        *self = Standby { detour_until: self.detour_until, ..Standby::default() };
+    }
+
+    pub(super) fn track_stall(
+        &mut self,
+        view: View<'_>,
+        position: Position,
+        upstream_timeline: u32,
+    ) {
+        let Local { server, symptoms, upstream, .. } = view.local;
+        let is_detached = matches!(
+            server,
+            Server::Standby { is_streaming: false, .. } | Server::Starting(Role::Standby)
+        );
         // A server only connects once it has replayed what it has.
-        let is_delayed = view.local.symptoms.replay == Replay::Delayed;
-        if !is_detached || is_delayed || view.local.upstream.is_none() {
+        let is_held_back = symptoms.replay == Replay::Delayed || symptoms.is_paused;
+        if !is_detached || is_held_back || upstream.is_none() {
             self.stall = None;
             return;
         }
@@ -94,11 +117,20 @@ impl Standby {
             stall.position == position && stall.upstream_timeline == upstream_timeline
         });
         if !is_unchanged {
-            self.stall = Some(Stall { position, upstream_timeline, since: view.now });
+            let earlier_refusals = symptoms.refusals;
+            self.stall =
+                Some(Stall { position, upstream_timeline, since: view.now, earlier_refusals });
         }
     }
 
-    fn has_stalled_for(&self, now: Duration, duration: Duration) -> bool {
+    /// Whether the server itself has shown that neither the archive nor its upstream has the log that it needs next.
+    fn lacks_log(&self, view: View<'_>) -> bool {
+        let Some(stall) = &self.stall else { return false };
+        let refusals = view.local.symptoms.refusals.saturating_sub(stall.earlier_refusals);
+        refusals >= REFUSALS_MIN && self.has_stalled_for(view.now, STALL_TIME)
+    }
+
+    pub(super) fn has_stalled_for(&self, now: Duration, duration: Duration) -> bool {
         self.stall.as_ref().is_some_and(|stall| now >= stall.since + duration)
     }
 }
@@ -145,6 +177,10 @@ impl Member {
             return self.create(view, reports);
         }
 
+        if record.is_none() && self.has_resigned(local) {
+            return Next::Do(Action::Forget);
+        }
+
         // The cluster's record was lost or reverted. A running primary would rewrite it itself.
         let primary = record.as_ref().and_then(|record| election::running_primary(record, reports));
         if let Some(own) = self.stored(local)
@@ -158,7 +194,7 @@ impl Member {
 
         match record {
             Some(record) => self.join(view, record, reports),
-            None if self.policy.follows_outside => self.follow_outside(view),
+            None if self.policy.follows_outside => self.follow_outside(view, reports),
             None => self.create(view, reports),
         }
     }
@@ -319,10 +355,18 @@ impl Member {
             Server::Standby { .. } if !local.symptoms.has_receiver => {
                 let has_followed_outside = self.progress.has_followed_outside;
                 self.progress = Progress { has_followed_outside, ..Progress::default() };
+
+                // A timeline that another member has received from outside is not one that was begun by hand.
+                let mut timeline = files.newest_timeline;
+                if has_followed_outside {
+                    let replicas =
+                        reports.values().filter(|one| one.system.as_ref() == Some(&files.system));
+                    timeline = replicas.map(|one| one.newest_timeline).fold(timeline, u32::max);
+                }
                 Next::Do(Action::Write(Record {
                     serial: 1,
                     system: files.system.clone(),
-                    timeline: files.newest_timeline,
+                    timeline,
                     primary: self.name.clone(),
                     // Any member may have received the most, so the first election waits for all.
                     is_async: has_followed_outside,
@@ -358,7 +402,7 @@ impl Member {
 
     /// Every reason to rewind or replace the data. The caller has ruled out that the data must be kept.
     fn needed_repair(&mut self, view: View<'_>, source: Source<'_>) -> Option<Repair> {
-        let View { now, local, .. } = view;
+        let local = view.local;
         let Source { record, report: primary } = source;
         if self.standby.is_condemned {
             return Some(Repair::Copy);
@@ -386,7 +430,7 @@ impl Member {
         }
 
         // A rewind would overwrite files that someone else has put there. A copy moves them aside.
-        let may_rewind = self.standby.rewinds < TRIES_MAX
+        let may_rewind = self.standby.may_retry_rewind()
             && self.policy.rejoin != Rejoin::Copy
             && !local.is_replaced;
 
@@ -397,9 +441,13 @@ impl Member {
             return Some(if may_rewind { repair } else { Repair::Copy });
         }
 
-        // The result of a repair cannot be judged before it has reached consistency.
-        if files.unfinished.is_some() {
-            return None;
+        // The result of a repair has no position before it is consistent. A new copy would lack the same log.
+        let lacks_log =
+            self.standby.lacks_log(view) && local.upstream.as_ref() == Some(&record.primary);
+        match files.unfinished {
+            Some(Repair::Rewind) if lacks_log => return Some(Repair::Copy),
+            Some(_) => return None,
+            None => {}
         }
 
         let is_position_known = local.server != Server::Starting(Role::Standby);
@@ -409,7 +457,7 @@ impl Member {
         }
 
         // The primary has recycled the log that this server needs next.
-        if self.standby.has_stalled_for(now, STALL_TIME) && position.offset < primary.oldest {
+        if lacks_log && position.offset < primary.oldest {
             return Some(Repair::Copy);
         }
         None
@@ -418,12 +466,10 @@ impl Member {
     fn repair(&mut self, view: View<'_>, source: Source<'_>, repair: Repair) -> Next {
         let View { now, local, .. } = view;
         let Source { record, report: primary } = source;
-        let has_data = local.files().is_some();
-        if self.policy.rejoin == Rejoin::Manual && has_data && !self.standby.is_condemned {
-            return Next::Stuck(format!(
-                "its data cannot follow the primary, and rejoin is 'manual': run '{}'",
-                self.rebuild_command()
-            ));
+        // The data of a database that a restore has replaced is moved aside, on that restore's order.
+        let is_replica = local.files().is_some_and(|files| files.system == record.system);
+        if let Some(reason) = self.reason_to_spare(local, is_replica) {
+            return self.spare(view, reason);
         }
 
         let is_down = local.server == Server::Down;
@@ -459,6 +505,33 @@ impl Member {
             ));
         }
         Next::Do(Action::Begin(Job::Repair(repair, record.primary.clone())))
+    }
+
+    /// Why only an operator may have this data rewound or replaced.
+    pub(super) fn reason_to_spare(&self, local: &Local, is_replica: bool) -> Option<&'static str> {
+        if self.standby.is_condemned || local.files().is_none() {
+            None
+        } else if self.policy.rejoin == Rejoin::Manual {
+            Some("rejoin is 'manual'")
+        } else if is_replica && self.policy.members.delay(&self.name).is_some() {
+            Some("is kept because the standby is delayed")
+        } else if is_replica && local.symptoms.is_paused {
+            Some("is kept because its replay is paused")
+        } else {
+            None
+        }
+    }
+
+    /// Keeps data that needs a repair readable, unless its server has rejected it.
+    pub(super) fn spare(&self, View { now, local, .. }: View<'_>, reason: &str) -> Next {
+        let may_start = now >= self.starts.next && self.standby.may_retry_start();
+        if local.server == Server::Down && may_start && self.policy.rejoin != Rejoin::Manual {
+            return Next::Do(Action::Start(Role::Standby));
+        }
+        Next::Stuck(format!(
+            "its data cannot follow the primary, and {reason}: run '{}'",
+            self.rebuild_command()
+        ))
     }
 
     pub(super) fn rebuild_command(&self) -> String {
@@ -499,7 +572,19 @@ impl Member {
         }
 
         let id = &self.policy.id;
-        match election::outlook(record, reports) {
+        let is_recovering =
+            |node: &&String| reports.get(*node).is_some_and(|one| one.state == State::Starting);
+        let outlook = election::outlook(record, reports);
+        if let Err(Obstacle::NeedsAny(nodes)) = &outlook
+            && let Some(node) = nodes.iter().find(is_recovering)
+        {
+            return Next::Wait(format!(
+                "there is no primary until the server on {node} has started: after a crash, its server log shows \
+                 the progress of the recovery"
+            ));
+        }
+
+        match outlook {
             Err(obstacle @ Obstacle::Lost(_)) => Next::Wait(format!(
                 "it cannot be promoted: {obstacle}; see 'systole database promote {id} --node {}'",
                 self.name
@@ -565,8 +650,7 @@ impl Member {
 
         match local.server {
             Server::Standby { is_streaming: true, .. } => {
-                let detour_until = self.standby.detour_until;
-                self.standby = Standby { detour_until, ..Standby::default() };
+                self.standby.recovered();
                 self.reset_backoff();
                 Next::Steady
             }

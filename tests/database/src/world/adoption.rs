@@ -1,5 +1,7 @@
 //! Databases that exist before the cluster has a record: adopted servers, and a primary outside the cluster.
 
+use std::time::Duration;
+
 use database_replication::Role;
 
 use super::World;
@@ -20,6 +22,41 @@ impl World {
     pub fn follow_outside(&mut self) {
         self.policy.follows_outside = true;
         self.outside = Some(self.existing_database());
+    }
+
+    /// Does what `database follow` does. The other site is promoted without the last `missing` entries.
+    ///
+    /// # Errors
+    /// If an invariant is violated.
+    pub fn resign(&mut self, missing: usize) -> Result<(), String> {
+        let (Some(primary), Some(record)) = (self.primary(), self.record.clone()) else {
+            return Err("there is no primary".to_owned());
+        };
+        self.configure(|policy| {
+            policy.follows_outside = true;
+            policy.resigned_timeline = Some(record.timeline);
+        });
+        self.bar_promotion(true);
+        self.run_for(Duration::from_secs(10))?;
+        self.record = None;
+        self.may_lose |= missing > 0;
+
+        let own = self.hosts[primary].disk.as_ref().ok_or("the primary has no data")?;
+        let mut other = own.prefix(own.log.len() - missing, record.system);
+        other.append(Entry { timeline: record.timeline + 1, id: self.unique() });
+        self.timelines.insert(record.timeline + 1);
+        self.outside = Some(other);
+        Ok(())
+    }
+
+    /// Does what `database promote` does to a follower.
+    pub fn stop_following(&mut self) {
+        self.configure(|policy| {
+            policy.follows_outside = false;
+            policy.resigned_timeline = None;
+            policy.adopts = true;
+        });
+        self.bar_promotion(false);
     }
 
     /// Stops that primary for good.
@@ -48,7 +85,7 @@ impl World {
 
         let id = self.unique();
         if let Some(disk) = &mut self.outside {
-            disk.append(Entry { timeline: 1, id });
+            disk.append(Entry { timeline: disk.end().timeline, id });
         }
     }
 

@@ -62,6 +62,7 @@ impl World {
         }
 
         let (is_due, id) = (self.rng.chance(300), self.unique());
+        let lacks_log = self.lacks_log_after_rewind(at);
         let horizon = self.replay_horizon(at);
         let host = &mut self.hosts[at];
         let (Some(process), Some(disk)) = (&mut host.process, &mut host.disk) else {
@@ -69,6 +70,7 @@ impl World {
         };
         match process.phase {
             Phase::Starting if disk.lacks_catalog => {}
+            Phase::Starting if lacks_log => process.refusals += 1,
             Phase::Promoting(_) if process.replay != Replay::Active => {}
             Phase::Starting if is_due && (disk.unfinished.is_none() || host.upstream.is_some()) => {
                 process.applied = disk.log.len().saturating_sub(if disk.is_dirty { 20 } else { 0 });
@@ -102,6 +104,17 @@ impl World {
         Ok(())
     }
 
+    /// Whether the upstream has recycled log that a rewound node needs.
+    fn lacks_log_after_rewind(&self, at: usize) -> bool {
+        let host = &self.hosts[at];
+        let upstream = host.upstream.as_deref().and_then(|name| self.host_named(name));
+        let (Some(disk), Some(source)) = (&host.disk, upstream.and_then(|to| self.reach(at, to)))
+        else {
+            return false;
+        };
+        disk.unfinished == Some(Repair::Rewind) && disk.rewound_to < source.oldest
+    }
+
     fn run_standby(&mut self, at: usize) -> Result<(), String> {
         let host = &self.hosts[at];
         let (Some(process), Some(disk)) = (&host.process, &host.disk) else { return Ok(()) };
@@ -116,7 +129,12 @@ impl World {
         // Each standby has its own speed, so that their positions differ.
         let (receives, applies) =
             (self.rng.below(at as u64 % 3 + 2) as usize, self.rng.below(4) as usize);
-        let source = upstream.and_then(|to| self.reach(at, to)).filter(|source| source.serves(end));
+        let reached = upstream.and_then(|to| self.reach(at, to));
+        let asked = reached.filter(|_| may_connect);
+        let is_refused = asked.is_some_and(|source| source.continues(end) && !source.serves(end));
+        let has_forked = asked
+            .is_some_and(|source| source.end().timeline > end.timeline && !source.continues(end));
+        let source = reached.filter(|source| source.serves(end));
         // A restored server has no slots for the standbys of the former database.
         let source = source.filter(|source| source.system == disk.system);
         let source = source.filter(|_| is_connected || may_connect);
@@ -131,6 +149,8 @@ impl World {
         let (Some(process), Some(disk)) = (&mut host.process, &mut host.disk) else {
             return Ok(());
         };
+        process.refusals += u32::from(is_refused);
+        process.has_forked |= has_forked;
         process.connected = upstream.filter(|_| new.is_some());
         new.into_iter().flatten().for_each(|entry| disk.append(entry));
         if process.replay == Replay::Active {
@@ -238,7 +258,10 @@ impl World {
 
     fn repair(&mut self, at: usize, repair: Repair, node: &str) -> Result<(), JobError> {
         if repair == Repair::Rewind
-            && self.host_named(node).is_some_and(|to| self.hosts[to].is_busy)
+            && self
+                .host_named(node)
+                .and_then(|to| self.hosts.get(to))
+                .is_some_and(|source| source.is_busy)
         {
             return Err(temporary("the source has no free connection"));
         }
@@ -261,6 +284,7 @@ impl World {
             }
             (Repair::Rewind, Some(disk)) => disk.rewind_from(&source),
             _ => {
+                host.was_told_to_rebuild = false;
                 host.disk =
                     Some(Disk { unfinished: Some(Repair::Copy), is_tainted: false, ..source })
             }

@@ -108,7 +108,19 @@ fn a_physical_slot_follows_its_consumer_and_a_lost_logical_slot_is_reported() {
     };
     wait_for_consumer(&old, standby);
 
-    db.must(&old, "database switchover pg");
+    // Planned work keeps the logical slot, or needs an order.
+    db.until("the slot is known", || {
+        db.ok(&old, "database switchover pg --dry-run")
+            .is_err_and(|error| error.to_string().contains("capture"))
+    });
+    for verb in ["database switchover pg".to_owned(), format!("node standby {old}")] {
+        assert!(db.must_fail(&old, &verb).contains("loses the logical slot capture"));
+    }
+    db.must(&old, "database set pg shared_buffers=64MB");
+    assert_eq!(db.wait_redundant(), old);
+    assert_eq!(db.must_sql(&old, &slot_query("capture", "count(*)")), "1");
+
+    db.must(&old, "database switchover pg --force");
     let new = db.wait_redundant();
     wait_for_consumer(&new, &new);
     wait_for_consumer(&new, &old);

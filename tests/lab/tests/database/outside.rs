@@ -6,7 +6,7 @@ use tests_lab::{CLIENT, Database, Writers};
 
 use super::{as_postgres, assert_mentions, block, client_sql, fail_over, refusal, until_sql};
 
-const PAGE: &str = include_str!("../../../../manual/src/postgresql-adoption.md");
+const PAGE: &str = include_str!("../../../../manual/src/postgresql-sites.md");
 const HEADING: &str = "Follow an outside primary";
 const DATA: &str = "/run/postgresql/outside";
 
