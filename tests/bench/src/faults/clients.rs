@@ -114,6 +114,10 @@ impl Clients {
         ensure!(lost == 0, "{lost} acknowledged rows are lost\n{}", site.logs());
         Ok(())
     }
+
+    pub(super) fn acknowledged_rows(&self) -> Vec<u64> {
+        self.database.as_ref().map(Writers::numbers).unwrap_or_default()
+    }
 }
 
 /// The periods without an answer.

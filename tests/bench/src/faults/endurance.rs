@@ -1,8 +1,10 @@
 //! One cluster under random faults and planned work, for a long time.
 //!
 //! After each event, the cluster must return to full health without help, with every acknowledged row. One node
-//! suffers no fault of its host or daemon, so that its daemon's growth shows.
+//! suffers no fault of its host or daemon, so that its daemon's growth shows. In the end, the database must still be
+//! able to vacuum, and to be restored from its archive.
 
+mod aftermath;
 mod events;
 mod growth;
 
@@ -14,6 +16,7 @@ use anyhow::ensure;
 use tests_chaos::Random;
 use tests_lab::{ArpWatch, Database};
 
+use self::aftermath::Archive;
 use self::events::Event;
 use self::growth::Sample;
 use super::clients::{Clients, Outage};
@@ -42,6 +45,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let site = Site::systole(&[])?;
+    let archive = Archive::start(&site)?;
     let clients = Clients::start(&site)?;
     let mut watches = Vec::new();
     for address in ADDRESSES {
@@ -74,7 +78,10 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
 
     print_outages(outages);
     growth::print(&samples, SAMPLE_INTERVAL);
-    growth::check(&samples)
+    growth::check(&samples)?;
+
+    aftermath::check_vacuum(&site)?;
+    archive.check_restore(&site, &clients.acknowledged_rows())
 }
 
 /// Causes an event, checks the recovery, and returns the longest outage of any service.

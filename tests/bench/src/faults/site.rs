@@ -124,6 +124,13 @@ impl Site {
         Ok(Site { manager: Manager::Patroni, active, hosts: Hosts::Patroni(cluster), _tools: None })
     }
 
+    pub(super) fn database(&self) -> anyhow::Result<&Database> {
+        match &self.hosts {
+            Hosts::Systole(database) => Ok(database),
+            _ => anyhow::bail!("only Systole's site has such a database"),
+        }
+    }
+
     /// The node that suffers the faults of a standby.
     pub(super) fn standby(&self) -> &str {
         self.another(&[&self.active])
