@@ -2,6 +2,7 @@
 
 mod generations;
 mod journal;
+mod model;
 mod parts;
 mod replicas;
 mod silence;

@@ -148,7 +148,7 @@ enum Next {
 }
 
 /// Failure count and retry backoff.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Attempts {
     failures: u32,
     next: Duration,
@@ -165,6 +165,7 @@ impl Attempts {
 }
 
 /// The state machine of one instance. Times are relative to its creation.
+#[derive(Clone)]
 pub struct Member {
     name: String,
     policy: Policy,

@@ -46,7 +46,7 @@ pub(crate) struct Observed<'a> {
     pub(crate) has_job: bool,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Voters {
     unhealthy_since: BTreeMap<String, Duration>,
     barrier: Barrier,

@@ -3,10 +3,10 @@
 use crate::server::{Disk, Entry};
 
 /// The commits that clients were told of.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Acknowledged {
     /// The log of the primary up to the last one.
-    log: Vec<Entry>,
+    pub(crate) log: Vec<Entry>,
     pub(crate) count: usize,
 }
 

@@ -10,6 +10,7 @@ use database_replication::{
 use crate::server::{Disk, Phase, Process};
 
 /// The running agent.
+#[derive(Clone)]
 pub(crate) struct Instance {
     pub(crate) member: Member,
     pub(crate) began: Duration,
@@ -28,6 +29,24 @@ pub(crate) struct Instance {
     pub(crate) number: u64,
 }
 
+impl Instance {
+    pub(crate) fn new(member: Member, now: Duration, number: u64) -> Instance {
+        Instance {
+            member,
+            began: now,
+            health: Health::Is(Role::Standby),
+            next_step: now,
+            job: None,
+            is_job_cancelled: false,
+            source_system: None,
+            probes: Vec::new(),
+            pooler_command: None,
+            has_paused: false,
+            number,
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PoolerCommand {
     Pause,
@@ -35,6 +54,7 @@ pub(crate) enum PoolerCommand {
 }
 
 /// What a restore has moved aside.
+#[derive(Clone)]
 pub(crate) struct Former {
     pub(crate) disk: Option<Disk>,
     pub(crate) is_unusable: bool,
@@ -52,7 +72,7 @@ pub(crate) struct Snapshot {
     pub(crate) record: Option<Record>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Host {
     pub(crate) name: String,
     pub(crate) is_off: bool,

@@ -8,6 +8,7 @@
 mod check;
 mod faults;
 mod host;
+pub mod model;
 mod server;
 mod world;
 

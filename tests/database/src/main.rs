@@ -4,7 +4,9 @@
 
 use std::process::ExitCode;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Parser, ValueEnum};
+use tests_database::model::{self, Bounds};
 
 /// Simulate a replicated database with random faults
 #[derive(Parser)]
@@ -21,6 +23,9 @@ struct Arguments {
     /// Print what happens
     #[arg(long)]
     trace: bool,
+    /// Check all orders of events within these bounds, instead of running seeds
+    #[arg(long, value_parser = bounds_parser(), conflicts_with_all = ["family", "from", "seeds", "trace"])]
+    model: Option<Bounds>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -33,8 +38,30 @@ enum Family {
     Restores,
 }
 
+fn bounds_parser() -> impl TypedValueParser<Value = Bounds> {
+    let names = PossibleValuesParser::new(Bounds::ALL.map(|bounds| bounds.name));
+    names.try_map(|name| Bounds::ALL.into_iter().find(|one| one.name == name).ok_or("unknown name"))
+}
+
+fn check_model(bounds: Bounds) -> ExitCode {
+    match model::check(bounds, &[]) {
+        Ok(states) => {
+            println!("{states} states, no violation");
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            println!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
 fn main() -> ExitCode {
-    let Arguments { family, from, seeds, trace } = Arguments::parse();
+    let Arguments { family, from, seeds, trace, model } = Arguments::parse();
+    if let Some(bounds) = model {
+        return check_model(bounds);
+    }
+
     let (mut failed, mut commits, mut promotions, mut repairs) = (0, 0, 0, 0);
     let (mut pauses, mut restored, mut undone) = (0, 0, 0);
     for seed in from..from.saturating_add(seeds) {

@@ -1,6 +1,7 @@
 //! The integration tests of this crate. They are one program, because each program takes time to link.
 
 mod adoption;
+mod model;
 mod random;
 mod restores;
 mod routine;

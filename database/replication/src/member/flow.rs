@@ -47,7 +47,7 @@ impl Stream {
 }
 
 /// The streams of one run of the server.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Flow {
     streams: BTreeMap<String, Stream>,
     running: Stopwatch,

@@ -6,7 +6,7 @@
 use super::{Action, Member, Next, View};
 use crate::{Job, Outcome, Record, Server};
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) enum HandBack {
     #[default]
     Unasked,

@@ -14,7 +14,7 @@ pub const DRAIN_TIME: Duration = Duration::from_secs(3);
 /// How long clients wait for a new primary.
 const HOLD_TIME: Duration = Duration::from_secs(30);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Poolers {
     /// When the wait for the requested pause ends.
     pause_until: Option<Duration>,

@@ -13,7 +13,7 @@ const CRASHES_MAX: usize = 3;
 const CRASH_WINDOW: Duration = Duration::from_secs(60);
 
 /// State of a primary for the duration of one timeline.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Term {
     crashes: VecDeque<Duration>,
     /// The standbys that were connected when the server last answered.

@@ -27,7 +27,7 @@ const BOOT_TIME: Duration = Duration::from_secs(10);
 /// How long such an election waits for members whose servers are recovering.
 const RECOVERY_TIME: Duration = Duration::from_secs(30);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Promotion {
     began: Duration,
     /// An operator accepts the loss of commits.

@@ -9,7 +9,7 @@ use crate::stopwatch::Stopwatch;
 /// The members check their profiles at different times, so a change of all of them shows as a difference for a while.
 const DIFFERENCE_TIME: Duration = Duration::from_secs(12);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Readiness {
     differing: Stopwatch,
     /// See [`Report::unready`](crate::Report::unready).

@@ -20,7 +20,7 @@ const REPEAT_WAIT: Duration = Duration::from_secs(600);
 /// How long a relieved primary has no score, so that a location preference does not bring it back.
 const ABSTAIN_TIME: Duration = Duration::from_secs(15);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Relief {
     detached: Stopwatch,
     leading: Stopwatch,

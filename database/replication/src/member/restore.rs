@@ -14,6 +14,7 @@ use crate::{Job, JobError, Local, Outcome, Record, Report, Reports, Role, Server
 const REPLACES_MAX: usize = 4;
 
 /// The latest order to restore.
+#[derive(Clone)]
 pub(super) struct Restore {
     pub(super) id: u64,
     phase: Phase,
@@ -21,6 +22,7 @@ pub(super) struct Restore {
     has_begun: bool,
 }
 
+#[derive(Clone)]
 enum Phase {
     Ordered,
     /// With the record that the restored database is to replace.

@@ -14,7 +14,7 @@ const LAG_TIME: Duration = Duration::from_secs(3);
 const RELEASE_TIME: Duration = Duration::from_millis(200);
 
 /// The symptoms of one run of the server.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Stalls {
     position: Position,
     received: u64,

@@ -30,7 +30,7 @@ const DETOUR_TIME: Duration = Duration::from_secs(60);
 /// Data is copied after this many rewinds or starts that did not succeed because of the data.
 const TRIES_MAX: u32 = 3;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Standby {
     /// An operator requested a rebuild.
     pub(super) is_condemned: bool,
@@ -48,6 +48,7 @@ pub(super) struct Standby {
 }
 
 /// A server that has an upstream, but does not stream.
+#[derive(Clone)]
 struct Stall {
     position: Position,
     upstream_timeline: u32,

@@ -84,19 +84,7 @@ impl World {
         }
         let mut member = Member::new(&host.name, self.policy.clone(), host.progress.clone());
         member.set_hands_off(Duration::ZERO, self.is_hands_off);
-        host.instance = Some(Instance {
-            member,
-            began: self.now,
-            health: Health::Is(Role::Standby),
-            next_step: self.now,
-            job: None,
-            is_job_cancelled: false,
-            source_system: None,
-            probes: Vec::new(),
-            pooler_command: None,
-            has_paused: false,
-            number,
-        });
+        host.instance = Some(Instance::new(member, self.now, number));
         // The agent's start ends with the first report.
         self.step(at);
     }
