@@ -58,7 +58,7 @@ impl Archive {
         let restore = format!(
             "cd {path}/base; touch recovery.signal
              echo \"restore_command = 'gunzip <{path}/%f.gz >%p'\" >>postgresql.auto.conf
-             pg_ctl start -D . -l ../restore.log -o '-p 5499 -c archive_mode=off' </dev/null >/dev/null
+             pg_ctl start -D . -l ../restore.log -o '-p 5499 -c archive_mode=off -c max_wal_senders=32' </dev/null >/dev/null
              while [ \"$({query} 'select pg_is_in_recovery()')\" = t ]; do sleep 1; done
              {query} 'table done'
              pg_ctl stop -D . -m immediate >/dev/null"
