@@ -22,12 +22,23 @@ pub(super) enum Syntax {
 const DESCRIPTIVE: [&str; 4] = ["_file", "-file", "-stdin", "_encryption"];
 
 /// Secrets without a name: a text that every match contains, and a pattern whose group is the secret.
-const UNNAMED: [(&str, &str); 6] = [
+const UNNAMED: [(&str, &str); 12] = [
     ("://", r"://[^/\s:]*:(\S+)@"),
     ("uthorization:", r#"uthorization: *(?:Bearer|Basic) +([^\s'"]+)"#),
     ("curl ", r#"curl (?:[^\n]{0,200}? )?(?:-u *|--user[ =])[^\s:]+:([^\s'"]+)"#),
     ("sshpass ", r#"sshpass +-p *('+[^']+'+|"[^"]+"|\S+)"#),
     ("--requirepass", r#"--requirepass[ =]+('[^']+'|"[^"]+"|\S+)"#),
+    ("--masterauth", r#"--masterauth[ =]+('[^']+'|"[^"]+"|\S+)"#),
+    // The clients that health checks run. A script is itself quoted, so a quote may also end the word.
+    ("mysql", r#"mysql[^\n;&|]{0,200}? -p((?:'\\'')?['"][^'"]+['"]|[^\s'"]+)"#),
+    ("mariadb", r#"mariadb[^\n;&|]{0,200}? -p((?:'\\'')?['"][^'"]+['"]|[^\s'"]+)"#),
+    (
+        "-cli ",
+        r#"(?:redis|valkey|keydb)-cli (?:[^\n;&|]{0,200}? )?(?:-a|--pass) +((?:'\\'')?['"][^'"]+['"]|[^\s'"]+)"#,
+    ),
+    ("mongo", r#"\bmongo(?:sh)? (?:[^\n;&|]{0,200}? )?-p +((?:'\\'')?['"][^'"]+['"]|[^\s'"]+)"#),
+    // An option of mount.cifs.
+    ("pass=", r#"[,=]pass=([^\s,'"]+)"#),
     ("PRIVATE KEY", r"(?s)BEGIN [A-Z ]*PRIVATE KEY-----(.+?)-----END"),
 ];
 
