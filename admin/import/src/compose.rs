@@ -1,7 +1,8 @@
 //! Reads a Compose file: each service becomes a bundle; see [`application_workload::application`].
 //!
 //! Compose runs all services on one host. Here they can run on several, so the reader also decides which must stay
-//! with their data (`storage`), and which must stay together to find each other (`names`).
+//! with their data (`storage`), which must stay together (`together`) to find each other (`names`) or to share files
+//! (`sharing`), and which must stay apart (`ports`).
 //!
 //! Source: the Compose Specification.
 
@@ -17,13 +18,20 @@ mod mounts;
 mod names;
 mod networks;
 mod options;
+mod others;
 mod payload;
+mod pitfalls;
+mod placement;
+mod ports;
+mod resources;
 mod service;
+mod sharing;
+mod sources;
 mod storage;
+mod together;
 mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use admin_ops::application::Source;
@@ -34,6 +42,7 @@ use application_workload::application::{self, Definition};
 use cib_model::container::APPLICATION;
 use cib_xml::Doc;
 use service::Service;
+pub use sources::compose_files;
 use variables::{Values, Variables};
 
 use super::file;
@@ -44,8 +53,6 @@ use super::yaml::{self, YamlNode};
 const NAME_MAX: usize = 128;
 /// Maximum length of both together, which is part of file names.
 const ID_MAX: usize = 200;
-/// Advice for a file that references other Compose files.
-const ONE_FILE: &str = "merge the files with 'docker compose config' and use the result";
 
 /// Options for a Compose file.
 #[derive(Default)]
@@ -57,6 +64,8 @@ pub struct Options {
     pub volumes: Option<PathBuf>,
     /// The prefix of all names; by default, as chosen by Compose.
     pub project: Option<String>,
+    /// The files that override the first one, in order; by default, the override file of one with a usual name.
+    pub overrides: Option<Vec<PathBuf>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -101,6 +110,8 @@ struct Project<'a> {
     /// The application as the cluster has it.
     previous: Definition,
     history: History,
+    /// The services of the other applications.
+    others: Vec<Service>,
 }
 
 impl Project<'_> {
@@ -145,18 +156,27 @@ pub(super) fn read(
         None => std::env::current_dir()?,
     };
     let variables = variables_of(&directory, &mut found.notes)?;
-    if variables.get("COMPOSE_FILE").is_some_and(|files| files.contains(':')) {
-        found.notes.push(format!("the other files in COMPOSE_FILE are not read; {ONE_FILE}"));
+    let overrides = match &options.overrides {
+        Some(named) => named.clone(),
+        None => {
+            if variables.get("COMPOSE_FILE").is_some_and(|files| files.contains(':')) {
+                found
+                    .notes
+                    .push("COMPOSE_FILE is ignored, because the command names a file".to_owned());
+            }
+            Vec::from_iter(sources::usual_override(file))
+        }
+    };
+    // Such a file often has the settings for development.
+    if let Some(other) = sources::usual_override(file).filter(|other| overrides == [other.clone()])
+    {
+        found.notes.push(format!(
+            "{} overrides this file; to deploy without it, use 'systole app deploy -f {}'",
+            other.display(),
+            file.display()
+        ));
     }
-    read_with(found, text, directory, variables, options)?;
-    // Compose loads an override file next to a file with a default name.
-    let is_usual = |stem: &OsStr| stem == "compose" || stem == "docker-compose";
-    let is_usual = file.file_stem().is_some_and(is_usual);
-    let others = ["override.yaml", "override.yml"].map(|end| file.with_extension(end));
-    for other in others.iter().filter(|other| is_usual && other.exists()) {
-        found.notes.push(format!("{} is not read; {ONE_FILE}", other.display()));
-    }
-    Ok(())
+    read_with(found, text, &overrides, directory, variables, options)
 }
 
 /// Environment variables, with `.env` as fallback.
@@ -175,13 +195,14 @@ fn variables_of(directory: &Path, notes: &mut Vec<String>) -> anyhow::Result<Var
 }
 
 fn project_name(
-    root: &YamlNode,
+    files: &[YamlNode],
     directory: &Path,
     variables: &Variables,
     options: &Options,
     notes: &mut Vec<String>,
 ) -> anyhow::Result<String> {
-    let written = root.get("name").and_then(|part| Some((part.line, part.text()?)));
+    let written = files.iter().rev().find_map(|root| root.get("name"));
+    let written = written.and_then(|part| Some((&part.line, part.text()?)));
     let written = written.map(|(line, text)| {
         variables.interpolate(&format!("line {line}"), text, &Values::new(), notes)
     });
@@ -201,23 +222,19 @@ fn project_name(
 fn read_with(
     found: &mut ImportState,
     text: &str,
+    overrides: &[PathBuf],
     directory: PathBuf,
     mut variables: Variables,
     options: &Options,
 ) -> anyhow::Result<()> {
     let notes = &mut found.notes;
-    let mut root = yaml::read(text, notes)?;
-    let name = project_name(&root, &directory, &variables, options, notes)?;
-    variables.known.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
-    root.replace(&mut |line, text| {
-        variables.interpolate(&format!("line {line}"), text, &Values::new(), notes)
-    })?;
-    extends::resolve(&mut root, &directory, &variables, notes)?;
-    if let Some(include) = root.get("include")
-        && options.purpose == Purpose::Deploy
-    {
-        bail!("line {}: include is not supported; {ONE_FILE}", include.line);
+    let mut files = vec![yaml::read(text, notes)?];
+    for path in overrides {
+        files.push(sources::parse(path, &variables, notes)?);
     }
+    let name = project_name(&files, &directory, &variables, options, notes)?;
+    variables.known.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
+    let root = sources::combine(files, &directory, &variables, notes)?;
 
     let cib = found.doc.clone();
     let listed = root.get("services").filter(|all| !all.entries().is_empty());
@@ -248,6 +265,7 @@ fn read_with(
             .filter(|node| !node.is_empty()),
         nodes: nodes.collect(),
         history,
+        others: others::read(&cib, &name, &ids),
         previous,
         name,
     };
@@ -256,7 +274,11 @@ fn read_with(
     let mut services = services(&project, listed, notes)?;
     service::link(&project, &mut services, notes)?;
     storage::place(&project, &mut services, &mut source)?;
-    names::connect(&mut services, notes);
+    services.iter_mut().for_each(names::publish_exposed);
+    ports::separate(&project, &mut services, notes);
+    let mut links = sharing::links(&project, &services, notes)?;
+    links.extend(names::connect(&mut services, &project.others));
+    together::arrange(&project, &mut services, links, notes);
     let definition = bundle::define(&project, &services, &mut source, notes)?;
 
     notes.extend(services.iter().flat_map(|service| &service.notes).cloned());
@@ -265,7 +287,7 @@ fn read_with(
     let mut known = BTreeSet::new();
     notes.retain(|note| known.insert(note.clone()));
 
-    found.whole(listed.line, |found| add(found, &project, &definition))?;
+    found.whole(listed.line.number, |found| add(found, &project, &definition))?;
     let is_stopped =
         |id: &&String| project.previous.get(id).is_none_or(|earlier| earlier.is_disabled());
     let services = definition.services.iter().filter(|service| !service.is_job());
@@ -332,7 +354,7 @@ fn services(
     let mut containers = 0_u32;
 
     for (name, part) in listed.entries() {
-        let line = part.line;
+        let line = &part.line;
         ensure!(
             name.len() <= NAME_MAX,
             "line {line}: the service name has more than {NAME_MAX} characters"
@@ -446,7 +468,6 @@ fn warn_skipped(root: &YamlNode) -> Vec<String> {
                     .or_default()
                     .push(format!("{service} (line {line})"));
             }
-            ["include"] => notes.push(format!("line {line}: include is ignored; {ONE_FILE}")),
             _ => notes.push(format!("line {line}: {path} is ignored")),
         }
     }

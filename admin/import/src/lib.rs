@@ -28,7 +28,7 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 
 use crate::agents::Agents;
-pub use crate::compose::{Engine, Options as ComposeOptions, Purpose};
+pub use crate::compose::{Engine, Options as ComposeOptions, Purpose, compose_files};
 pub use crate::state::ImportState;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,9 @@ impl Format {
         let creates = |line: &str| line.contains(" create ") && shell::mentions(line, "pcs");
         let defines = |line: &str| line.split_whitespace().next().is_some_and(crmsh::is_definition);
         let is_script = first.starts_with("pcs ") || text.starts_with("#!");
-        let has_services = begins_services(first) || text.lines().any(begins_services);
+        let has_services = begins_services(first)
+            || text.lines().any(begins_services)
+            || text.lines().any(|line| line.starts_with("include:"));
         if is_json || (has_services && !is_script) {
             Some(Format::Compose)
         } else if repaired.lines().any(creates) {

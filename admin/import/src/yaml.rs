@@ -5,6 +5,8 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::rc::Rc;
 
 use anyhow::{Context, bail, ensure};
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
@@ -20,12 +22,41 @@ const REPARSE_BYTES_MAX: usize = 32 << 20;
 /// Maximum nesting depth.
 const DEPTH_MAX: usize = 64;
 
+/// A place in a file, as it follows the word "line" in a message.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Line {
+    pub(super) number: usize,
+    /// `None` for the file that the user has named first.
+    file: Option<Rc<str>>,
+}
+
+impl fmt::Display for Line {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.file {
+            Some(file) => write!(f, "{} of {file}", self.number),
+            None => write!(f, "{}", self.number),
+        }
+    }
+}
+
+/// Compose's tags, which matter when a node overrides another one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Merge {
+    Extend,
+    Override,
+    Reset,
+}
+
 /// A YAML node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct YamlNode {
     /// Line of the node, or of its key.
-    pub(super) line: usize,
+    pub(super) line: Line,
     value: Value,
+    /// It takes nothing from a node that it overrides.
+    is_final: bool,
+    /// Tagged `!reset`.
+    is_reset: bool,
     is_used: Cell<bool>,
 }
 
@@ -40,8 +71,18 @@ enum Value {
 }
 
 impl YamlNode {
-    fn new(line: usize, value: Value) -> YamlNode {
-        YamlNode { line, value, is_used: Cell::new(false) }
+    fn new(number: usize, value: Value) -> YamlNode {
+        let line = Line { number, file: None };
+        YamlNode { line, value, is_final: false, is_reset: false, is_used: Cell::new(false) }
+    }
+
+    /// A node at the same place, with another value.
+    fn with(&self, value: Value) -> YamlNode {
+        YamlNode { line: self.line.clone(), ..YamlNode::new(0, value) }
+    }
+
+    pub(super) fn emptied(&self) -> YamlNode {
+        self.with(Value::Nothing)
     }
 
     pub(super) fn is_null(&self) -> bool {
@@ -139,15 +180,19 @@ impl YamlNode {
     }
 
     /// The outermost unused descendants, each with its line and key path. Excludes `x-` extensions.
-    pub(super) fn unused(&self) -> Vec<(usize, Vec<&str>)> {
+    pub(super) fn unused(&self) -> Vec<(&Line, Vec<&str>)> {
         let mut all = Vec::new();
         self.collect_unused(&mut Vec::new(), &mut all);
         all
     }
 
-    fn collect_unused<'a>(&'a self, keys: &mut Vec<&'a str>, all: &mut Vec<(usize, Vec<&'a str>)>) {
+    fn collect_unused<'a>(
+        &'a self,
+        keys: &mut Vec<&'a str>,
+        all: &mut Vec<(&'a Line, Vec<&'a str>)>,
+    ) {
         match &self.value {
-            _ if !self.is_used.get() => all.push((self.line, keys.clone())),
+            _ if !self.is_used.get() => all.push((&self.line, keys.clone())),
             Value::Map(entries) => {
                 let is_extension =
                     |key: &str, part: &YamlNode| key.starts_with("x-") && !part.is_used.get();
@@ -199,15 +244,40 @@ impl YamlNode {
         items
     }
 
-    /// Makes this a copy that nothing has read yet, and whose messages name another line.
-    pub(super) fn relocate(&mut self, line: usize) {
-        self.line = line;
-        self.is_used.set(false);
+    /// Adds an entry to a map.
+    pub(super) fn insert(&mut self, key: &str, part: YamlNode) {
+        if let Value::Map(entries) = &mut self.value {
+            entries.push((key.to_owned(), part));
+        }
+    }
+
+    /// The values of a map; none for other nodes.
+    pub(super) fn values_mut(&mut self) -> Vec<&mut YamlNode> {
+        let Value::Map(entries) = &mut self.value else { return Vec::new() };
+        entries.iter_mut().map(|(_, part)| part).collect()
+    }
+
+    /// Calls `change` for this node and its descendants.
+    fn change_all(&mut self, change: &impl Fn(&mut YamlNode)) {
+        change(self);
         match &mut self.value {
-            Value::List(items) => items.iter_mut().for_each(|item| item.relocate(line)),
-            Value::Map(entries) => entries.iter_mut().for_each(|(_, part)| part.relocate(line)),
+            Value::List(items) => items.iter_mut().for_each(|item| item.change_all(change)),
+            Value::Map(entries) => entries.iter_mut().for_each(|(_, part)| part.change_all(change)),
             Value::Nothing | Value::Text(_) => {}
         }
+    }
+
+    /// Makes this a copy that nothing has read yet, and whose messages name another line.
+    pub(super) fn relocate(&mut self, line: &Line) {
+        self.change_all(&|node| {
+            node.line = line.clone();
+            node.is_used.set(false);
+        });
+    }
+
+    /// Makes the messages about this tree name its file.
+    pub(super) fn name_file(&mut self, file: &Rc<str>) {
+        self.change_all(&|node| node.line.file = Some(file.clone()));
     }
 
     /// The bytes of memory, including descendants.
@@ -215,51 +285,93 @@ impl YamlNode {
         self.size().bytes
     }
 
-    /// Adds the settings of `base` that this node lacks. Lists are joined, unless `replaces` accepts their key.
-    pub(super) fn inherit(&mut self, mut base: YamlNode, replaces: &impl Fn(&str) -> bool) {
+    /// Keeps this node from taking anything from one that it overrides.
+    pub(super) fn make_final(&mut self) {
+        self.is_final = true;
+    }
+
+    /// Turns a scalar into a list with one item.
+    pub(super) fn make_list(&mut self) {
+        if let Value::Text(_) = self.value {
+            self.value = Value::List(vec![self.with(self.value.clone())]);
+        }
+    }
+
+    /// Gives each name without a value, in a map or a list of `NAME=VALUE`, the one that `value_of` has.
+    pub(super) fn fill_in<'a>(&mut self, value_of: impl Fn(&str) -> Option<&'a str>) {
+        self.list_to_map();
+        let Value::Map(entries) = &mut self.value else { return };
+        for (name, part) in entries.iter_mut().filter(|(_, part)| part.is_null()) {
+            if let Some(value) = value_of(name) {
+                part.value = Value::Text(value.to_owned());
+            }
+        }
+    }
+
+    /// Adds the settings of `base` that this node lacks. Lists are joined.
+    pub(super) fn inherit(&mut self, base: YamlNode) {
+        self.inherit_each(base, &YamlNode::inherit);
+    }
+
+    /// As [`YamlNode::inherit`], but `merge` combines the entries that both maps have.
+    pub(super) fn inherit_each(
+        &mut self,
+        mut base: YamlNode,
+        merge: &dyn Fn(&mut YamlNode, YamlNode),
+    ) {
+        if self.is_final || base.is_null() {
+            return;
+        }
+        if self.is_null() {
+            *self = base;
+            return;
+        }
         if self.is_map() != base.is_map() {
             self.list_to_map();
             base.list_to_map();
         }
+        if matches!(self.value, Value::List(_)) || matches!(base.value, Value::List(_)) {
+            self.make_list();
+            base.make_list();
+        }
 
         match (&mut self.value, base.value) {
             (Value::Map(own), Value::Map(inherited)) => {
+                let keys = own.iter().enumerate().map(|(at, (key, _))| (key.clone(), at));
+                let positions: BTreeMap<String, usize> = keys.collect();
                 for (key, part) in inherited {
-                    match own.iter_mut().find(|(name, _)| *name == key) {
-                        Some(_) if replaces(&key) => {}
-                        Some((_, own)) => own.inherit(part, replaces),
+                    match positions.get(&key) {
+                        Some(at) => merge(&mut own[*at].1, part),
                         None => own.push((key, part)),
                     }
                 }
+                // `!reset` removes an entry, such as a variable or a service.
+                own.retain(|(_, part)| !part.is_reset);
             }
             (Value::List(own), Value::List(mut inherited)) => {
                 inherited.retain(|item| own.iter().all(|own| own.value != item.value));
                 own.splice(0..0, inherited);
-            }
-            (Value::List(own), text @ Value::Text(_)) => {
-                own.insert(0, YamlNode::new(base.line, text))
-            }
-            (own @ Value::Text(_), Value::List(mut inherited)) => {
-                inherited.push(YamlNode::new(self.line, own.clone()));
-                *own = Value::List(inherited);
             }
             _ => {}
         }
     }
 
     /// Turns a list of `NAME=VALUE` into a map.
-    fn list_to_map(&mut self) {
+    pub(super) fn list_to_map(&mut self) {
         let Value::List(items) = &self.value else { return };
         let entry = |item: &YamlNode| {
             let Value::Text(text) = &item.value else { return None };
             Some(match text.split_once('=') {
-                Some((name, value)) => {
-                    (name.to_owned(), YamlNode::new(item.line, Value::Text(value.to_owned())))
-                }
-                None => (text.clone(), YamlNode::new(item.line, Value::Nothing)),
+                Some((name, value)) => (name.to_owned(), item.with(Value::Text(value.to_owned()))),
+                None => (text.clone(), item.emptied()),
             })
         };
-        if let Some(entries) = items.iter().map(entry).collect() {
+        if let Some(mut entries) = items.iter().map(entry).collect::<Option<Vec<_>>>() {
+            // Of several values for a name, the last one counts.
+            let mut names = BTreeSet::new();
+            entries.reverse();
+            entries.retain(|(name, _)| names.insert(name.clone()));
+            entries.reverse();
             self.value = Value::Map(entries);
         }
     }
@@ -267,11 +379,11 @@ impl YamlNode {
     /// Replaces all scalars except keys.
     pub(super) fn replace(
         &mut self,
-        with: &mut impl FnMut(usize, &str) -> anyhow::Result<String>,
+        with: &mut impl FnMut(&Line, &str) -> anyhow::Result<String>,
     ) -> anyhow::Result<()> {
         match &mut self.value {
             Value::Nothing => Ok(()),
-            Value::Text(text) => with(self.line, text).map(|new| *text = new),
+            Value::Text(text) => with(&self.line, text).map(|new| *text = new),
             Value::List(items) => items.iter_mut().try_for_each(|item| item.replace(with)),
             Value::Map(entries) => entries.iter_mut().try_for_each(|(_, part)| part.replace(with)),
         }
@@ -303,8 +415,7 @@ impl Size {
 struct OpenCollection {
     anchor: usize,
     part: YamlNode,
-    /// Tagged `!reset`.
-    is_reset: bool,
+    merge: Merge,
     /// The key whose value comes next, and its line.
     key: Option<(String, usize)>,
     /// For each key, its position in the map.
@@ -317,12 +428,12 @@ impl OpenCollection {
     fn add(
         &mut self,
         mut part: YamlNode,
-        is_reset: bool,
+        merge: Merge,
         notes: &mut Vec<String>,
     ) -> anyhow::Result<()> {
         let entries = match &mut self.part.value {
             Value::Map(entries) => entries,
-            Value::List(items) if !is_reset => {
+            Value::List(items) if merge != Merge::Reset => {
                 items.push(part);
                 return Ok(());
             }
@@ -332,7 +443,7 @@ impl OpenCollection {
             let Value::Text(key) = part.value else {
                 bail!("line {}: a key must be a string", part.line)
             };
-            self.key = Some((key, part.line));
+            self.key = Some((key, part.line.number));
             return Ok(());
         };
         let mut insert =
@@ -350,8 +461,13 @@ impl OpenCollection {
                     "line {line}: the key {key} is repeated; its earlier value is ignored"
                 ));
             }
-            part.line = line;
-            insert(key, if is_reset { YamlNode::new(line, Value::Nothing) } else { part }, true);
+            part.line.number = line;
+            part.is_final = merge != Merge::Extend;
+            part.is_reset = merge == Merge::Reset;
+            if part.is_reset {
+                part.value = Value::Nothing;
+            }
+            insert(key, part, true);
             return Ok(());
         }
         let maps = if let Value::List(maps) = part.value { maps } else { vec![part] };
@@ -420,17 +536,17 @@ fn outdented(text: &str, error: &anyhow::Error) -> Option<usize> {
     is_it.then(|| text.split_inclusive('\n').take(before).map(str::len).sum())
 }
 
-/// Warns about an application-specific tag. Returns whether it is Compose's `!reset`.
-fn is_reset(tag: Option<&Tag>, line: usize, notes: &mut Vec<String>) -> bool {
-    let Some(tag) = tag.filter(|tag| !tag.is_yaml_core_schema()) else { return false };
+/// Warns about an application-specific tag, unless it is one of Compose's.
+fn merge_of(tag: Option<&Tag>, line: usize, notes: &mut Vec<String>) -> Merge {
+    let Some(tag) = tag.filter(|tag| !tag.is_yaml_core_schema()) else { return Merge::Extend };
     match tag.suffix.as_str() {
-        // Relevant only when files are merged.
-        "override" => {}
-        "reset" => notes
-            .push(format!("line {line}: the value with the tag !reset is omitted, as in Compose")),
-        other => notes.push(format!("line {line}: the tag !{other} is ignored")),
+        "override" => Merge::Override,
+        "reset" => Merge::Reset,
+        other => {
+            notes.push(format!("line {line}: the tag !{other} is ignored"));
+            Merge::Extend
+        }
     }
-    tag.suffix == "reset"
 }
 
 /// The value of a scalar without ASCII quotes.
@@ -465,14 +581,14 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
         let too_deep =
             || format!("line {line}: lists and maps are nested more than {DEPTH_MAX} deep");
         let is_empty = matches!(&event, Event::Scalar(text, ..) if text.is_empty() || text == "~");
-        let (anchor, part, is_reset) = match &event {
+        let (anchor, part, merge) = match &event {
             Event::Scalar(..) if is_empty && open.is_empty() => continue,
             Event::SequenceStart(..) | Event::MappingStart(..) | Event::Scalar(..)
                 if root.is_some() =>
             {
                 notes.push(format!(
-                    "line {line}: the YAML documents after the first are ignored; merge them with 'docker \
-                     compose config'"
+                    "line {line}: the YAML documents after the first are ignored; give each a file of its \
+                     own, and name those with -f"
                 ));
                 break;
             }
@@ -484,7 +600,7 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
                 open.push(OpenCollection {
                     anchor: *anchor,
                     part: YamlNode::new(line, value),
-                    is_reset: is_reset(tag.as_deref(), line, notes),
+                    merge: merge_of(tag.as_deref(), line, notes),
                     key: None,
                     positions: BTreeMap::new(),
                     written: BTreeSet::new(),
@@ -493,7 +609,7 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
             }
             Event::SequenceEnd | Event::MappingEnd => {
                 let done = open.pop().context("unexpected end of a list or map")?;
-                (done.anchor, done.part, done.is_reset)
+                (done.anchor, done.part, done.merge)
             }
             Event::Scalar(text, style, anchor, tag) => {
                 total.add(line, 1, text.len() + size_of::<YamlNode>())?;
@@ -502,7 +618,7 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
                     true => plain(text, line, notes),
                     false => Value::Text(text.to_string()),
                 };
-                (*anchor, YamlNode::new(line, value), is_reset(tag.as_deref(), line, notes))
+                (*anchor, YamlNode::new(line, value), merge_of(tag.as_deref(), line, notes))
             }
             Event::Alias(anchor) => {
                 let known = anchors.get(anchor);
@@ -510,7 +626,7 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
                     known.with_context(|| format!("line {line}: an alias contains itself"))?;
                 ensure!(open.len() + size.depth <= DEPTH_MAX + 1, too_deep());
                 total.add(line, size.parts, size.bytes)?;
-                (0, part.clone(), false)
+                (0, part.clone(), Merge::Extend)
             }
             _ => continue,
         };
@@ -520,7 +636,7 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
             anchors.insert(anchor, (part.clone(), size));
         }
         match open.last_mut() {
-            Some(parent) => parent.add(part, is_reset, notes)?,
+            Some(parent) => parent.add(part, merge, notes)?,
             None => root = Some(part),
         }
     }
@@ -542,8 +658,9 @@ mod tests {
         root.get("e").unwrap().items().iter().for_each(|item| _ = item.text());
         root.get("g").unwrap().entries();
         assert_eq!(root.get("h").unwrap().flag(), None);
+        let unused = root.unused().into_iter().map(|(line, keys)| (line.number, keys));
         assert_eq!(
-            root.unused(),
+            Vec::from_iter(unused),
             [(1, vec!["a", "c"]), (2, vec!["e"]), (3, vec!["g"]), (4, vec!["h"])]
         );
     }
@@ -556,7 +673,7 @@ mod tests {
         assert_eq!(root.get("a").unwrap().get("b").unwrap().text(), Some("1:2"));
         assert!(root.get("c").unwrap().is_null() && root.get("e").is_none());
         let lines: Vec<&str> = notes.iter().map(|note| &note[5..6]).collect();
-        assert_eq!(lines, ["2", "2", "4", "4", "5", "5", "7"], "{notes:?}");
+        assert_eq!(lines, ["2", "2", "4", "5", "5", "7"], "{notes:?}");
         notes.clear();
         super::read("---\na: Bob’s\n---\n", &mut notes).unwrap();
         assert_eq!(notes, [""; 0]);
@@ -584,7 +701,10 @@ mod tests {
         let y = root.get("y").unwrap();
         assert_eq!(y.get("a").unwrap().text(), Some("2"));
         assert_eq!(y.get("b").unwrap().text(), Some(""));
-        assert_eq!((root.get("z").unwrap().line, root.get("z").unwrap().items().len()), (7, 2));
+        assert_eq!(
+            (root.get("z").unwrap().line.number, root.get("z").unwrap().items().len()),
+            (7, 2)
+        );
     }
 
     #[test]
@@ -593,7 +713,7 @@ mod tests {
         let a = root.get("a").unwrap();
         assert_eq!(a.get("b").unwrap().items().len(), 1);
         assert_eq!(a.get("c").unwrap().get("f").unwrap().text(), Some("3"));
-        assert_eq!(root.get("e").unwrap().line, 9);
+        assert_eq!(root.get("e").unwrap().line.number, 9);
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! Applications: deploys, rolls back and removes them, and describes their state. The DC makes the changes; see
 //! [`application_workload::deployment`].
 
+mod command;
 mod plan;
 mod preview;
+mod start_stop;
 mod state;
 mod values;
 
@@ -20,7 +22,9 @@ use crm_api::secret::Change;
 use crm_procedures::kinds::Work;
 use crm_procedures::{Progress, State};
 
+pub use self::command::{Command, Ended, Stream, Target, run_command};
 pub use self::plan::{Plan, Settings};
+pub use self::start_stop::{start, stop};
 pub use self::state::{
     Application, Replica, Revision, ServiceState, Volume, add_usage, list, of_bundle, show,
 };
@@ -323,7 +327,7 @@ pub fn restart(
     selected.retain(|service| !services.is_empty() || !service.is_disabled());
     if selected.is_empty() {
         return Err(ErrorKind::Refused.error(format!(
-            "no service of {name} is running; start them with 'systole app deploy'"
+            "no service of {name} is running; start them with 'systole app start {name}'"
         )));
     }
 

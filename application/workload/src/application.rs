@@ -5,13 +5,15 @@
 //! - its constraints have ids that begin with `app-`. All others belong to the operator.
 
 pub mod history;
+mod port;
 mod service;
 
 use cib_model::container::APPLICATION;
 use cib_xml::{Doc, Node};
 use serde::{Deserialize, Serialize};
 
-pub use self::service::{CONSTRAINT_PREFIX, Service, address_id, delete, host_port, parameter};
+pub use self::port::HostPort;
+pub use self::service::{CONSTRAINT_PREFIX, Service, address_id, delete, parameter};
 
 /// The services of an application, in the order in which they start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,10 +72,19 @@ impl Definition {
 
     /// The other services that publish one of a service's ports.
     pub fn port_conflicts<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a Service> {
-        let ports = service.host_ports();
-        self.services
-            .iter()
-            .filter(move |other| other.id != service.id && !other.host_ports().is_disjoint(&ports))
+        let ports = service.ports();
+        self.services.iter().filter(move |other| {
+            other.id != service.id && HostPort::common(&ports, &other.ports()).is_some()
+        })
+    }
+
+    /// Without the constraints that refer to resources which neither it nor this CIB has any longer.
+    #[must_use]
+    pub fn fitting(&self, cib: &Doc) -> Definition {
+        let exists =
+            |id: &str| self.get(id).is_some() || crm_procedures::edit::resource(cib, id).is_some();
+        let services = self.services.iter().map(|service| service.referring_only_to(exists));
+        Definition { services: services.collect() }
     }
 
     pub fn ids(&self) -> Vec<String> {

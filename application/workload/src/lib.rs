@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod application;
+pub mod command;
 pub mod deployment;
 
 use cib_xml::Doc;
@@ -16,7 +17,7 @@ use self::application::Service;
 use self::application::history::{self, History};
 pub use self::deployment::Deployment;
 
-const KINDS: &[Reader] = &[Reader::of::<Deployment>()];
+const KINDS: &[Reader] = &[Reader::of::<Deployment>(), Reader::of::<command::Command>()];
 
 pub struct Applications;
 

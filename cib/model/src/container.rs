@@ -37,6 +37,17 @@ pub const NETWORKS: &str = "networks";
 /// The volumes that the agent prepares, as JSON.
 pub const VOLUMES: &str = "volumes";
 
+/// The agent's internal action that runs a command for `systole app exec` or `run`.
+pub const COMMAND: &str = "command";
+/// The parameter of that action with its id, which consists of letters, digits and `-`.
+pub const COMMAND_ID: &str = "command_id";
+
+/// The file in which the agent leaves the output of a [`COMMAND`] for the daemon. `None` if the id is not valid.
+pub fn command_output(id: &str) -> Option<String> {
+    let is_valid = !id.is_empty() && id.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+    is_valid.then(|| format!("/run/systole-commands/{id}"))
+}
+
 /// The parameters that make a bundle use the built-in agent, apart from the values of secrets.
 pub const OF_BUNDLE: [&str; 17] = [
     APPLICATION,

@@ -1,12 +1,14 @@
 //! `systole app`: applications from Compose files.
 
+mod command;
 mod status;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use admin_import::{Format, ImportState, Purpose};
-use admin_ops::application::{self, Plan, Settings};
+use admin_ops::application::{self, Plan, Settings, Target};
+use admin_ops::transaction::Transaction;
 use admin_ops::{ErrorKind, change, update};
 use anyhow::Context;
 use cib_xml::Doc;
@@ -21,10 +23,7 @@ use crate::print_done;
 use crate::resource::logs::Selection;
 use crate::session::Session;
 
-/// The files that Compose looks for, in its order.
-const USUAL_FILES: [&str; 4] =
-    ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
-/// The time limit for each stop and each start of a restart.
+/// The time limit for each stop and each start.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Subcommand)]
@@ -33,8 +32,12 @@ pub(crate) enum Verb {
     ///
     /// Exit status: 0 deployed or already up to date, 10 changes pending (dry run), 11 declined.
     Deploy {
-        /// The Compose file; `-` for standard input (default: compose.yaml or docker-compose.yml in this directory)
+        /// The Compose file; `-` for standard input (default: those in COMPOSE_FILE, or compose.yaml or
+        /// docker-compose.yml in this directory). A file with such a name is read with its override file
         file: Option<PathBuf>,
+        /// Read exactly these Compose files; each overrides the previous ones
+        #[arg(short = 'f', long = "compose-file", value_name = "FILE", conflicts_with = "file")]
+        files: Vec<PathBuf>,
         #[command(flatten)]
         compose: Compose,
         /// Ask the registry for all images, also if their names are unchanged
@@ -65,6 +68,43 @@ pub(crate) enum Verb {
         name: String,
         /// Only these services
         services: Vec<String>,
+    },
+    /// Stop the services of an application until they are started or deployed again
+    Stop {
+        /// Name of the application
+        name: String,
+        /// Only these services
+        services: Vec<String>,
+    },
+    /// Start the stopped services of an application; jobs do not run
+    Start {
+        /// Name of the application
+        name: String,
+        /// Only these services
+        services: Vec<String>,
+    },
+    /// Run a command in the container of a service, on whichever node that is
+    ///
+    /// The command gets no input and no terminal, and may write 64 KiB. Exit status: that of the command.
+    Exec {
+        #[command(flatten)]
+        options: command::Options,
+        /// The number of the replica, from 0 (default: the first one that runs)
+        #[arg(long, value_name = "NUMBER")]
+        replica: Option<usize>,
+        /// The program and its arguments
+        #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
+        words: Vec<String>,
+    },
+    /// Run a command in a new container with the image, environment, volumes and networks of a service
+    ///
+    /// The command gets no input and no terminal, and may write 64 KiB. Exit status: that of the command.
+    Run {
+        #[command(flatten)]
+        options: command::Options,
+        /// The program and its arguments (default: the service's command)
+        #[arg(trailing_var_arg = true, value_name = "COMMAND")]
+        words: Vec<String>,
     },
     /// Return to an earlier revision, with its environment and files; jobs do not run
     Rollback {
@@ -117,9 +157,9 @@ impl Options {
 
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
     match verb {
-        Verb::Deploy { file, compose, pull, options } => {
+        Verb::Deploy { file, files, compose, pull, options } => {
             let settings = Settings { pull, ..options.settings(session) };
-            deploy(session, file, &compose, &settings, &options)
+            deploy(session, file, files, &compose, &settings, &options)
         }
         Verb::List => status::list(session),
         Verb::Status { name } => status::show(session, &name),
@@ -131,6 +171,22 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
             Ok(0)
         }
         Verb::Restart { name, services } => restart(session, &name, &services),
+        Verb::Stop { name, services } => {
+            let transaction = Transaction::new(session.consent(Duration::ZERO));
+            let ids = application::stop(session, &transaction, &name, &services, RESTART_TIMEOUT)?;
+            Ok(report(session, "stopped", "Stopped", &ids))
+        }
+        Verb::Start { name, services } => {
+            let transaction = Transaction::new(session.consent(Duration::ZERO));
+            let ids = application::start(session, &transaction, &name, &services, RESTART_TIMEOUT)?;
+            Ok(report(session, "started", "Started", &ids))
+        }
+        Verb::Exec { options, replica, words } => {
+            command::run(session, &options, Target::Replica(replica), &words)
+        }
+        Verb::Run { options, words } => {
+            command::run(session, &options, Target::NewContainer, &words)
+        }
         Verb::Rollback { name, to, options } => {
             let before = session.cib()?;
             let plan = Plan::rollback(&before, &name, to, &options.settings(session))?;
@@ -147,19 +203,28 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
 fn deploy(
     session: &mut Session,
     file: Option<PathBuf>,
+    files: Vec<PathBuf>,
     compose: &Compose,
     settings: &Settings,
     options: &Options,
 ) -> anyhow::Result<i32> {
-    let file = file.or_else(|| USUAL_FILES.iter().map(PathBuf::from).find(|path| path.exists()));
-    let file = file.ok_or_else(|| {
-        ErrorKind::Usage.error("this directory has no compose.yaml; name the Compose file")
-    })?;
+    let mut reading = compose.options(Purpose::Deploy);
+    let file = match file {
+        Some(file) => file,
+        None => {
+            let mut files = if files.is_empty() { admin_import::compose_files()? } else { files };
+            if files.is_empty() {
+                let reason = "this directory has no compose.yaml; name the Compose file";
+                return Err(ErrorKind::Usage.error(reason));
+            }
+            reading.overrides = Some(files.split_off(1));
+            files.remove(0)
+        }
+    };
 
     let before = session.cib()?;
     let found = ImportState::in_cluster(&before, session.info()?);
-    let mut found =
-        admin_import::read(found, &file, Some(Format::Compose), &compose.options(Purpose::Deploy))?;
+    let mut found = admin_import::read(found, &file, Some(Format::Compose), &reading)?;
     let imported = found.finish(Some(&before))?;
     for note in &found.notes {
         session.warn(note);
@@ -241,8 +306,12 @@ fn restart(session: &mut Session, name: &str, services: &[String]) -> anyhow::Re
     let policy = session.consent(Duration::ZERO);
     let mut on_step = |step: &str| progress!(json, "{}", single_line(step));
     let ids = application::restart(session, name, services, RESTART_TIMEOUT, policy, &mut on_step)?;
+    Ok(report(session, "restarted", "Restarted", &ids))
+}
 
+/// Prints what was done to these services, and returns the exit status.
+fn report(session: &Session, outcome: &str, verb: &str, ids: &[String]) -> i32 {
     let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
-    print_done(json, "restarted", &ids, &format!("Restarted {}.", ids.join(", ")));
-    Ok(0)
+    print_done(session.json, outcome, &ids, &format!("{verb} {}.", ids.join(", ")));
+    0
 }

@@ -57,6 +57,7 @@ impl Compose {
             engine,
             volumes: self.volumes.clone(),
             project: self.project.clone(),
+            overrides: None,
         }
     }
 }

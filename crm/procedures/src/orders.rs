@@ -4,6 +4,7 @@ use cib_model::Time;
 use cib_store::{Operation, Version};
 use cib_xml::Doc;
 use crm_api::{ProcedureOrder, Request, exit};
+use membership_base::Feature;
 
 use crate::kinds::{RawWork, Restore};
 use crate::progress::Progress;
@@ -39,6 +40,12 @@ fn parse(workloads: Workloads, json: &str) -> Result<Intent, Refusal> {
             Err((exit::DATAERR, reason.to_owned()))
         }
     }
+}
+
+/// What all members must support before an order is stored.
+pub fn feature(workloads: Workloads, order: &ProcedureOrder) -> Option<Feature> {
+    let ProcedureOrder::Begin(json) = order else { return None };
+    parse(workloads, json).ok()?.work.kind().feature()
 }
 
 /// The record with an id; `None` if it cannot be read.

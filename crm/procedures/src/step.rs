@@ -7,6 +7,7 @@ use cib_store::Operation;
 use cib_xml::Doc;
 use crm_api::Request;
 use crm_api::secret::Place;
+use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::claims::Claims;
@@ -31,6 +32,11 @@ pub trait Kind {
 
     /// Requests that the user must be allowed to make. The DC takes the steps with its own rights.
     fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure>;
+
+    /// What all members must support, for a kind that the previous release lacks.
+    fn feature(&self) -> Option<Feature> {
+        None
+    }
 
     /// Whether no step has been taken. A client must not supply the state of later ones.
     fn is_new(&self) -> bool;

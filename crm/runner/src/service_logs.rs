@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cib_model::container::{COMPLETION, JOB};
+use cib_model::container::{COMMAND, COMMAND_ID, COMPLETION, JOB, command_output};
 use cib_model::{Time, base_name};
 use common_text::{shortened, single_line};
 use crm_api::LogLine;
@@ -38,6 +38,8 @@ enum Source {
         name: String,
     },
     Unit(String),
+    /// The file with the encoded output of a command in a container.
+    Output(String),
 }
 
 #[derive(Clone)]
@@ -62,6 +64,9 @@ impl ServiceLogs {
     pub(crate) fn before(&self, operation: &Operation, secrets: &[String]) {
         if operation.action == "start" {
             self.register(operation, secrets);
+        } else if operation.action == COMMAND {
+            // A mask could only damage the encoding. Whoever may read this log may also run commands.
+            self.register(operation, &[]);
         }
     }
 
@@ -70,7 +75,7 @@ impl ServiceLogs {
         let resource = &operation.resource;
         match (&*operation.action, outcome.code) {
             ("monitor", code::OK) => self.register(operation, secrets),
-            ("stop", code::OK) => {
+            ("stop", code::OK) | (COMMAND, _) => {
                 self.services().entry(resource.clone()).and_modify(|known| known.is_stopped = true);
             }
             ("start" | "monitor" | "stop", status)
@@ -180,6 +185,10 @@ impl Source {
         };
         let is_native =
             agent.provider.as_deref() == Some(NATIVE_PROVIDER) && agent.name == "container";
+        if is_native && operation.action == COMMAND {
+            return command_output(param(COMMAND_ID)?).map(Source::Output);
+        }
+
         let runtimes = match param("runtime").unwrap_or("auto") {
             _ if agent.class == "systemd" => return Some(Source::Unit(agent.name.clone())),
             _ if bundles::has_containers(agent) => vec![agent.name.clone()],
@@ -218,6 +227,7 @@ impl Source {
                 let arguments = ["logs", "--timestamps", "--tail", &count, name];
                 runtimes.iter().map(|runtime| command(runtime, &arguments)).collect()
             }
+            Source::Output(path) => vec![command("tail", &["-n", &count, path])],
             Source::Unit(unit) => {
                 let format = "--output=short-iso-precise";
                 vec![command(

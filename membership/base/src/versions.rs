@@ -38,6 +38,8 @@ features! {
     WATCHDOG_ANNOUNCEMENTS since 14;
     /// Fallback: a request to report or test the members' watchdogs is refused.
     WATCHDOG_SURVEY since 14;
+    /// Fallback: an order to run a command in a container is refused.
+    CONTAINER_COMMANDS since 14;
 }
 
 /// An inclusive range of supported protocol versions.

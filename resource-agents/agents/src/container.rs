@@ -9,6 +9,7 @@ pub(crate) mod image;
 mod login;
 mod metadata;
 mod networks;
+mod one_off;
 mod payload;
 mod ports;
 mod runtime;
@@ -40,6 +41,9 @@ const SERVER: &str = "server";
 pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     if action == image::PULL {
         return image::pull(context);
+    }
+    if action == cib_model::container::COMMAND {
+        return one_off::run(context);
     }
     if matches!(action, "monitor" | "stop") {
         return match (Config::for_existing(context), action) {

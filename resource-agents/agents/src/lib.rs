@@ -61,7 +61,7 @@ const AGENTS: &[Agent] = &[
     Agent { metadata: &vip::METADATA, internal: &[CHECK], act: vip::act },
     Agent {
         metadata: &container::METADATA,
-        internal: &[container::image::PULL, CHECK],
+        internal: &[container::image::PULL, CHECK, cib_model::container::COMMAND],
         act: container::act,
     },
     Agent { metadata: &dummy::METADATA, internal: &[], act: dummy::act },

@@ -199,6 +199,12 @@ impl Shop {
         format!("global\n    maxconn 400\n{}", block(PAGE, "haproxy", 0))
     }
 
+    /// The manual's Compose file with HAProxy as a service.
+    pub fn balanced_compose_file() -> String {
+        let text = block(PAGE, "yaml", 1).replace("registry.example.org", Shop::REGISTRY);
+        text.replace("haproxy:3.2", &format!("{}/haproxy:3.2", Shop::REGISTRY))
+    }
+
     /// Starts HAProxy, and waits until it passes requests on.
     pub fn start_balancer(&self, settings: &str) -> anyhow::Result<()> {
         self.write(CLIENT, "/run/haproxy.cfg", settings)?;

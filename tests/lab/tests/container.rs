@@ -3,7 +3,9 @@
 
 mod applications;
 mod compose;
+mod daily_work;
 mod logs;
+mod neighbours;
 mod updates;
 
 use std::net::{Ipv4Addr, SocketAddr};

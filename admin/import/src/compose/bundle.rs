@@ -1,11 +1,9 @@
 //! Writes the bundle, the address and the constraints of each service.
 
-use std::collections::BTreeSet;
-
 use admin_ops::application::{Source, stored_secret};
 use admin_ops::edit::xml_id;
 use anyhow::Context;
-use application_workload::application::{CONSTRAINT_PREFIX, Definition, address_id, host_port};
+use application_workload::application::{CONSTRAINT_PREFIX, Definition, address_id};
 use cib_model::container::{
     APPLICATION, COMPLETION, DRAIN_PERIOD, INTERVAL, JOB, MAY_COMPLETE, MAY_COMPLETE_EARLY,
     NETWORKS, REGISTRY_CREDENTIALS, START_TIMEOUT, STOP_TIMEOUT, TIMEOUT, VOLUMES,
@@ -58,7 +56,6 @@ pub(super) fn define(
 
         writer.bundle(service, &image, &parameters);
         writer.address(service);
-        writer.separate_ports(service, services);
         writer.constraints(service);
     }
     Ok(Definition::of(&writer.cib, &project.name, &[]))
@@ -223,18 +220,20 @@ impl Writer<'_> {
         self.parameters(bundle, id, parameters, earlier);
 
         let replicas = service.replicas.to_string();
-        let can_share_node =
-            service.ports.is_empty() && service.network_mode.as_deref() != Some("host");
-        let nodes = u32::try_from(self.project.nodes.len()).unwrap_or(u32::MAX);
-        let per_host = if can_share_node && (1..service.replicas).contains(&nodes) {
-            replicas.as_str()
-        } else {
-            ""
+        let nodes = service.allowed_nodes(self.project).map_or(0, |nodes| nodes.len());
+        let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
+        let must_share = service.is_gathered || (1..service.replicas).contains(&nodes);
+        let per_host = match service.placement.per_node {
+            _ if !service.can_share_node() => String::new(),
+            Some(1) => String::new(),
+            Some(most) => most.to_string(),
+            None if must_share => replicas.clone(),
+            None => String::new(),
         };
         let settings = [
             ("image", image),
             ("replicas", &replicas),
-            ("replicas-per-host", per_host),
+            ("replicas-per-host", &per_host),
             ("network", service.network_mode.as_deref().unwrap_or_default()),
             ("options", &joined(&options)),
             ("run-command", &joined(&service.command)),
@@ -405,6 +404,14 @@ impl Writer<'_> {
         for other in &service.stays_with {
             self.colocate(id, other, TOGETHER);
         }
+        for other in &service.avoids {
+            self.colocate(id, other, "-INFINITY");
+        }
+        for needed in &service.prerequisites {
+            let action = if needed.is_promoted { "promote" } else { "" };
+            self.order_without_restart(&needed.id, action, id);
+        }
+        self.placement(service);
 
         // Of two orders between the same services, the first is kept.
         let mut needs: Vec<&Need> = service.needs.iter().collect();
@@ -414,7 +421,7 @@ impl Writer<'_> {
             if need.restarts {
                 self.order(&first, id, "Mandatory");
             } else if need.blocks_start() {
-                self.order_without_restart(&first, id);
+                self.order_without_restart(&first, "", id);
             } else {
                 self.order(&first, id, "Optional");
             }
@@ -440,16 +447,26 @@ impl Writer<'_> {
         }
     }
 
-    /// Services with their own addresses can have the same port, but each publishes it on the whole host.
-    fn separate_ports(&mut self, service: &Service, all: &[Service]) {
-        let ports_of = |one: &Service| {
-            BTreeSet::from_iter(one.ports.iter().filter_map(|port| host_port(port)))
-        };
-        let ports = ports_of(service);
-        for other in
-            all.iter().filter(|other| other.id < service.id && !ports_of(other).is_disjoint(&ports))
-        {
-            self.colocate(&service.id, &other.id, "-INFINITY");
+    /// Bans the nodes that fail one of the service's conditions.
+    fn placement(&mut self, service: &Service) {
+        let conditions = &service.placement.conditions;
+        if conditions.is_empty() {
+            return;
+        }
+
+        let own = format!("{CONSTRAINT_PREFIX}{}.placement", service.id);
+        let location =
+            self.add("constraints", "rsc_location", &[("id", &own), ("rsc", &service.id)]);
+        let rule = [("id", &*format!("{own}.rule")), ("score", "-INFINITY"), ("boolean-op", "or")];
+        let rule = self.append(location, "rule", &rule);
+        for (number, condition) in conditions.iter().enumerate() {
+            let test = [
+                ("id", &*format!("{own}.{number}")),
+                ("attribute", &condition.attribute),
+                ("operation", if condition.must_equal { "ne" } else { "eq" }),
+                ("value", &condition.value),
+            ];
+            self.append(rule, "expression", &test);
         }
     }
 
@@ -464,8 +481,8 @@ impl Writer<'_> {
         }
     }
 
-    /// `then` cannot start without `first`, but goes on running without it.
-    fn order_without_restart(&mut self, first: &str, then: &str) {
+    /// `then` cannot start without `first`, but goes on running without it. An empty `action` is the start.
+    fn order_without_restart(&mut self, first: &str, action: &str, then: &str) {
         let id = format!("{CONSTRAINT_PREFIX}{then}.after.{first}");
         if self.cib.root().find_id(&id).is_some() {
             return;
@@ -473,7 +490,14 @@ impl Writer<'_> {
         self.add(
             "constraints",
             "rsc_order",
-            &[("id", &id), ("first", first), ("then", then), ("symmetrical", "false")],
+            &[
+                ("id", &id),
+                ("first", first),
+                ("first-action", action),
+                ("then", then),
+                ("then-action", if action.is_empty() { "" } else { "start" }),
+                ("symmetrical", "false"),
+            ],
         );
 
         let stops = [

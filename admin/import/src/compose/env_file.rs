@@ -33,6 +33,16 @@ pub(super) fn parse(
         let (name, written, after) = statement(begin).with_context(|| place.clone())?;
         line += begin[..begin.len() - after.len()].matches('\n').count();
         rest = after;
+        let after_name = begin.split_once(['=', ':']).map_or("", |(_, after)| after);
+        if matches!(&written, RawValue::Template(text) if text.starts_with('#'))
+            && after_name.starts_with([' ', '\t'])
+            && after_name.trim_start().starts_with('#')
+        {
+            notes.push(format!(
+                "{place}: as in Compose, what looks like a comment is the value of {name}; for an empty value, \
+                 write {name}=\"\""
+            ));
+        }
         let value = match written {
             RawValue::Nothing => variables.get(name).map(str::to_owned),
             RawValue::Literal(text) => Some(text),
@@ -81,7 +91,8 @@ fn statement(text: &str) -> anyhow::Result<(&str, RawValue, &str)> {
         value.trim_start_matches(is_blank).chars().next().filter(|c| matches!(c, '"' | '\''))
     else {
         let (value, rest) = end_of_line(value);
-        let value = value.split(" #").next().unwrap_or_default().trim();
+        let value =
+            value.trim_start_matches(is_blank).split(" #").next().unwrap_or_default().trim();
         return Ok((name, RawValue::Template(value.to_owned()), rest));
     };
     let quoted = &value.trim_start_matches(is_blank)[1..];
@@ -127,7 +138,8 @@ mod tests {
             ("export A=3 # stable", "A:3"),
             ("A = \"a # b\" # c", "A:a # b"),
             ("A=a#b", "A:a#b"),
-            ("A= # none", "A:"),
+            ("A=  # none # b", "A:# none"),
+            ("A=\"\" # none", "A:"),
             ("A: b:c", "A:b:c"),
             ("A=${ROOT}/db", "A:/mnt/db"),
             ("A=\"${ROOT}\\$ROOT$$\"", "A:/mnt$ROOT$"),

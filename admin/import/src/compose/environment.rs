@@ -11,7 +11,7 @@ use super::service::Service;
 use super::variables::Values;
 use super::{Fatal, Project, env_file};
 use crate::file;
-use crate::yaml::YamlNode;
+use crate::yaml::{Line, YamlNode};
 
 impl Service {
     pub(super) fn read_environment(
@@ -29,13 +29,13 @@ impl Service {
             let inherited = || Some((text.as_str(), project.variables.get(&text)?));
             if let Some((name, value)) = text.split_once('=').or_else(inherited) {
                 project.variables.charge_bytes(value.len()).map_err(Fatal)?;
-                self.set_variable(item.line, name, value)?;
+                self.set_variable(&item.line, name, value)?;
             }
         }
         Ok(())
     }
 
-    fn set_variable(&mut self, line: usize, name: &str, value: &str) -> anyhow::Result<()> {
+    fn set_variable(&mut self, line: &Line, name: &str, value: &str) -> anyhow::Result<()> {
         // The engines would read these names as comments or patterns, or reject them.
         let is_name = !name.is_empty()
             && !name.starts_with('#')
@@ -86,7 +86,7 @@ impl Service {
                 .map_err(Fatal)?
         };
         for (name, value) in values {
-            self.set_variable(item.line, &name, &value)?;
+            self.set_variable(&item.line, &name, &value)?;
         }
         Ok(())
     }

@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 
 use super::mounts::absolute;
-use super::variables::{Values, Variables};
-use crate::file;
-use crate::yaml::{self, YamlNode};
+use super::sources;
+use super::variables::Variables;
+use crate::yaml::YamlNode;
 
 const DEPTH_MAX: usize = 10;
 /// The lists that a service replaces instead of extending them.
-const REPLACED: [&str; 3] = ["command", "entrypoint", "test"];
+const REPLACED: [&str; 2] = ["command", "entrypoint"];
+/// The lists that can be written as a single value.
+const JOINED: [&str; 5] = ["dns", "dns_opt", "dns_search", "env_file", "tmpfs"];
 
 struct Resolver<'a> {
     variables: &'a Variables,
@@ -75,34 +77,40 @@ impl Resolver<'_> {
         if base_directory != directory {
             rebase(&mut base, base_directory, directory)?;
         }
-        base.relocate(extends.line);
-        service.inherit(base, &|key| REPLACED.contains(&key));
+        base.relocate(&extends.line);
+        inherit_service(service, base);
         Ok(())
     }
 
     fn services_in(&mut self, path: &Path) -> anyhow::Result<YamlNode> {
-        let shown = path.display();
-        let text = file::read(path)?;
-        self.variables.charge_bytes(text.len())?;
-
-        let mut notes = Vec::new();
-        let mut root = yaml::read(&text, &mut notes).with_context(|| shown.to_string())?;
-        self.notes.extend(notes.iter().map(|note| format!("{shown}, {note}")));
-        root.replace(&mut |line, text| {
-            self.variables.interpolate(
-                &format!("{shown}, line {line}"),
-                text,
-                &Values::new(),
-                self.notes,
-            )
-        })?;
-        root.take("services").with_context(|| format!("{shown} defines no services"))
+        let mut root = sources::parse(path, self.variables, self.notes)?;
+        sources::interpolate(&mut root, self.variables, self.notes)?;
+        root.take("services").with_context(|| format!("{} defines no services", path.display()))
     }
+}
+
+/// Adds the settings of `base` that a service does not override.
+pub(super) fn inherit_service(service: &mut YamlNode, base: YamlNode) {
+    for key in REPLACED {
+        service.get_mut(key).into_iter().for_each(YamlNode::make_final);
+    }
+    for key in JOINED {
+        service.get_mut(key).into_iter().for_each(YamlNode::make_list);
+    }
+    let test = service.get_mut("healthcheck").and_then(|check| check.get_mut("test"));
+    test.into_iter().for_each(YamlNode::make_final);
+
+    // A name without a value takes that of the deployment's environment, and not the inherited one.
+    if let Some(environment) = service.get_mut("environment") {
+        environment.list_to_map();
+        environment.values_mut().into_iter().for_each(YamlNode::make_final);
+    }
+    service.inherit(base);
 }
 
 /// Makes the paths of a service, which are relative to the directory `from`, relative to `to`. They stay relative,
 /// because that marks them as files of the application.
-fn rebase(service: &mut YamlNode, from: &Path, to: &Path) -> anyhow::Result<()> {
+pub(super) fn rebase(service: &mut YamlNode, from: &Path, to: &Path) -> anyhow::Result<()> {
     let common =
         from.components().zip(to.components()).take_while(|(one, other)| one == other).count();
     let mut way = PathBuf::from(".");
@@ -111,12 +119,14 @@ fn rebase(service: &mut YamlNode, from: &Path, to: &Path) -> anyhow::Result<()> 
 
     for (setting, key) in [("env_file", "path"), ("volumes", "source")] {
         for item in service.get_mut(setting).map(YamlNode::items_mut).unwrap_or_default() {
+            let is_path = setting == "env_file"
+                || item.get_mut("type").is_some_and(|kind| kind.peek() == Some("bind"));
             let Some(path) = (if item.is_map() { item.get_mut(key) } else { Some(item) }) else {
                 continue;
             };
             path.replace(&mut |_, text| {
-                let is_relative = text.starts_with('.')
-                    || (setting == "env_file" && !text.starts_with(['/', '~']));
+                let is_relative =
+                    text.starts_with('.') || (is_path && !text.starts_with(['/', '~']));
                 Ok(if is_relative { format!("{}/{text}", way.display()) } else { text.to_owned() })
             })?;
         }

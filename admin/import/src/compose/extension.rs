@@ -7,11 +7,12 @@ use anyhow::{Context, bail, ensure};
 
 use super::Project;
 use super::health::seconds;
-use crate::yaml::YamlNode;
+use crate::yaml::{Line, YamlNode};
 
 const KEY: &str = "x-systole";
-const OF_SERVICE: [&str; 8] = [
+const OF_SERVICE: [&str; 9] = [
     "address",
+    "depends_on",
     "interface",
     "nodes",
     "job",
@@ -27,6 +28,8 @@ pub(super) struct OfService {
     pub(super) address: Option<Address>,
     /// The only nodes that it may run on.
     pub(super) nodes: Vec<String>,
+    /// The ids of the resources that it needs.
+    pub(super) resources: Vec<String>,
     pub(super) is_job: bool,
     pub(super) start_timeout_s: Option<u64>,
     pub(super) drain_period_s: Option<u64>,
@@ -116,27 +119,42 @@ impl<'a> Settings<'a> {
             let node = item
                 .text()
                 .with_context(|| format!("line {}: {KEY}.{key} must name nodes", item.line))?;
-            let is_remote = cib_model::section(project.cib.root(), "resources")
-                .is_some_and(|all| all.find_id(node).is_some());
-            let mut listed = cib_model::node_names(project.cib.root());
-            ensure!(
-                project.nodes.is_empty()
-                    || is_remote
-                    || project.nodes.iter().any(|known| known == node)
-                    || listed.any(|(_, known)| known == node),
-                "line {}: the node {node} does not exist; the cluster nodes are {}",
-                item.line,
-                project.nodes.join(", ")
-            );
+            ensure_node(project, &item.line, node)?;
             nodes.push(node.to_owned());
         }
         Ok(nodes)
     }
+
+    fn resources(&self) -> anyhow::Result<Vec<String>> {
+        let items = self.0.and_then(|all| all.get("depends_on")).map(YamlNode::items);
+        let id = |item: &YamlNode| {
+            let id = item.text().filter(|id| admin_ops::edit::xml_id(id) == *id);
+            let problem =
+                || format!("line {}: {KEY}.depends_on must list ids of resources", item.line);
+            id.map(str::to_owned).with_context(problem)
+        };
+        items.unwrap_or_default().iter().map(id).collect()
+    }
+}
+
+pub(super) fn ensure_node(project: &Project<'_>, line: &Line, node: &str) -> anyhow::Result<()> {
+    let is_remote = cib_model::section(project.cib.root(), "resources")
+        .is_some_and(|all| all.find_id(node).is_some());
+    let mut listed = cib_model::node_names(project.cib.root());
+    ensure!(
+        project.nodes.is_empty()
+            || is_remote
+            || project.nodes.iter().any(|known| known == node)
+            || listed.any(|(_, known)| known == node),
+        "line {line}: the node {node} does not exist; the cluster nodes are {}",
+        project.nodes.join(", ")
+    );
+    Ok(())
 }
 
 pub(super) fn of_service(project: &Project<'_>, service: &YamlNode) -> anyhow::Result<OfService> {
     let settings = Settings::of(service, &OF_SERVICE)?;
-    let line = settings.0.map_or(0, |part| part.line);
+    let line = &settings.0.unwrap_or(service).line;
 
     let interface = settings.text("interface", "eth0")?;
     let address = settings.parsed("address", "10.0.0.100 or 10.0.0.100/24", |text| {
@@ -153,6 +171,7 @@ pub(super) fn of_service(project: &Project<'_>, service: &YamlNode) -> anyhow::R
     Ok(OfService {
         address,
         nodes: settings.nodes(project, "nodes")?,
+        resources: settings.resources()?,
         is_job: settings.flag("job")?,
         start_timeout_s: settings
             .parsed("start_timeout", "10m", |text| seconds(text).filter(|seconds| *seconds > 0))?,
@@ -166,7 +185,7 @@ pub(super) fn of_service(project: &Project<'_>, service: &YamlNode) -> anyhow::R
 /// `volume` is a top-level volume, or a mount in the long syntax.
 pub(super) fn of_volume(project: &Project<'_>, volume: &YamlNode) -> anyhow::Result<OfVolume> {
     let settings = Settings::of(volume, &OF_VOLUME)?;
-    let line = settings.0.map_or(0, |part| part.line);
+    let line = &settings.0.unwrap_or(volume).line;
 
     let mut homes: Vec<Home> =
         settings.nodes(project, "node")?.into_iter().map(Home::Node).collect();

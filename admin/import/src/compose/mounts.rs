@@ -8,11 +8,11 @@ use super::extension::{self, OfVolume};
 use super::options::{is_true, text};
 use super::service::Service;
 use super::{Fatal, Project};
-use crate::yaml::YamlNode;
+use crate::yaml::{Line, YamlNode};
 
 #[derive(Clone, Debug)]
 pub(super) struct Mount {
-    pub(super) line: usize,
+    pub(super) line: Line,
     pub(super) origin: Origin,
     pub(super) target: String,
     pub(super) options: Vec<String>,
@@ -77,7 +77,7 @@ impl Service {
     ) -> anyhow::Result<()> {
         for item in service.get("volumes").map(YamlNode::items).unwrap_or_default() {
             let mut mount = match item.text() {
-                Some(text) => short_form(project, item.line, text)?,
+                Some(text) => short_form(project, item.line.clone(), text)?,
                 None if text(item, "type") == Some("tmpfs") => {
                     self.options.push(tmpfs(item));
                     continue;
@@ -85,7 +85,7 @@ impl Service {
                 None => long_form(project, item)?,
             };
 
-            let line = mount.line;
+            let line = &mount.line;
             ensure!(
                 mount.target.starts_with('/'),
                 "line {line}: the target '{}' is not an absolute path",
@@ -114,7 +114,7 @@ impl Service {
 }
 
 /// `[SOURCE:]TARGET[:OPTIONS]`.
-fn short_form(project: &Project<'_>, line: usize, text: &str) -> anyhow::Result<Mount> {
+fn short_form(project: &Project<'_>, line: Line, text: &str) -> anyhow::Result<Mount> {
     let (source, target, options) = match text.split(':').collect::<Vec<_>>()[..] {
         [target] => (None, target, ""),
         [source, target] => (Some(source), target, ""),
@@ -138,7 +138,7 @@ fn short_form(project: &Project<'_>, line: usize, text: &str) -> anyhow::Result<
 }
 
 fn long_form(project: &Project<'_>, item: &YamlNode) -> anyhow::Result<Mount> {
-    let line = item.line;
+    let line = item.line.clone();
     let kind = text(item, "type").unwrap_or("volume");
     ensure!(
         ["bind", "volume"].contains(&kind),

@@ -8,16 +8,21 @@ use resource_agents_agents::container_spec::{Network, Payload, Volume};
 use super::extension::{self, OfService};
 use super::mounts::Mount;
 use super::options::{self, is_true, pairs, text, texts};
+use super::placement::Placement;
+use super::resources::{self, Prerequisite};
+use super::sharing::Use;
 use super::{Fatal, Project, health};
 use crate::words::{Dialect, split};
-use crate::yaml::YamlNode;
+use crate::yaml::{Line, YamlNode};
 
 #[derive(Default)]
 pub(super) struct Service {
     pub(super) name: String,
     /// The id of its bundle.
     pub(super) id: String,
-    pub(super) line: usize,
+    pub(super) line: Line,
+    /// It belongs to another application.
+    pub(super) is_foreign: bool,
     pub(super) image: String,
     /// The image is built from local files.
     pub(super) is_built: bool,
@@ -40,6 +45,8 @@ pub(super) struct Service {
     /// The contents of its secrets.
     pub(super) secrets: Vec<String>,
     pub(super) needs: Vec<Need>,
+    pub(super) prerequisites: Vec<Prerequisite>,
+    pub(super) placement: Placement,
     pub(super) health: Option<health::Check>,
     pub(super) ending: Ending,
     pub(super) grace_period_s: Option<u64>,
@@ -47,11 +54,15 @@ pub(super) struct Service {
     /// Set by `storage`: the mounts as `[source, target, options]`, and what the agent prepares for them.
     pub(super) binds: Vec<[String; 3]>,
     pub(super) volumes: Vec<Volume>,
+    pub(super) uses: Vec<Use>,
     /// Set by `storage`: the resources that hold its data, and whether it has data on one node.
     pub(super) storage: BTreeSet<String>,
     pub(super) is_pinned: bool,
-    /// Set by `names`: the services on whose node it should run.
+    /// Set by `together`: the services on whose node it should run, and whether all its replicas do so.
     pub(super) stays_with: BTreeSet<String>,
+    pub(super) is_gathered: bool,
+    /// Set by `ports`: the services whose nodes it must leave to them.
+    pub(super) avoids: BTreeSet<String>,
     /// Warnings about differences from Compose.
     pub(super) notes: Vec<String>,
 }
@@ -106,7 +117,7 @@ enum Condition {
 
 /// Parses a command: a list, or a string with quotes. No shell is involved, so `#` and `;` are not special.
 fn command(part: Option<&YamlNode>) -> anyhow::Result<Vec<String>> {
-    match part.and_then(|part| Some((part.line, part.text()?))) {
+    match part.and_then(|part| Some((&part.line, part.text()?))) {
         Some((line, text)) => split(text, Dialect::Plain).with_context(|| format!("line {line}")),
         None => Ok(texts(part)),
     }
@@ -209,7 +220,7 @@ impl Service {
         let mut service = Service {
             name: name.to_owned(),
             id: project.id(name),
-            line: part.line,
+            line: part.line.clone(),
             image: image.to_owned(),
             pull: pull_policy(part, image),
             replicas: replicas(project, part)?,
@@ -233,6 +244,10 @@ impl Service {
         service.read_mounts(project, part)?;
         service.read_files(project, part)?;
         service.read_ending(part)?;
+        service.read_placement(project, part).map_err(Fatal)?;
+        service.read_prerequisites(project).map_err(Fatal)?;
+        service.warn_of_templates();
+        service.warn_of_passwords(project);
 
         if let Some(build) = part.get("build").filter(|build| !build.is_null()) {
             build.accept();
@@ -292,8 +307,17 @@ impl Service {
             } else {
                 // Compose would pick a random port of the host, which would change with each failover.
                 self.ports.push(format!("{}:{port}", port.split('/').next().unwrap_or(port)));
+                self.notes.push(format!(
+                    "line {}: the port {port} of {} is open to the network under that number, where Compose would \
+                     choose a random one; use expose if only other services need it",
+                    part.line, self.name
+                ));
             }
         }
+
+        // A file and its override may write the same port differently.
+        let mut known = BTreeSet::new();
+        self.ports.retain(|port| known.insert(port.clone()));
     }
 
     fn read_ending(&mut self, part: &YamlNode) -> anyhow::Result<()> {
@@ -341,6 +365,15 @@ impl Service {
     pub(super) fn is_single(&self) -> bool {
         self.replicas == 1
     }
+
+    pub(super) fn is_on_host(&self) -> bool {
+        self.network_mode.as_deref() == Some("host")
+    }
+
+    /// Whether several of its replicas can run on one node.
+    pub(super) fn can_share_node(&self) -> bool {
+        self.ports.is_empty() && !self.is_on_host()
+    }
 }
 
 fn long_port(part: &YamlNode) -> String {
@@ -384,6 +417,12 @@ pub(super) fn link(
                         need.service
                     ));
                 }
+                None if resources::find(project, &need.service).is_some() => bail!(
+                    "line {}: {name} depends on {}, which the file does not define; to wait for the resource with \
+                     that id, name it in x-systole.depends_on",
+                    services[at].line,
+                    need.service
+                ),
                 None => bail!(
                     "line {}: {name} depends on {}, which the file does not define",
                     services[at].line,

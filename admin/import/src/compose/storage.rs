@@ -17,7 +17,8 @@ use super::mounts::{Mount, Origin};
 use super::networks::external_name;
 use super::options::text;
 use super::service::{Service, as_options};
-use super::{Engine, Project, Purpose, files};
+use super::sharing::Use;
+use super::{Engine, Project, Purpose, files, others};
 use crate::yaml::YamlNode;
 
 /// Paths that describe a host or lead to its services. Every node has its own.
@@ -53,6 +54,14 @@ struct Data {
     home: Option<Home>,
 }
 
+/// What decides the node of a service's data.
+struct Nodes {
+    /// Where the data of its earlier mounts is.
+    of_data: Option<String>,
+    /// See [`node_of_peers`].
+    of_peers: Option<String>,
+}
+
 pub(super) fn place(
     project: &Project<'_>,
     services: &mut [Service],
@@ -67,8 +76,10 @@ pub(super) fn place(
         })
         .collect();
 
+    let node_of_peers = node_of_peers(project, services);
+
     for service in services {
-        let mut node_of_data: Option<String> = None;
+        let mut nodes = Nodes { of_data: None, of_peers: node_of_peers.clone() };
         for mount in std::mem::take(&mut service.mounts) {
             let place =
                 format!("line {}: the mount at {} of {}", mount.line, mount.target, service.name);
@@ -76,22 +87,38 @@ pub(super) fn place(
             else {
                 continue;
             };
-            add(project, service, &mount, data, source, &mut node_of_data).context(place)?;
+            add(project, service, &mount, data, source, &mut nodes).context(place)?;
         }
 
-        if let Some(node) = node_of_data {
+        if let Some(node) = nodes.of_data {
             let allowed = &mut service.extension.nodes;
             ensure!(
                 allowed.is_empty() || allowed.contains(&node),
-                "line {}: {} has data on {node}, which is not among its x-systole.nodes",
+                "line {}: {} has data on {node}, which is not among its x-systole.nodes, or its placement",
                 service.line,
                 service.name
             );
             *allowed = vec![node];
             service.is_pinned = true;
+            ensure!(
+                service.allowed_nodes(project).is_none_or(|nodes| !nodes.is_empty()),
+                "line {}: {} has data on {}, which its placement excludes; move the data, or change the placement",
+                service.line,
+                service.name,
+                service.extension.nodes.concat()
+            );
         }
     }
     Ok(())
+}
+
+/// The node to which data binds a service of another application that shares a network with this one.
+fn node_of_peers(project: &Project<'_>, services: &[Service]) -> Option<String> {
+    let own = services.iter().flat_map(|service| &service.networks);
+    let own: Vec<&String> = own.map(|network| &network.name).collect();
+    let mut pinned = project.others.iter().filter(|other| other.is_pinned);
+    let peer = pinned.find(|other| other.networks.iter().any(|one| own.contains(&&one.name)))?;
+    peer.extension.nodes.first().cloned()
 }
 
 fn is_of_host(path: &str, mount: &Mount) -> bool {
@@ -156,7 +183,10 @@ fn data_of(
     let overlaps =
         |other: &String| Path::new(other).starts_with(path) || Path::new(path).starts_with(other);
     let is_constant = mount.is_read_only() && !written.iter().any(overlaps);
-    if is_relative
+    // `docker compose config` makes the paths of the application's files absolute.
+    let is_beside_file =
+        project.directory.parent().is_some() && Path::new(path).starts_with(&project.directory);
+    if (is_relative || is_beside_file)
         && is_constant
         && mount.extension.home.is_none()
         && detected_home(project, path).is_none()
@@ -214,9 +244,12 @@ fn named_volume(
     );
     let extension =
         declared.map(|part| extension::of_volume(project, part)).transpose()?.unwrap_or_default();
-    let runtime_name = declared
-        .and_then(|part| text(part, "name"))
-        .map_or_else(|| format!("{}_{name}", project.name), str::to_owned);
+    let usual_name = format!("{}_{name}", project.name);
+    let runtime_name = declared.and_then(|part| text(part, "name")).unwrap_or(&usual_name);
+    ensure!(
+        !runtime_name.contains("{{"),
+        "the name of the volume {name} has a template, which only Swarm expands; write the name itself"
+    );
 
     let mut path = extension.path;
     if let Some(declared) = declared {
@@ -229,7 +262,7 @@ fn named_volume(
             declared.get("driver").inspect(|driver| driver.expect(&["local"]));
             path = Some(super::mounts::absolute(&project.directory, device));
         } else if let Some(data) =
-            runtime_volume(name, &runtime_name, declared, extension.home.clone())
+            runtime_volume(name, runtime_name, declared, extension.home.clone())
         {
             ensure!(
                 path.is_none() && subpath.is_none(),
@@ -239,6 +272,7 @@ fn named_volume(
         }
     }
 
+    let has_own_path = path.is_some() || subpath.is_some() || project.volumes.is_some();
     let path = match (path, &extension.home) {
         (Some(path), _) => path,
         (None, Some(Home::Storage(id))) => {
@@ -256,10 +290,42 @@ fn named_volume(
         }
         (None, _) => volume_path(project, name),
     };
-    service.notes.extend(earlier_data(&runtime_name, name, &path));
+
+    if let Some(declared) = declared.filter(|_| runtime_name != usual_name) {
+        // Other applications, and programs that use the runtime's socket, find a volume by its name.
+        let is_local = matches!(extension.home, None | Some(Home::Node(_) | Home::PerNode));
+        if is_local && !has_own_path && !is_taken(project, &path) {
+            let is_name = runtime_name.starts_with(|c: char| c.is_ascii_alphanumeric())
+                && runtime_name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+            ensure!(is_name, "'{runtime_name}' is not the name of a volume");
+
+            let name = runtime_name.to_owned();
+            let volume = Volume::Runtime {
+                name: name.clone(),
+                options: Vec::new(),
+                external: false,
+                node: None,
+            };
+            return Ok(Data { source: name, volume, home: extension.home });
+        }
+        service.notes.push(format!(
+            "line {}: the volume {name} is the directory {path}, so the runtime has no volume named {runtime_name}",
+            declared.line
+        ));
+    }
+    service.notes.extend(earlier_data(runtime_name, name, &path));
 
     let path = path + subpath.unwrap_or_default().trim_end_matches('/');
     Ok(host_data(path, is_seeded.then(|| mount.target.clone()), extension.home))
+}
+
+/// Whether a volume's directory may have data already, or is on storage that other nodes can use.
+fn is_taken(project: &Project<'_>, path: &str) -> bool {
+    let mut earlier = project.previous.services.iter().flat_map(|service| service.mounts());
+    earlier.any(|[source, ..]| source == path)
+        || project.history.data.contains_key(path)
+        || Path::new(path).exists()
+        || detected_home(project, path).is_some()
 }
 
 /// A volume that is external, or that has a driver or options.
@@ -356,11 +422,15 @@ fn node_with(
     service: &Service,
     path: &str,
     source: &Source,
+    of_peers: Option<String>,
 ) -> Option<String> {
     let only = |mut nodes: Vec<String>| if nodes.len() == 1 { nodes.pop() } else { None };
     let known = source.data.get(path).or(project.history.data.get(path));
     if let Some(node) = known {
         return Some(node.clone());
+    }
+    if let Some(node) = others::node_with(project.cib, &project.name, path) {
+        return Some(node);
     }
 
     let mut users = project.previous.services.iter();
@@ -372,12 +442,17 @@ fn node_with(
     // New data joins the rest of the application's.
     let own = project.previous.get(&service.id).and_then(|earlier| only(earlier.nodes()));
     let of_others = source.data.values().next().cloned();
-    let of_files = if Path::new(path).exists() { project.local_node.clone() } else { None };
+    let of_files = if path.starts_with('/') && Path::new(path).exists() {
+        project.local_node.clone()
+    } else {
+        None
+    };
+    let allowed = service.allowed_nodes(project).unwrap_or_default();
+    let mut usual = [own, of_others, of_peers, project.local_node.clone()].into_iter().flatten();
     only(service.extension.nodes.clone())
         .or(of_files)
-        .or(own)
-        .or(of_others)
-        .or(project.local_node.clone())
+        .or_else(|| usual.find(|node| allowed.is_empty() || allowed.contains(node)))
+        .or_else(|| project.local_node.as_ref().and(allowed.first().cloned()))
 }
 
 fn add(
@@ -386,7 +461,7 @@ fn add(
     mount: &Mount,
     data: Data,
     source: &mut Source,
-    node_of_data: &mut Option<String>,
+    nodes: &mut Nodes,
 ) -> anyhow::Result<()> {
     let Data { source: path, mut volume, home } = data;
     let is_path = path.starts_with('/');
@@ -398,7 +473,14 @@ fn add(
     }
     let home = home.or(detected);
     let is_chosen = home.is_some();
-    let home = home.or_else(|| node_with(project, service, &path, source).map(Home::Node));
+    let home = home.or_else(|| {
+        node_with(project, service, &path, source, nodes.of_peers.clone()).map(Home::Node)
+    });
+    service.uses.push(Use {
+        source: path.clone(),
+        home: home.clone(),
+        writes: !mount.is_read_only(),
+    });
 
     match home {
         Some(Home::Storage(id)) => use_storage(project, service, &path, &id)?,
@@ -412,10 +494,10 @@ fn add(
         Some(Home::Node(node)) => {
             ensure!(
                 service.is_single(),
-                "{path} is on one node's disk, but the service has several replicas; mark it as x-systole.shared or \
-                 per_node, or make it read-only"
+                "{path} is on one node's disk, but the service has several replicas; mark it as x-systole.shared if \
+                 all nodes mount it, or as per_node if no replica needs what was written on another node"
             );
-            if let Some(other) = node_of_data.as_ref().filter(|other| **other != node) {
+            if let Some(other) = nodes.of_data.as_ref().filter(|other| **other != node) {
                 bail!("{path} is on {node}, but the service has other data on {other}; name one node in x-systole.node");
             }
             if !is_chosen {
@@ -423,7 +505,7 @@ fn add(
             }
             set_node(project, &mut volume, &node);
             source.data.insert(path.clone(), node.clone());
-            *node_of_data = Some(node);
+            nodes.of_data = Some(node);
         }
         None if project.purpose == Purpose::Deploy && project.local_node.is_some() => {
             bail!("it is not known which node has {path}; say in x-systole whether it is on a node, on storage, or shared")
@@ -507,6 +589,10 @@ fn pinned(service: &Service, mount: &Mount, path: &str, node: &str) -> String {
         matches!(mount.origin, Origin::Path { is_relative: true, .. }) && !mount.is_read_only();
     let for_files = if is_own_file && Path::new(path).exists() {
         "add :ro to have the cluster store it, or "
+    } else if mount.is_read_only()
+        && matches!(mount.origin, Origin::Path { is_relative: false, .. })
+    {
+        "mark it as x-systole.per_node if every node has it, or "
     } else {
         ""
     };

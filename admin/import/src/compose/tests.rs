@@ -1,3 +1,6 @@
+mod files;
+mod neighbours;
+
 use application_workload::application::Service;
 use cib_xml::Style;
 use crm_api::Info;
@@ -14,13 +17,14 @@ const CLUSTER: &str = r#"<cib validate-with="pacemaker-3.9" admin_epoch="0" epoc
 </resources><constraints/></configuration><status/></cib>"#;
 
 fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
-    read_with(found, text, "/home/ann/Shop".into(), Variables::default(), &Options::default())
+    read_with(found, text, &[], "/home/ann/Shop".into(), Variables::default(), &Options::default())
 }
 
 /// The directory of a Compose file that is deployed on alpha, as the project `shop`.
 struct Directory {
     path: tempfile::TempDir,
     variables: Values,
+    overrides: Vec<&'static str>,
 }
 
 struct Deployed {
@@ -39,6 +43,7 @@ impl Directory {
         }
         Directory {
             path,
+            overrides: Vec::new(),
             variables: [("COMPOSE_PROJECT_NAME".to_owned(), "shop".to_owned())].into(),
         }
     }
@@ -54,7 +59,9 @@ impl Directory {
             ..Options::default()
         };
         let variables = Variables::new(self.variables.clone());
-        read_with(&mut found, text, self.path.path().into(), variables, &options)
+        let overrides =
+            Vec::from_iter(self.overrides.iter().map(|name| self.path.path().join(name)));
+        read_with(&mut found, text, &overrides, self.path.path().into(), variables, &options)
             .map_err(|why| format!("{why:#}"))?;
 
         let cib = found.finish(Some(before)).unwrap();
@@ -244,11 +251,11 @@ fn files_beyond_the_limit_stay_on_their_node_or_are_refused() {
 fn a_service_stays_with_its_data() {
     let shop = deployed(
         "services:
-  local: {image: x, volumes: ['local:/data']}
-  moving: {image: x, volumes: ['moving:/data']}
-  below: {image: x, volumes: ['/mnt/disk/below:/data']}
-  free: {image: x, volumes: ['shared:/data', 'cache:/cache', '/etc/localtime:/etc/localtime:ro']}
-  far: {image: x, volumes: ['far:/data']}
+  local: {image: x, network_mode: none, volumes: ['local:/data']}
+  moving: {image: x, network_mode: none, volumes: ['moving:/data']}
+  below: {image: x, network_mode: none, volumes: ['/mnt/disk/below:/data']}
+  free: {image: x, network_mode: none, volumes: ['shared:/data', 'cache:/cache', '/etc/localtime:/etc/localtime:ro']}
+  far: {image: x, network_mode: none, volumes: ['far:/data']}
 volumes:
   local:
   moving: {x-systole: {storage: disk}}
@@ -351,17 +358,19 @@ fn data_that_a_replica_could_not_reach_is_refused() {
 fn a_name_resolves_to_an_address_or_is_reported() {
     let with = |db: &str| {
         deployed(&format!(
-            "services:\n  web: {{image: x, scale: 2, environment: {{URL: 'pg://db/shop'}}}}\n  db: {{image: x, {db}}}"
+            "services:\n  web: {{image: x, scale: 2, ports: ['80:80'], environment: {{URL: 'pg://db/shop'}}}}\n  db: {{image: x, {db}}}"
         ))
     };
-    with("").warns(&["line 2: the replicas of web cannot resolve db"]);
+    with("").warns(&["line 3: web cannot always resolve db"]);
     with("x-systole: {address: 10.0.0.5}").warns(&["offers none of the container's own ports"]);
-    with("expose: [5432], x-systole: {address: 10.0.0.5/24}").warns(&[]).has(&[
-        "--add-host=db:10.0.0.5",
-        "port='5432' internal-port='5432'",
-        "rsc='shop-db-address' with-rsc='shop-db' score='INFINITY'",
-        "name='health_port' value='5432'",
-    ]);
+    with("expose: [5432], x-systole: {address: 10.0.0.5/24}")
+        .warns(&["open to the whole network"])
+        .has(&[
+            "--add-host=db:10.0.0.5",
+            "port='5432' internal-port='5432'",
+            "rsc='shop-db-address' with-rsc='shop-db' score='INFINITY'",
+            "name='health_port' value='5432'",
+        ]);
 }
 
 #[test]
@@ -444,7 +453,7 @@ fn an_incomplete_application_is_not_deployed() {
         ("{a: {image: x, volumes: [':/data']}}", "the mount at /data has no source"),
         ("{a: {image: x, command: [\"\\e\"]}}", "control character"),
         ("{a: {image: x, x-systole: {address: shop}}}", "x-systole.address is not valid"),
-        ("{a: {image: x}}\ninclude: [more.yaml]", "line 2: include is not supported"),
+        ("{a: {image: x}}\ninclude: [more.yaml]", "line 2: include: cannot read"),
     ] {
         assert_refused(&format!("services: {services}"), reason);
     }
@@ -452,12 +461,12 @@ fn an_incomplete_application_is_not_deployed() {
 
 #[test]
 fn an_import_skips_the_services_that_cannot_run() {
-    let text = "include: [more.yaml]\nservices:\n  a: {image: own, build: .}\n  b: {build: .}\n  c: {image: 'x # y'}";
+    let text = "unknown: 1\nservices:\n  a: {image: own, build: .}\n  b: {build: .}\n  c: {image: 'x # y'}";
     Imported::alone(read, text).has(&["image='own'", "value='Stopped'"]).warns(&[
         (4, "the service b is skipped: it has no image"),
         (5, "the service c is skipped"),
         (3, "the cluster does not build the image own"),
-        (1, "include is ignored"),
+        (1, "unknown is ignored"),
     ]);
 
     for text in ["volumes: {}", "services: {a: {build: .}}", "a: ["] {
@@ -493,11 +502,10 @@ services: {b: {image: y}}
     );
 
     shop.has(&["source-dir='/mnt/disk/shop/v/db'", "port='81'"]).warns(&[
-        "line 6: the value with the tag !reset is omitted, as in Compose",
         "line 7: typographic quotes are read as ordinary quotes",
         "line 13: the YAML documents after the first are ignored",
         "cap_add is ignored in a (line 9)",
-        "deploy.placement is ignored in a (line 4)",
+        "deploy.placement.constraints is ignored in a (line 4)",
         "deploy.restart_policy.delay is ignored in a (line 4)",
         "read_only is ignored in a (line 8)",
         "restart is ignored in a (line 10)",
@@ -509,7 +517,9 @@ services: {b: {image: y}}
 #[test]
 fn json_is_a_compose_file_too() {
     let text = "{\n\t\"services\": {\n\t\t\"a\":{\"image\":\"x\\/${COMPOSE_PROJECT_NAME}\",\"ports\":[80]}\n\t}\n}\n";
-    Imported::alone(read, text).warns(&[]).has(&["image='docker.io/x/shop'", "port='80'"]);
+    Imported::alone(read, text)
+        .warns(&[(3, "port 80")])
+        .has(&["image='docker.io/x/shop'", "port='80'"]);
 }
 
 fn pcs(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
@@ -548,7 +558,7 @@ fn too_many_containers_are_refused() {
 fn a_port_keeps_its_address() {
     let text = "services: {x-a: {image: x, other: 1, ports: [{host_ip: '::1', published: 81, target: 80}, \
                 {host_ip: 192.0.2.1, target: 82}, {target: 83}]}}";
-    deployed(text).has(&["port='83'"]).warns(&["other is ignored in x-a (line 1)"]);
+    deployed(text).has(&["port='83'"]).warns(&["other is ignored in x-a (line 1)", "port 83"]);
     assert_eq!(
         deployed(text).words("x-a", "options"),
         ["--publish=[::1]:81:80", "--publish=192.0.2.1::82"]

@@ -4,6 +4,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use anyhow::{Context, bail, ensure};
 
@@ -21,7 +22,8 @@ pub(super) type Values = BTreeMap<String, String>;
 #[derive(Default)]
 pub(super) struct Variables {
     pub(super) known: Values,
-    spent: Cell<usize>,
+    /// Shared with the projects that this one includes.
+    spent: Rc<Cell<usize>>,
     /// Unset variables that have already caused a warning.
     missing: RefCell<BTreeSet<String>>,
 }
@@ -29,6 +31,13 @@ pub(super) struct Variables {
 impl Variables {
     pub(super) fn new(known: Values) -> Variables {
         Variables { known, ..Variables::default() }
+    }
+
+    /// The variables of an included project, which has these values of its own.
+    pub(super) fn with_defaults(&self, mut defaults: Values) -> anyhow::Result<Variables> {
+        defaults.extend(self.known.clone());
+        self.charge_bytes(defaults.iter().map(|(name, value)| name.len() + value.len()).sum())?;
+        Ok(Variables { known: defaults, spent: self.spent.clone(), missing: self.missing.clone() })
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {

@@ -92,7 +92,7 @@ impl Plan {
 
         let previous = Definition::of(before, name, &revision.definition.ids());
         let source = Source { name: name.to_owned(), ..Source::default() };
-        let wanted = revision.definition.staying_with_data_of(&previous);
+        let wanted = revision.definition.staying_with_data_of(&previous).fitting(before);
         Plan::new(before, previous, wanted, Purpose::RollBack(revision.number), source, settings)
     }
 
@@ -129,7 +129,11 @@ impl Plan {
 
         let tasks = deployment::plan(&previous, &wanted, purpose);
         warnings.extend(preview::interruptions(&previous, &wanted, &tasks));
-        warnings.extend(preview::port_conflicts(before, &source.name, &wanted));
+        warnings.extend(preview::newly_exposed(&previous, &wanted));
+        // The reader reports these for a file.
+        if purpose != Purpose::Deploy {
+            warnings.extend(preview::port_conflicts(before, &source.name, &wanted));
+        }
         let order = Order {
             application: source.name.clone(),
             purpose,
@@ -223,6 +227,10 @@ fn images(
             continue;
         }
 
+        // A container that is not started needs no payload.
+        let mut params = container_params(&view, &service.id);
+        params.retain(|(name, _)| !name.starts_with(cib_model::container::SECRET_PREFIX));
+
         images.push(Image {
             target: service.id.clone(),
             name: if is_refreshed { without_digest(&name).to_owned() } else { name.clone() },
@@ -231,7 +239,7 @@ fn images(
             is_repeated: is_refreshed
                 && earlier.is_some_and(|earlier| earlier.image() == name && name.contains('@')),
             is_local,
-            params: container_params(&view, &service.id),
+            params,
             ..Image::default()
         });
     }
@@ -239,7 +247,7 @@ fn images(
 }
 
 /// The cluster nodes that the location constraints allow. Remote nodes pull once the service is configured.
-fn eligible_nodes(view: &Overview, id: &str) -> Vec<String> {
+pub(super) fn eligible_nodes(view: &Overview, id: &str) -> Vec<String> {
     let Some(bundle) = view.resources.iter().find(|rsc| *rsc.id == *id) else { return Vec::new() };
     let is_symmetric = view.model().options.flag("symmetric-cluster");
 
@@ -257,7 +265,7 @@ fn eligible_nodes(view: &Overview, id: &str) -> Vec<String> {
 }
 
 /// The parameters that the agent gets for a bundle's first replica.
-fn container_params(view: &Overview, id: &str) -> Vec<(String, String)> {
+pub(super) fn container_params(view: &Overview, id: &str) -> Vec<(String, String)> {
     let Some(container) =
         view.resources.iter().find(|rsc| bundle_of(&rsc.id) == Some(id) && !rsc.removed)
     else {
@@ -270,7 +278,5 @@ fn container_params(view: &Overview, id: &str) -> Vec<(String, String)> {
             params.entry(pair.name.to_string()).or_insert_with(|| pair.value.to_string());
         }
     }
-    // A container that is not started needs no payload.
-    params.retain(|name, _| !name.starts_with(cib_model::container::SECRET_PREFIX));
     params.into_iter().collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use application_workload::application::history::History;
-use application_workload::application::{Definition, Service};
+use application_workload::application::{Definition, HostPort, Service};
 use application_workload::deployment::{Goal, Order, Task};
 use cib_model::container::{PAYLOAD, SECRET_PREFIX, VOLUMES};
 use cib_model::redaction;
@@ -102,14 +102,10 @@ fn items(service: &Service) -> BTreeSet<String> {
     );
     items.extend(service.needs().iter().map(|first| format!("order after {first}")));
 
-    let doc = service.doc();
-    let colocations = doc
-        .root()
-        .children_named("rsc_colocation")
-        .filter(|one| one.attr("rsc") == Some(&service.id));
-    items.extend(
-        colocations.filter_map(|one| Some(format!("colocation with {}", one.attr("with-rsc")?))),
-    );
+    for (other, score) in service.colocations() {
+        let kind = if score < 0 { "separation from" } else { "colocation with" };
+        items.insert(format!("{kind} {other}"));
+    }
     items
 }
 
@@ -198,7 +194,35 @@ pub(super) fn interruptions(
         .collect()
 }
 
-/// The reader keeps the services of one application apart, but not those of several.
+/// Names the ports that other hosts could not reach before.
+pub(super) fn newly_exposed(previous: &Definition, wanted: &Definition) -> Vec<String> {
+    let exposed = |service: &Service| {
+        let ports = service.ports().into_iter().filter_map(|port| HostPort::parse(&port));
+        let public = ports.filter(|port| !port.is_loopback());
+        let mut all: Vec<String> = public.map(|port| format!("port {port}")).collect();
+        if service.setting("network").as_deref() == Some("host") {
+            all.push("every port that it listens on".to_owned());
+        }
+        all
+    };
+
+    let mut found = Vec::new();
+    for service in &wanted.services {
+        let before = previous.get(&service.id).map(exposed).unwrap_or_default();
+        let mut new = exposed(service);
+        new.retain(|port| !before.contains(port));
+        if !new.is_empty() {
+            found.push(format!(
+                "{} becomes reachable from the network on {}",
+                service.id,
+                new.join(", ")
+            ));
+        }
+    }
+    found
+}
+
+/// A revision keeps its services apart only from those that other applications had at its time.
 pub(super) fn port_conflicts(cib: &Doc, name: &str, wanted: &Definition) -> Vec<String> {
     let mut found = Vec::new();
     for other_name in super::names(cib).iter().filter(|other| *other != name) {
@@ -216,7 +240,7 @@ pub(super) fn port_conflicts(cib: &Doc, name: &str, wanted: &Definition) -> Vec<
     found
 }
 
-/// The paths on the host that hold a service's data, by their targets.
+/// The paths on the host, and the volumes of the runtime, that hold a service's data, by their targets.
 fn data_mounts(service: &Service) -> BTreeMap<String, String> {
     let sources = service.data_sources();
     // The import of an earlier release has not listed them.
@@ -225,12 +249,8 @@ fn data_mounts(service: &Service) -> BTreeMap<String, String> {
         sources.contains(source)
             || (is_from_import && options.split(',').all(|option| option != "ro"))
     };
-    service
-        .mounts()
-        .into_iter()
-        .filter(is_data)
-        .map(|[source, target, _]| (target, source))
-        .collect()
+    let mounts = service.mounts().into_iter().chain(service.runtime_mounts());
+    mounts.filter(is_data).map(|[source, target, _]| (target, source)).collect()
 }
 
 /// Describes the services that would no longer find their data.

@@ -19,12 +19,6 @@ pub fn address_id(bundle: &str) -> String {
     format!("{bundle}-address")
 }
 
-/// What `[ADDRESS:]HOST:CONTAINER[/PROTOCOL]` occupies on the host; `None` if the runtime chooses the port.
-pub fn host_port(published: &str) -> Option<String> {
-    let (host, inner) = published.rsplit_once(':').filter(|(host, _)| !host.ends_with(':'))?;
-    Some(format!("{host}/{}", inner.split_once('/').map_or("tcp", |(_, protocol)| protocol)))
-}
-
 /// A parameter of a resource.
 pub fn parameter<'a>(resource: Node<'a>, name: &str) -> Option<&'a str> {
     pair(resource, "instance_attributes", name)
@@ -179,6 +173,7 @@ impl Service {
         let locations = doc.root().children_named("rsc_location");
         let tests = locations
             .flat_map(Node::descendants)
+            .filter(|test| test.attr("attribute") == Some("#uname"))
             .filter(|test| test.attr("operation") == Some("ne"));
         tests.filter_map(|test| test.attr("value")).map(str::to_owned).collect()
     }
@@ -205,6 +200,49 @@ impl Service {
         mounts
     }
 
+    /// As [`Service::mounts`], for the volumes that the runtime manages.
+    pub fn runtime_mounts(&self) -> Vec<[String; 3]> {
+        let options = self.options();
+        let volumes = option_values(&options, "--volume").into_iter();
+        let named = volumes.filter(|volume| volume.contains(':') && !volume.starts_with('/'));
+        named
+            .map(|volume| {
+                let mut fields = volume.splitn(3, ':');
+                [(); 3].map(|()| fields.next().unwrap_or_default().to_owned())
+            })
+            .collect()
+    }
+
+    /// The resources that it runs with or avoids, each with the score.
+    pub fn colocations(&self) -> Vec<(String, i32)> {
+        let doc = self.doc();
+        let all = doc.root().children_named("rsc_colocation");
+        let own = all.filter(|colocation| colocation.attr("rsc") == Some(&self.id));
+        own.filter_map(|colocation| {
+            let score = cib_model::parse_score(colocation.attr("score")?)?;
+            Some((colocation.attr("with-rsc")?.to_owned(), score))
+        })
+        .collect()
+    }
+
+    /// The same service without its constraints on resources that `exists` does not accept.
+    pub(super) fn referring_only_to(&self, exists: impl Fn(&str) -> bool) -> Service {
+        let mut doc = self.doc();
+        let constraints = doc.root().children().filter(is_constraint);
+        let dangling: Vec<NodeId> = constraints
+            .filter(|constraint| sides(*constraint).1.is_some_and(|other| !exists(other)))
+            .map(Node::id)
+            .collect();
+        if dangling.is_empty() {
+            return self.clone();
+        }
+
+        for constraint in dangling {
+            doc.detach(constraint);
+        }
+        Service { id: self.id.clone(), xml: doc.to_compact_xml() }
+    }
+
     /// The published ports, as `[ADDRESS:]HOST:CONTAINER[/PROTOCOL]`.
     pub fn ports(&self) -> Vec<String> {
         let mut ports: Vec<String> = self.read(|bundle| {
@@ -219,10 +257,6 @@ impl Service {
         ports
     }
 
-    pub(super) fn host_ports(&self) -> BTreeSet<String> {
-        self.ports().iter().filter_map(|port| host_port(port)).collect()
-    }
-
     fn options(&self) -> Vec<String> {
         let text = self.setting("options").unwrap_or_default();
         common_text::words::split(&text, common_text::words::Dialect::Parameter).unwrap_or_default()
@@ -232,7 +266,8 @@ impl Service {
     pub(crate) fn exclusive_uses(&self) -> BTreeSet<String> {
         let is_writable =
             |[_, _, options]: &[String; 3]| options.split(',').all(|option| option != "ro");
-        let paths = self.mounts().into_iter().filter(is_writable).map(|[source, ..]| source);
+        let mounts = self.mounts().into_iter().chain(self.runtime_mounts());
+        let paths = mounts.filter(is_writable).map(|[source, ..]| source);
         let ports =
             self.ports().into_iter().filter_map(|port| Some(port.rsplit(':').nth(1)?.to_owned()));
         let host_network = self.setting("network").filter(|mode| mode == "host");

@@ -13,8 +13,6 @@ use super::Node;
 use crate::Observed;
 use crate::preparations::{Preparations, is_preparation};
 
-/// Prefix of the resource names and tags of pulls, which no configured resource can have.
-const PULL: &str = "#pull-";
 /// Maximum length of a pull's result, in characters.
 const RESULT_MAX: usize = 1024;
 /// A host pulls at most so many images at once.
@@ -33,7 +31,7 @@ pub(super) struct Images {
 
 /// Whether an operation is a pull or preparation, which is not part of any transition.
 pub(super) fn is_own(operation: &Operation) -> bool {
-    operation.tag.starts_with(PULL) || is_preparation(operation)
+    operation.tag.starts_with(image::RESOURCE_PREFIX) || is_preparation(operation)
 }
 
 impl Node {
@@ -77,20 +75,24 @@ impl Node {
 
         let Images { wanted, pulls, .. } = &mut self.images;
         for (key, (image, timeout_ms)) in wanted.iter() {
-            if pulls.contains_key(key)
-                || pulls.values().filter(|result| result.is_none()).count() >= CONCURRENT_MAX
-            {
+            // Other actions may take hours, and the limit on procedures bounds their number.
+            let is_pulling = |(key, (image, _)): &(&String, &(Image, u32))| {
+                image.action.is_none() && pulls.get(*key) == Some(&None)
+            };
+            let must_wait = image.action.is_none()
+                && wanted.iter().filter(is_pulling).count() >= CONCURRENT_MAX;
+            if pulls.contains_key(key) || must_wait {
                 continue;
             }
             pulls.insert(key.clone(), None);
 
             let mut params = image.pull_params();
             params.push(("CRM_meta_timeout".to_owned(), timeout_ms.to_string()));
-            let tag = format!("{PULL}{key}");
+            let tag = image::resource(key);
             let provider = Some(NATIVE_PROVIDER.to_owned());
             let operation = Operation {
                 resource: tag.clone(),
-                action: "pull".to_owned(),
+                action: image.action.as_deref().unwrap_or("pull").to_owned(),
                 interval_ms: 0,
                 timeout_ms: (*timeout_ms).into(),
                 start_delay_ms: 0,
@@ -127,7 +129,7 @@ impl Node {
             return;
         }
 
-        let key = report.operation.tag.trim_start_matches(PULL);
+        let key = report.operation.tag.trim_start_matches(image::RESOURCE_PREFIX);
         let Some(pull) = self.images.pulls.get_mut(key) else { return };
         let result = match outcome.status {
             _ if has_succeeded => outcome.output.trim().to_owned(),

@@ -233,6 +233,13 @@ impl Node {
         if *order == ProcedureOrder::Check {
             return self.reply(client, Response::Procedures(Vec::new()));
         }
+        if let Some(feature) = orders::feature(self.setup.workloads, order)
+            && !self.view.supports(feature)
+        {
+            let reason = "a node runs an earlier release, which does not know this procedure: upgrade all \
+                nodes first";
+            return self.fail(client, exit::PROTOCOL, reason);
+        }
 
         match orders::execute(
             self.setup.workloads,

@@ -16,6 +16,9 @@ pub const ATTRIBUTE: &str = "#update-image-";
 /// agent's `pull` action: the image's id, its digests if it is from a registry, and warnings.
 pub const FAILED: &str = "failed: ";
 
+/// Prefix of the resource names and tags of pulls, which no configured resource can have.
+pub const RESOURCE_PREFIX: &str = "#pull-";
+
 /// Precedes each warning in a result.
 const WARNING: &str = " ; ";
 
@@ -45,6 +48,14 @@ pub struct Image {
     pub is_local: bool,
     /// More parameters for the agent: the registry's login, or all those of an application's service.
     pub params: Vec<(String, String)>,
+    /// Another action of the agent that the nodes run instead of `pull`, and report in the same way.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub action: Option<String>,
+}
+
+/// The name under which a node runs the pull with this [`key`], and keeps its log.
+pub fn resource(key: &str) -> String {
+    format!("{RESOURCE_PREFIX}{key}")
 }
 
 /// An image's name and tag.

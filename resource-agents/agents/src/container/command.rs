@@ -306,7 +306,7 @@ fn missing(what: &str) -> Failure {
 }
 
 /// Kills the processes that have this `NAME=VALUE` in their environment.
-fn kill_marked(mark: &str) {
+pub(super) fn kill_marked(mark: &str) {
     const ENVIRONMENT_MAX: u64 = 4 << 20;
 
     for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {

@@ -77,6 +77,51 @@ pub enum Volume {
     },
 }
 
+/// The parameter of the action `command` with its [`CommandSettings`] as JSON.
+pub const COMMAND_SETTINGS: &str = "command_settings";
+/// The most bytes of a command's output that are kept. Encoded, they fit in one reply of a node.
+pub const OUTPUT_MAX: usize = 64 << 10;
+
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CommandSettings {
+    /// `None` for a new container.
+    pub container: Option<String>,
+    pub words: Vec<String>,
+    pub user: Option<String>,
+    pub timeout_s: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Stream {
+    Output,
+    Errors,
+    /// Stands for the output beyond [`OUTPUT_MAX`].
+    Omitted,
+}
+
+/// A part of a command's output. It is encoded as a line, because a log cannot hold arbitrary bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Piece {
+    /// Counts from 0.
+    pub number: u64,
+    pub stream: Stream,
+    pub bytes: Vec<u8>,
+}
+
+impl Piece {
+    pub fn encode(&self) -> String {
+        serde_json::json!([self.number, self.stream, Content::new(&self.bytes)]).to_string()
+    }
+
+    /// `None` for a line that is incomplete.
+    pub fn decode(line: &str) -> Option<Piece> {
+        let (number, stream, content): (u64, Stream, Content) = serde_json::from_str(line).ok()?;
+        Some(Piece { number, stream, bytes: content.bytes()? })
+    }
+}
+
 /// A container's environment and read-only files.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -1,0 +1,244 @@
+//! `app exec` and `app run`: chooses the node, has it run the command, and fetches the output.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use application_workload::application::Service;
+use application_workload::command::{self, EXIT_STATUS, Order, TIMEOUT_MAX_S};
+use cib_model::container::{COMMAND_ID, SECRET_PREFIX, bundle_of};
+use crm_api::{LogLine, LogSelection, Request, Response};
+use crm_procedures::kinds::Work;
+use crm_scheduler::overview::{NodeSort, Overview};
+pub use resource_agents_agents::container_spec::Stream;
+use resource_agents_agents::container_spec::{
+    COMMAND_SETTINGS, CommandSettings, OUTPUT_MAX, Piece,
+};
+
+use super::plan::{container_params, eligible_nodes};
+use super::select;
+use crate::disruption::DisruptionPolicy;
+use crate::procedure::{self, Follower};
+use crate::{Cluster, ErrorKind, now_ms, procedure_list, status};
+
+/// Every member answers a query for output, so it is not repeated more often.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+pub struct Command<'a> {
+    pub application: &'a str,
+    pub service: &'a str,
+    pub target: Target,
+    /// For a new container, empty means the service's own command.
+    pub words: &'a [String],
+    pub user: Option<&'a str>,
+    pub timeout: Duration,
+}
+
+#[derive(Clone, Copy)]
+pub enum Target {
+    /// The container of the replica with this number, or of the first one that runs.
+    Replica(Option<usize>),
+    NewContainer,
+}
+
+pub struct Ended {
+    pub node: String,
+    pub exit_status: i32,
+    /// Why a part of the output is missing.
+    pub missing: Option<String>,
+}
+
+/// Runs a command, and passes its output on as it arrives.
+///
+/// # Errors
+/// If the service does not run, the user lacks full write access, or the command cannot be run or times out.
+pub fn run_command(
+    cluster: &mut Cluster,
+    command: &Command<'_>,
+    policy: DisruptionPolicy,
+    on_output: &mut dyn FnMut(Stream, &[u8]),
+) -> anyhow::Result<Ended> {
+    cluster.ensure_live()?;
+    let mut reader = Reader { order: order(cluster, command)?, next: 0, missing: None };
+    let work = Work::new(command::Command::new(reader.order.clone()));
+    let follower = Follower { on_step: &mut |_| {}, is_enough: &|_| true, timeout: Duration::ZERO };
+    let mut progress = procedure::run(cluster, work, policy, follower)?;
+
+    // Beyond this, the DC would have ended the procedure.
+    let give_up_ms = now_ms() + (reader.order.timeout_s + 300) * 1000;
+    let continues = "the command may still be running; see 'systole procedure list'";
+    while !progress.state.has_ended() {
+        if now_ms() > give_up_ms {
+            let reason = format!("there is no result without quorum and a DC; {continues}");
+            return Err(ErrorKind::Timeout.error(reason));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+        // In this order, the last read has all output.
+        progress = procedure_list::find(cluster, &progress.id).context(continues)?;
+        let has_answered = reader.read(cluster, on_output).context(continues)?;
+        if progress.state.has_ended() && !has_answered {
+            reader.missing = Some(format!("{} did not send all output", reader.order.node));
+        }
+    }
+
+    if let Some(cause) = progress.cause {
+        return Err(procedure::error(cause.because(progress.summary)));
+    }
+    let status = progress.figures.get(EXIT_STATUS).context("the node reported no exit status")?;
+    Ok(Ended {
+        node: reader.order.node,
+        exit_status: i32::try_from(*status)?,
+        missing: reader.missing,
+    })
+}
+
+fn order(cluster: &mut Cluster, command: &Command<'_>) -> anyhow::Result<Order> {
+    let timeout_s = command.timeout.as_secs();
+    if !(1..=TIMEOUT_MAX_S).contains(&timeout_s) {
+        return Err(ErrorKind::Usage.error("the time limit must be from 1s to 24h"));
+    }
+
+    let cib = cluster.cib()?;
+    let selected = select(&cib, command.application, &[command.service.to_owned()])?;
+    let service = selected.first().context("the service does not exist")?;
+    let view = status::view_of(cib);
+
+    let mut params = container_params(&view, &service.id);
+    let (container, node) = match command.target {
+        Target::Replica(number) => {
+            params.retain(|(name, _)| !name.starts_with(SECRET_PREFIX));
+            let (container, node) = running_replica(&view, command, service, number)?;
+            (Some(container), node)
+        }
+        Target::NewContainer => (None, node_for_new(&view, service)?),
+    };
+
+    // A script in one word could contain a password.
+    let program = command.words.first().and_then(|word| word.split([' ', '=']).next());
+    let program = program.map(|name| format!(" '{name}'")).unwrap_or_default();
+    let place = container.clone().unwrap_or_else(|| format!("a new container of {}", service.id));
+    let claimed = container.is_none().then(|| service.id.clone());
+
+    let id = format!("{}-{}", now_ms(), std::process::id());
+    let settings = CommandSettings {
+        container,
+        words: command.words.to_vec(),
+        user: command.user.map(str::to_owned),
+        timeout_s,
+    };
+    params.push((COMMAND_ID.to_owned(), id.clone()));
+    params.push((COMMAND_SETTINGS.to_owned(), serde_json::to_string(&settings)?));
+    let title = format!("command{program} in {place}");
+    Ok(Order { id, title, node, claimed, timeout_s, params })
+}
+
+/// The container and its node.
+fn running_replica(
+    view: &Overview,
+    command: &Command<'_>,
+    service: &Service,
+    number: Option<usize>,
+) -> anyhow::Result<(String, String)> {
+    let ending = number.map(|number| format!("-{number}")).unwrap_or_default();
+    for container in &view.resources {
+        if bundle_of(&container.id) != Some(&service.id) || !container.id.ends_with(&ending) {
+            continue;
+        }
+        let mut nodes = container.nodes.iter().map(|at| &view.nodes[*at]);
+        if let Some(node) = nodes.find(|node| node.online && !node.unclean) {
+            return Ok((container.id.to_string(), node.name.to_string()));
+        }
+    }
+
+    let which = number.map(|number| format!("replica {number} of ")).unwrap_or_default();
+    Err(ErrorKind::Refused.error(format!(
+        "{which}{} is not running; see 'systole app status {}', or use 'systole app run'",
+        service.id, command.application
+    )))
+}
+
+/// The nodes on which a resource, or a part of it, is active.
+fn active_nodes(view: &Overview, id: &str) -> Vec<String> {
+    let named = view.resources.iter().filter(|rsc| *rsc.id == *id);
+    let parts = status::primitives(view, named);
+    parts.iter().flat_map(|rsc| &rsc.nodes).map(|at| view.nodes[*at].name.to_string()).collect()
+}
+
+/// A node that has the service's data, and if possible the service and its peers.
+fn node_for_new(view: &Overview, service: &Service) -> anyhow::Result<String> {
+    let id = &service.id;
+    let mut nodes = eligible_nodes(view, id);
+    nodes.retain(|name| {
+        let mut usable = view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster);
+        usable.any(|node| *node.name == **name && node.online && !node.unclean && !node.standby)
+    });
+
+    let mut preferred = active_nodes(view, id);
+    for (other, score) in service.colocations() {
+        let theirs = active_nodes(view, &other);
+        if score >= cib_model::INFINITY {
+            if theirs.is_empty() {
+                let reason = format!("{id} needs {other}, which is not running; start that first");
+                return Err(ErrorKind::Refused.error(reason));
+            }
+            nodes.retain(|node| theirs.contains(node));
+        } else if score > 0 {
+            preferred.extend(theirs);
+        }
+    }
+
+    let best = preferred.into_iter().find(|node| nodes.contains(node));
+    best.or(nodes.into_iter().next()).ok_or_else(|| {
+        ErrorKind::Refused.error(format!(
+            "no cluster node that is online may run {id}; see 'systole explain {id}'"
+        ))
+    })
+}
+
+/// Follows a command's output.
+struct Reader {
+    order: Order,
+    /// The number of the next piece.
+    next: u64,
+    missing: Option<String>,
+}
+
+impl Reader {
+    /// Passes on the new output. Returns whether the node has sent all that it has.
+    fn read(
+        &mut self,
+        cluster: &mut Cluster,
+        on_output: &mut dyn FnMut(Stream, &[u8]),
+    ) -> anyhow::Result<bool> {
+        let selection =
+            LogSelection { resources: vec![self.order.log()], lines: LogSelection::LINES_MAX };
+        let Response::Log(logs) = cluster.ask(Request::ResourceLog(selection))? else {
+            anyhow::bail!("unexpected response from the daemon")
+        };
+        let Some(log) = logs.iter().find(|log| log.node == self.order.node) else {
+            return Ok(false);
+        };
+
+        let lines = log.lines.iter().filter(|line| line.level == LogLine::OUTPUT);
+        let pieces: Vec<Piece> =
+            lines.filter_map(|line| Piece::decode(line.text.split_once(": ")?.1)).collect();
+        for piece in &pieces {
+            if piece.number < self.next {
+                continue;
+            }
+            if piece.number > self.next {
+                self.missing = Some("a part of the output was lost".to_owned());
+            }
+            self.next = piece.number + 1;
+
+            if piece.stream == Stream::Omitted {
+                let limit = OUTPUT_MAX >> 10;
+                self.missing = Some(format!(
+                    "the output beyond {limit} KiB was dropped; have the command write it to a volume"
+                ));
+            } else {
+                on_output(piece.stream, &piece.bytes);
+            }
+        }
+        Ok(log.lacks.is_none() || !pieces.is_empty())
+    }
+}

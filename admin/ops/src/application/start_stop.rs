@@ -1,0 +1,76 @@
+//! `app stop` and `app start`.
+
+use std::time::Duration;
+
+use application_workload::application::Service;
+use cib_model::Role;
+
+use super::{nodes_running, select, show};
+use crate::transaction::Transaction;
+use crate::{Cluster, ErrorKind, edit, resource, settle};
+
+/// Stops the services of an application, or the named ones, and returns their ids. They stay configured.
+///
+/// # Errors
+/// If the change is refused, or a service still runs at the timeout.
+pub fn stop(
+    cluster: &mut Cluster,
+    transaction: &Transaction,
+    name: &str,
+    services: &[String],
+    timeout: Duration,
+) -> anyhow::Result<Vec<String>> {
+    let ids = set_role(cluster, transaction, name, services, Some(Role::Stopped))?;
+    let cib = settle::settle(cluster, timeout, |_| {})?;
+    if let Some(id) = ids.iter().find(|id| !nodes_running(&cib, id).is_empty()) {
+        anyhow::bail!("{id} has not stopped; see 'systole explain {id}'");
+    }
+    Ok(ids)
+}
+
+/// Starts the services of an application, or the named ones, and returns their ids. Jobs do not run.
+///
+/// # Errors
+/// If the change is refused, or a service does not start. It then stays enabled.
+pub fn start(
+    cluster: &mut Cluster,
+    transaction: &Transaction,
+    name: &str,
+    services: &[String],
+    timeout: Duration,
+) -> anyhow::Result<Vec<String>> {
+    let ids = set_role(cluster, transaction, name, services, None)?;
+    settle::settle(cluster, timeout, |_| {})?;
+
+    for service in show(cluster, name)?.services {
+        if ids.contains(&service.id) && matches!(service.state.as_str(), "down" | "stopped") {
+            anyhow::bail!("{0} has not started; see 'systole explain {0}'", service.id);
+        }
+    }
+    Ok(ids)
+}
+
+/// Changes all services in one write, so that the constraints order their stops and starts.
+fn set_role(
+    cluster: &mut Cluster,
+    transaction: &Transaction,
+    name: &str,
+    services: &[String],
+    role: Option<Role>,
+) -> anyhow::Result<Vec<String>> {
+    cluster.ensure_live()?;
+    let cib = transaction.read(cluster)?;
+    let (jobs, others): (Vec<Service>, Vec<Service>) =
+        select(&cib, name, services)?.into_iter().partition(Service::is_job);
+    if let Some(job) = jobs.first().filter(|_| !services.is_empty()) {
+        let reason = format!("{} is a job; run it with 'systole app run'", job.id);
+        return Err(ErrorKind::Usage.error(reason));
+    }
+
+    let ids: Vec<String> = others.into_iter().map(|service| service.id).collect();
+    transaction.commit(cluster, cib, &mut |_, cib| {
+        let edits = ids.iter().map(|id| resource::set_target_role(cib, id, role));
+        Ok(edit::all(edits.collect::<anyhow::Result<Vec<_>>>()?))
+    })?;
+    Ok(ids)
+}

@@ -1,0 +1,76 @@
+//! `systole app exec` and `systole app run`.
+
+use std::io::Write;
+use std::time::Duration;
+
+use admin_ops::ErrorKind;
+use admin_ops::application::{self, Command, Stream, Target};
+use clap::Args;
+
+use crate::print_json;
+use crate::session::Session;
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Name of the application
+    name: String,
+    /// Name of the service
+    service: String,
+    /// Run the command as this user of the container
+    #[arg(long, value_name = "USER[:GROUP]")]
+    user: Option<String>,
+    /// Kill the command after this time
+    #[arg(long, value_name = "TIME", default_value = "1h")]
+    timeout: String,
+}
+
+pub(super) fn run(
+    session: &mut Session,
+    options: &Options,
+    target: Target,
+    words: &[String],
+) -> anyhow::Result<i32> {
+    let timeout_ms = cib_model::parse_ms(&options.timeout).and_then(|ms| u64::try_from(ms).ok());
+    let timeout_ms = timeout_ms.ok_or_else(|| {
+        ErrorKind::Usage
+            .error(format!("--timeout {} is not a time, such as 10min", options.timeout))
+    })?;
+    let command = Command {
+        application: &options.name,
+        service: &options.service,
+        target,
+        words,
+        user: options.user.as_deref(),
+        timeout: Duration::from_millis(timeout_ms),
+    };
+
+    let json = session.json;
+    let policy = session.consent(Duration::ZERO);
+    let mut stdout = Vec::new();
+    let mut stderr = Vec::new();
+    let ended = application::run_command(session, &command, policy, &mut |stream, bytes| {
+        // A closed pipe does not end the command, so its exit status is still awaited.
+        let _ = match (json, stream) {
+            (true, Stream::Errors) => stderr.write_all(bytes),
+            (true, _) => stdout.write_all(bytes),
+            (false, Stream::Errors) => std::io::stderr().write_all(bytes),
+            (false, _) => {
+                std::io::stdout().write_all(bytes).and_then(|()| std::io::stdout().flush())
+            }
+        };
+    })?;
+
+    // Incomplete output, such as a part of a dump, must not pass for a success.
+    if let Some(reason) = ended.missing {
+        anyhow::bail!("the command has exited with status {}, but {reason}", ended.exit_status);
+    }
+    if json {
+        print_json(&serde_json::json!({
+            "node": ended.node,
+            "exit_status": ended.exit_status,
+            "stdout": String::from_utf8_lossy(&stdout),
+            "stderr": String::from_utf8_lossy(&stderr),
+        }));
+    }
+    Ok(ended.exit_status)
+}

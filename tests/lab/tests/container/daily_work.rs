@@ -1,0 +1,91 @@
+//! `systole app exec`, `run`, `stop` and `start`, from a node that does not run the service.
+
+use tests_lab::{Cluster, Runtime, Shop};
+
+const FILE: &str = "services:
+  db:
+    image: REGISTRY/postgres:17
+    volumes: ['data:/var/lib/postgresql/data']
+    restart: always
+  migrate: {image: 'REGISTRY/shop:1', command: [migrate], depends_on: [db]}
+  web:
+    image: REGISTRY/shop:1
+    ports: ['8080:80']
+    depends_on: {migrate: {condition: service_completed_successfully}}
+volumes:
+  data: {x-systole: {node: node2}}
+";
+const OVERRIDE: &str = "services: {db: {environment: {DB_PASSWORD: sesame}}}";
+
+fn commands_find_the_node_of_a_service(runtime: Runtime) {
+    let shop = Shop::start_on(Cluster::lab("daily", 2), runtime).unwrap();
+    shop.write("node1", "compose.yaml", &FILE.replace("REGISTRY", Shop::REGISTRY)).unwrap();
+    shop.write("node1", "production.yaml", OVERRIDE).unwrap();
+    let app = |words: &str| shop.run("node1", &format!("systole app {words}"));
+    let engine = runtime.name();
+    app(&format!(
+        "deploy -f compose.yaml -f production.yaml --yes --healthy-time 1s --engine {engine}"
+    ))
+    .unwrap();
+
+    let script = r#"sh -c 'printf "%s\t" $DB_PASSWORD; echo no >&2; exit 7' 2>errors || echo $?; cat errors"#;
+    for verb in ["exec", "run"] {
+        assert_eq!(app(&format!("{verb} shop db {script}")).unwrap(), "sesame\t7\nno\n", "{verb}");
+    }
+    let history = shop.must("node1", "history list");
+    assert!(
+        history.contains("command 'sh' in shop-db-") && !history.contains("printf"),
+        "{history}"
+    );
+
+    // A new container has the peers and the data of its service, but not its port.
+    app("run shop migrate").unwrap();
+    app("run shop web migrate").unwrap();
+    let migrations = "cat /var/lib/postgresql/data/migrations";
+    assert_eq!(app(&format!("exec shop db {migrations}")).unwrap(), "0\n1\n1\n1\n");
+
+    assert!(app("exec shop db cat /bin/busybox >/dev/null").unwrap_err().contains("beyond 64 KiB"));
+    for verb in ["exec", "run"] {
+        let output = app(&format!("{verb} --timeout 5s shop db sleep 987")).unwrap_err();
+        assert!(output.contains("was killed"), "{output}");
+    }
+    shop.wait("nothing is left", || shop.sh("node2", "pgrep -f 'sleep 98[7]'").is_err());
+    assert!(!shop.follow("node2", &format!("{engine} ps --all")).contains("-run-"));
+
+    let containers = || shop.follow("node2", &format!("{engine} ps --quiet")).lines().count();
+    app("stop shop web").unwrap();
+    assert_eq!(containers(), 1);
+    app("stop shop").unwrap();
+    assert_eq!(containers(), 0);
+    assert!(app("exec shop db true").unwrap_err().contains("is not running"));
+    assert_eq!(app(&format!("run shop db {migrations}")).unwrap(), "0\n1\n1\n1\n");
+
+    app("start shop").unwrap();
+    assert_eq!(containers(), 2);
+    assert_eq!(shop.json("node1", "app status shop").unwrap()["modified"], false);
+
+    // Write access to all resources is not full write access.
+    shop.add_users("node1").unwrap();
+    shop.follow(
+        "node1",
+        "systole acl role create all write xpath=/cib; systole acl user create ann all
+        systole acl role create some read xpath=/cib write xpath=//resources; systole acl user create eve some
+        systole property set enable-acl=true",
+    );
+    let exec_as = |user: &str| {
+        let become_user = format!("setpriv --reuid {user} --regid haclient --clear-groups");
+        shop.run("node1", &format!("cd /; {become_user} /run/tools/systole app exec shop db true"))
+    };
+    exec_as("ann").unwrap();
+    assert!(exec_as("eve").unwrap_err().contains("not permitted"));
+}
+
+#[test]
+fn commands_find_the_node_of_a_service_with_podman() {
+    commands_find_the_node_of_a_service(Runtime::Podman);
+}
+
+#[test]
+fn commands_find_the_node_of_a_service_with_docker() {
+    commands_find_the_node_of_a_service(Runtime::Docker);
+}
