@@ -67,6 +67,45 @@ networks: {edge: {name: edge}}";
     shop.wait("the site goes on alone", || nodes_of(&shop, "node1", "site").len() == 2);
 }
 
+#[test]
+fn a_service_obeys_its_placement_and_waits_for_a_resource() {
+    const FRONT: &str = "services:
+  proxy: {image: 'REGISTRY/shop:1', networks: [edge], restart: always}
+  helper: {image: 'REGISTRY/shop:1', networks: [edge], restart: always}
+networks: {edge: {name: edge}}";
+    const SITE: &str = "services:
+  web:
+    image: REGISTRY/shop:2
+    networks: [edge]
+    volumes: [/data]
+    restart: always
+    deploy: {placement: {constraints: [node.labels.disk == ssd]}}
+    x-systole: {depends_on: [queue]}
+networks: {edge: {name: edge}}";
+
+    let shop = Shop::start(Runtime::Podman).unwrap();
+    shop.must("node1", "resource defaults resource-stickiness=100");
+    shop.must("node1", "resource create queue ocf:systole:dummy");
+    deploy(&shop, "front", FRONT);
+    let fast = shop.another(&[&nodes_of(&shop, "node1", "front")[0]]);
+    shop.must("node1", &format!("node attribute {fast} disk=ssd"));
+
+    // The later application cannot follow, so the earlier one moves.
+    assert!(!deploy(&shop, "site", SITE).contains("resolve"));
+    shop.wait_for(TIME_LIMIT, "all run on the node with the label", || {
+        nodes_of(&shop, "node1", "front") == [fast; 2] && nodes_of(&shop, "node1", "site") == [fast]
+    });
+
+    shop.must("node1", "resource disable queue --wait");
+    assert_eq!(nodes_of(&shop, "node1", "site"), [fast]);
+    shop.run("node1", "systole app stop site").unwrap();
+    assert!(shop.run("node1", "systole app start site").unwrap_err().contains("site-web"));
+    assert_eq!(nodes_of(&shop, "node1", "site"), [""; 0]);
+
+    shop.must("node1", "resource enable queue");
+    shop.wait_for(TIME_LIMIT, "it starts", || nodes_of(&shop, "node1", "site") == [fast]);
+}
+
 /// Pushes an image that runs the host's HAProxy as the official one does: unprivileged, and with the same path.
 const PUSH_HAPROXY: &str = r#"d=$(mktemp -d -p /srv)
     cp --parents --dereference /usr/sbin/haproxy $(ldd /usr/sbin/haproxy | grep -o '/[^ ]*') $d; chmod 755 $d
