@@ -163,11 +163,11 @@ impl Checker {
             return Some(Objection::new(Rule::Copies { may_pass }, reason));
         }
 
-        // If no standby follows the primary any more, stopping it lets one of them take over.
+        // If no standby follows the primary any more, stopping it lets one of them take over. They cannot say so
+        // beforehand if the primary has died and left its last report.
         let is_blocked =
             service.servers_among(&service.nodes_where(|member| member.serves)) < needed;
-        let has_successor = !service.nodes_where(|member| member.has_all_commits).is_empty();
-        if is_blocked && has_successor && stopped.iter().copied().eq(service.primary()) {
+        if is_blocked && stopped.iter().copied().eq(service.primary()) {
             return None;
         }
 
