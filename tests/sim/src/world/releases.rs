@@ -112,9 +112,16 @@ pub(super) fn begin_with_previous(scenario: &Scenario, end: Duration, faults: &m
         }
         let id = NodeId(id);
         faults.push(Planned { at: Duration::ZERO, fault: Fault::Install(id, Release::Previous) });
+
+        // A daemon of a future release must be restarted too, which only `install_same_release` does.
+        let gets_future_release = faults.iter().any(
+            |planned| matches!(planned.fault, Fault::Install(host, Release::SecondNext) if host == id),
+        );
         if rng.chance(500) {
             let at = ms(rng.below(end.as_millis() as u64));
-            faults.push(Planned { at, fault: Fault::Install(id, Release::Same) });
+            if !gets_future_release {
+                faults.push(Planned { at, fault: Fault::Install(id, Release::Same) });
+            }
         }
     }
 }
