@@ -242,7 +242,7 @@ mod tests {
                 "ocf:t:vip" => {
                     "<parameter name=\"ip\" required=\"1\"><content type=\"string\"/></parameter>\
                      <parameter name=\"count\"><content type=\"integer\" default=\"5\"/></parameter>\
-                     <parameter name=\"nodad\"><content type=\"boolean\"/></parameter>\
+                     <parameter name=\"nodad\"><longdesc>Or 'safe'; perhaps.</longdesc><content type=\"boolean\"/></parameter>\
                      <parameter name=\"mode\"><content type=\"select\"><option value=\"a\"/>\
                      <option value=\"b\"/></content></parameter>"
                 }
@@ -323,6 +323,7 @@ mod tests {
             ("ocf:t:vip", &[IP, ("count", "3"), ("nodad", "yes"), ("mode", "b")][..]),
             ("stonith:fence_t", &[IP, ("pcmk_host_list", "a"), ("pcmk_off_retries", "3")]),
             ("stonith:fence_t", &[("ipaddr", "10.0.0.1")]),
+            ("ocf:t:vip", &[IP, ("nodad", "safe")]),
             ("ocf:t:mute", &[("anything", "x")]),
         ] {
             assert_eq!(of(&primitive(agent, params, meta), ""), [""; 0], "{agent}");

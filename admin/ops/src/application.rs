@@ -4,6 +4,7 @@
 mod command;
 mod plan;
 mod preview;
+mod revive;
 mod start_stop;
 mod state;
 mod values;
@@ -15,6 +16,7 @@ use anyhow::Context;
 use application_workload::Deployment;
 use application_workload::application::history::History;
 use application_workload::application::{self, Definition};
+use application_workload::deployment::Order;
 use cib_model::container::{COMPLETION, JOB};
 use cib_xml::Doc;
 use crm_api::LogLine;
@@ -143,12 +145,32 @@ pub fn data_left_behind(before: &Doc, after: &Doc, source: &Source) -> Vec<Strin
     preview::data_left_behind(History::read(before, &source.name), &previous, &wanted)
 }
 
-/// For a plan without changes. Returns warnings.
+/// Gives the services of a plan that are down a new try, as a restart policy that has given up on them would not.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn revive(cluster: &mut Cluster, plan: &Plan) -> anyhow::Result<()> {
+    let name = &plan.order.application;
+    if !cluster.is_live() || !names(&cluster.cib()?).contains(name) {
+        return Ok(());
+    }
+
+    // A deployment clears the failures of the services that it changes, once they have their new definition.
+    let Order { previous, wanted, .. } = &plan.order;
+    for service in show(cluster, name)?.services {
+        if revive::is_incomplete(&service) && previous.get(&service.id) == wanted.get(&service.id) {
+            revive::clear_failures(cluster, &service)?;
+        }
+    }
+    Ok(())
+}
+
+/// Call once the cluster has a plan's definition. Waits for services that are coming up, and returns warnings.
 ///
 /// # Errors
 /// If the application does not run as it is configured: a service is down, or its replicas have different versions.
 pub fn ensure_running(cluster: &mut Cluster, plan: &Plan) -> anyhow::Result<Vec<String>> {
-    if !cluster.is_live() {
+    if !cluster.is_live() || plan.order.wanted.services.is_empty() {
         return Ok(Vec::new());
     }
 
@@ -162,13 +184,26 @@ pub fn ensure_running(cluster: &mut Cluster, plan: &Plan) -> anyhow::Result<Vec<
         return Err(ErrorKind::Refused.error(reason));
     }
 
-    let services = show(cluster, name)?.services;
-    let advice = format!("see 'systole app status {name}'");
-    if let Some(service) = services.iter().find(|service| service.state == "down") {
-        anyhow::bail!("{name} has this definition already, but {} is down; {advice}", service.id);
+    // A rollback can return to the import of an earlier release, which is no application.
+    if !names(&cluster.cib()?).contains(name) {
+        return Ok(Vec::new());
     }
-    let degraded = services.iter().filter(|service| service.state == "degraded");
-    Ok(degraded.map(|service| format!("{} is degraded; {advice}", service.id)).collect())
+    let services = revive::await_services(cluster, name, |_| true)?;
+    let in_state = |state: &str| {
+        let found = services.iter().filter(|service| service.state == state);
+        Vec::from_iter(found.map(|service| describe_problem(name, service)))
+    };
+    let down = in_state("down");
+    anyhow::ensure!(down.is_empty(), "{name} has this definition, but {}", down.join("; "));
+    Ok(in_state("degraded"))
+}
+
+fn describe_problem(application: &str, service: &ServiceState) -> String {
+    let ServiceState { id, state, problem, .. } = service;
+    match problem {
+        Some(problem) => format!("{id} is {state}: {problem}"),
+        None => format!("{id} is {state}; see 'systole app status {application}'"),
+    }
 }
 
 /// The outcome of a deployment, rollback or removal.
@@ -307,7 +342,7 @@ fn with_last_lines(
 }
 
 /// Restarts the services of an application, or the named ones, in the order of their dependencies. Replicas restart
-/// one at a time, and jobs do not run.
+/// one at a time, tasks run again, and jobs do not. A service that is down is started.
 ///
 /// # Errors
 /// If a restart is refused or fails. The remaining services are left running.
@@ -333,15 +368,43 @@ pub fn restart(
 
     for service in &selected {
         let id = &service.id;
-        if service.replicas() > 1 {
-            resource::restart_rolling(cluster, id, timeout, policy, on_step)
-        } else {
+        let context = || format!("the restart of {name} stopped at {id}");
+        if start_if_down(cluster, name, id, on_step).with_context(context)? {
+            continue;
+        }
+
+        let restart = |cluster: &mut Cluster| {
+            if service.replicas() > 1 {
+                return resource::restart_rolling(cluster, id, timeout, policy, on_step);
+            }
             on_step(&format!("Restarting {id}"));
             resource::restart_to_the_end(cluster, id, timeout, policy)
-        }
-        .with_context(|| format!("the restart of {name} stopped at {id}"))?;
+        };
+        revive::with_completion_forgotten(cluster, service, restart).with_context(context)?;
     }
     Ok(selected.into_iter().map(|service| service.id).collect())
+}
+
+/// Starts the replicas that a service lacks. Returns whether it had none, so that all of them are new.
+fn start_if_down(
+    cluster: &mut Cluster,
+    application: &str,
+    id: &str,
+    on_step: &mut dyn FnMut(&str),
+) -> anyhow::Result<bool> {
+    let mut services = show(cluster, application)?.services.into_iter();
+    let Some(before) = services.find(|service| service.id == id).filter(revive::is_incomplete)
+    else {
+        return Ok(false);
+    };
+
+    on_step(&format!("Starting what {id} lacks"));
+    revive::clear_failures(cluster, &before)?;
+    let after = revive::await_services(cluster, application, |service| service.id == id)?;
+    if let Some(service) = after.iter().find(|service| service.running == 0) {
+        anyhow::bail!(describe_problem(application, service));
+    }
+    Ok(before.running == 0)
 }
 
 /// The last lines of an application's services, or of the named ones.

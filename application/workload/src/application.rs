@@ -4,7 +4,9 @@
 //! - its floating address, if it has one, is the primitive `APPLICATION-SERVICE-address`;
 //! - its constraints have ids that begin with `app-`. All others belong to the operator.
 
+pub mod exits;
 pub mod history;
+pub mod image_volumes;
 mod port;
 mod service;
 
@@ -14,6 +16,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::port::HostPort;
 pub use self::service::{CONSTRAINT_PREFIX, Service, address_id, delete, parameter};
+
+/// The parameter with `NAME=ID` of the deployed build of an image that is in no registry.
+pub const LOCAL_IMAGE: &str = "local_image";
 
 /// The services of an application, in the order in which they start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,12 +4,16 @@
 //! - nothing is stopped before every eligible node has the images and has accepted the containers;
 //! - a service is changed only after those that it depends on are healthy and its jobs have completed;
 //! - no resource is deleted before the whole new definition is healthy, and no data ever is;
-//! - an undo runs no job.
+//! - an undo runs no job;
+//! - the result is "healthy" only if every service is, including those that have not changed.
 
+mod images;
 mod plan;
+mod recovery;
 mod task;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use cib_xml::Doc;
 use crm_api::Request;
@@ -22,13 +26,17 @@ use crm_procedures::update::image::{self, Image};
 use crm_procedures::update::{Policy, stored};
 use serde::{Deserialize, Serialize};
 
+use self::images::Pins;
 pub use self::plan::{Goal, Task, plan};
-use self::task::{Context, Outcome, Work};
+use self::recovery::PATIENCE;
+use self::task::{Context, Outcome, Tolerance, Work, running};
 use crate::application::history::{self, History};
-use crate::application::{self, Definition, Service};
+use crate::application::{self, Definition, Service, exits};
 
 /// The limit of a wait that a task ends by itself.
 const UNLIMITED_S: u64 = u64::MAX;
+/// How long the nodes get to remove old images. Those that take longer keep them.
+const PRUNING_MS: u32 = 60_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
@@ -40,6 +48,14 @@ pub struct Deployment {
     work: Work,
     /// What an undo could not restore.
     problems: Vec<String>,
+    /// The services without a task that were running at the beginning.
+    #[serde(default)]
+    bystanders: BTreeSet<String>,
+    #[serde(default)]
+    pins: Pins,
+    /// After the commit: the images to remove, by the keys of those requests.
+    #[serde(default)]
+    obsolete: Vec<(String, Image)>,
 }
 
 /// What the operator asks for.
@@ -98,6 +114,9 @@ impl Deployment {
             position: 0,
             work: Work::default(),
             problems: Vec::new(),
+            bystanders: BTreeSet::new(),
+            pins: Pins::default(),
+            obsolete: Vec::new(),
         }
     }
 
@@ -137,17 +156,24 @@ impl Deployment {
             match image.progress(&key, &seen.facts.pulls) {
                 image::Progress::Failed(reason) => return Err(Cause::Invalid.because(reason)),
                 image::Progress::Waiting(node) => {
-                    awaited = Some(format!("{node} has not pulled {}", image.name))
+                    awaited = Some(format!("{node} has not pulled {}", image.name));
+                    continue;
                 }
                 image::Progress::Done(digest) => image.digest = digest,
             }
             warnings.extend(image.warnings(&key, &seen.facts.pulls));
 
-            if let Some(service) =
-                wanted.services.iter_mut().find(|service| service.id == image.target)
-            {
-                *service = service.with_image(&image.reference());
-            }
+            // If no node was asked, the service keeps the digest or build that it has.
+            let service = wanted.services.iter_mut().find(|service| service.id == image.target);
+            let Some((service, id)) = service.zip(image.id(&key, &seen.facts.pulls)) else {
+                continue;
+            };
+            let reference = image.reference();
+            let build = Some(id).filter(|_| !reference.contains('@'));
+            *service = images::with_build(&service.with_image(&reference), build);
+
+            let volumes = image.unmounted_volumes(&key, &seen.facts.pulls);
+            warnings.extend(self.pins.note(service, &volumes));
         }
         if let Some(awaited) = awaited {
             return Ok(Step::wait(u64::from(policy.deadline_ms).div_ceil(1000), &awaited));
@@ -165,6 +191,13 @@ impl Deployment {
         self.tasks = plan(previous, wanted, *purpose);
         self.phase = Phase::Changing;
         self.work = Work::default();
+
+        for id in wanted.ids() {
+            if running(seen, &id) > 0 && self.tasks.iter().all(|task| task.service != id) {
+                self.work.forgive(seen, &id);
+                self.bystanders.insert(id);
+            }
+        }
 
         let is_service = |other: Option<&str>| {
             other.is_some_and(|id| wanted.get(id).or(previous.get(id)).is_some())
@@ -187,6 +220,10 @@ impl Deployment {
             let mut history = History::read(cib, application);
             history.remember(previous);
             history.remember_new(wanted);
+            self.pins.prepare(cib, &history, seen);
+            for task in self.tasks.iter().filter(|_| *purpose == Purpose::Deploy) {
+                exits::forget_earlier_definitions(cib, &task.service);
+            }
             history.write(cib, application);
         });
 
@@ -227,21 +264,62 @@ impl Deployment {
         }
     }
 
-    /// Fails if a service has failed after its task had made it healthy.
-    fn ensure_still_healthy(&self, seen: &Observation<'_>) -> Result<(), Failure> {
-        let done = self.tasks.iter().take(self.position).filter(|task| task.goal == Goal::Run);
-        let mut failures = done.filter_map(|task| self.work.new_failure(seen, &task.service));
-        failures.next().map_or(Ok(()), |reason| Err(Cause::Failed.because(reason)))
+    fn deadline(&self) -> Duration {
+        Duration::from_millis(self.order.policy.deadline_ms.into())
+    }
+
+    /// Follows the services that the tasks have started, and in the end the others too. Returns a step if one of them
+    /// has failed and gets more time, or is back.
+    fn watch(&mut self, seen: &Observation<'_>) -> Result<Option<Step>, Failure> {
+        let begun = self.position + usize::from(self.work.is_starting());
+        let starts = |task: &&Task| task.goal == Goal::Run;
+        // A service that is started alone has nothing to wait for.
+        let is_alone = self.tasks.iter().filter(starts).count() == 1;
+        let tolerance = if is_alone { Tolerance::None } else { Tolerance::Exits };
+
+        let started = self.tasks.iter().take(begun).filter(starts);
+        let mut watched: Vec<_> = started.map(|task| (&task.service, tolerance)).collect();
+        if self.phase == Phase::Watching {
+            watched.extend(self.bystanders.iter().map(|id| (id, Tolerance::All)));
+        }
+
+        let deadline = self.deadline();
+        for (id, tolerance) in watched {
+            let Some(service) = self.order.wanted.get(id) else { continue };
+            let note = self.work.watch(seen, service, tolerance, deadline);
+            if let Some(note) = note.map_err(|reason| Cause::Failed.because(reason))? {
+                return Ok(Some(Action::new(note).into()));
+            }
+        }
+        Ok(None)
+    }
+
+    fn await_restart(&self, id: &str) -> Step {
+        Step::wait(self.deadline().as_secs(), &format!("{id} did not come back"))
+    }
+
+    /// Whether the cluster is still bringing up a service that has no replica.
+    fn is_starting_any(&self, seen: &Observation<'_>) -> bool {
+        let mut services = self.order.wanted.services.iter();
+        services.any(|service| running(seen, &service.id) == 0 && seen.busy.contains(&service.id))
     }
 
     fn change(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
-        self.ensure_still_healthy(seen)?;
+        if let Some(step) = self.watch(seen)? {
+            return Ok(step);
+        }
         if let Some(task) = self.tasks.get(self.position).cloned() {
+            if self.work.awaited().contains(&task.service) {
+                return Ok(self.pass_over(&task.service));
+            }
             return self.advance(seen, age, &task).map_err(|reason| Cause::Failed.because(reason));
         }
 
         // A rolling update has waited for each replica already.
-        if !self.work.has_started_any() {
+        let is_complete = self.work.awaited().is_empty()
+            && self.bystanders.iter().all(|id| running(seen, id) > 0)
+            && !self.is_starting_any(seen);
+        if is_complete && !self.work.has_started_any() {
             return Ok(self.commit(seen));
         }
         self.phase = Phase::Watching;
@@ -249,15 +327,64 @@ impl Deployment {
         Ok(Action::new(format!("Checking that the services stay healthy for {seconds} s")).into())
     }
 
+    /// A service that has exited may need a later one without saying so. The later ones go ahead, unless they need it.
+    fn pass_over(&mut self, id: &str) -> Step {
+        let later = self.tasks.iter().skip(self.position + 1);
+        let mut later = later.filter_map(|task| self.order.wanted.get(&task.service));
+        if later.any(|service| service.needs().iter().any(|needed| needed == id)) {
+            return self.await_restart(id);
+        }
+
+        self.position += 1;
+        self.work.next_task();
+        Action::new(format!("Going on while {id} is restarted")).into()
+    }
+
+    fn await_health(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+        if let Some(step) = self.watch(seen)? {
+            return Ok(step);
+        }
+        if let Some(id) = self.work.awaited().first() {
+            return Ok(self.await_restart(id));
+        }
+
+        let healthy_time = Duration::from_millis(self.order.policy.healthy_ms.into());
+        if age.elapsed < healthy_time || (age.elapsed < PATIENCE && self.is_starting_any(seen)) {
+            return Ok(Step::wait(UNLIMITED_S, ""));
+        }
+        Ok(self.commit(seen))
+    }
+
+    /// A node that fails to remove an image only keeps it.
+    fn await_pruning(&mut self, seen: &Observation<'_>, age: Age) -> Step {
+        let is_pending = |(key, image): &(String, Image)| {
+            let mut nodes = image.nodes.iter().filter(|node| seen.online.contains(*node));
+            nodes.any(|node| !seen.facts.pulls.contains_key(&(node.clone(), key.clone())))
+        };
+        if self.obsolete.iter().any(is_pending) && age.elapsed.as_millis() < PRUNING_MS.into() {
+            return Step::wait(UNLIMITED_S, "");
+        }
+
+        self.obsolete.clear();
+        Action::new("The nodes were asked to remove the images that no revision needs").into()
+    }
+
     fn commit(&mut self, seen: &Observation<'_>) -> Step {
         let Order { application, purpose, previous, wanted, .. } = &self.order;
         let now_s = seen.facts.now.seconds;
+        let mut obsolete = Vec::new();
 
         let change = edit(&seen.facts.cib, |cib| {
             delete_surplus(cib, previous, wanted);
 
             let mut history = History::read(cib, application);
+            let revisions = history.revisions.iter();
+            let mut earlier: Vec<Service> =
+                revisions.flat_map(|one| one.definition.services.clone()).collect();
+            earlier.extend_from_slice(&previous.services);
+
             history.remember(wanted);
+            self.pins.commit(cib, &mut history, seen);
             history.add(previous, "as found", now_s);
             match purpose {
                 Purpose::Deploy => history.add(wanted, "deployed", now_s),
@@ -267,8 +394,12 @@ impl Deployment {
                 Purpose::Remove => history.revisions.clear(),
             }
             history.write(cib, application);
+            obsolete = images::obsolete(&earlier, cib, &seen.online);
         });
 
+        let (admin_epoch, epoch) = cib_store::Version::of(&seen.facts.cib).config();
+        let key = |index| image::key(&format!("old-{admin_epoch}.{epoch}"), index);
+        self.obsolete = (0..).map(key).zip(obsolete).collect();
         self.phase = Phase::Committed;
         let note = if *purpose == Purpose::Remove {
             "Deleting the resources"
@@ -278,15 +409,44 @@ impl Deployment {
         Action::new(note).edit(change).into()
     }
 
-    fn result(&self, cib: &Doc) -> String {
-        let application = &self.order.application;
-        match History::read(cib, application).revisions.last() {
-            Some(revision) if self.tasks.is_empty() => {
-                format!("{application} is up to date, at revision {}", revision.number)
-            }
-            Some(revision) => format!("{application} is healthy at revision {}", revision.number),
-            None => format!("{application} was removed, and its data was kept"),
+    fn result(&self, seen: &Observation<'_>) -> String {
+        let Order { application, wanted, .. } = &self.order;
+        let Some(revision) = History::read(&seen.facts.cib, application).revisions.pop() else {
+            return format!("{application} was removed, and its data was kept");
+        };
+
+        let number = revision.number;
+        let lacks: Vec<String> =
+            wanted.services.iter().filter_map(|service| lack(seen, service)).collect();
+        if !lacks.is_empty() {
+            format!("{application} is at revision {number}, but {}", lacks.join(", and "))
+        } else if self.tasks.is_empty() {
+            format!("{application} is up to date, at revision {number}")
+        } else {
+            format!("{application} is healthy at revision {number}")
         }
+    }
+}
+
+/// Describes a service that should run, but lacks replicas or its address.
+fn lack(seen: &Observation<'_>, service: &Service) -> Option<String> {
+    let id = &service.id;
+    let replicas = running(seen, id);
+    let wanted = service.replicas();
+    if service.is_job() || service.is_disabled() || wanted == 0 {
+        return None;
+    }
+
+    let address = application::address_id(id);
+    if replicas == 0 {
+        Some(format!("{id} is down"))
+    } else if service.address().is_some()
+        && running(seen, &address) == 0
+        && seen.is_at_rest(&address)
+    {
+        Some(format!("{id} lacks its address"))
+    } else {
+        (replicas < wanted).then(|| format!("{id} has only {replicas} of its {wanted} replicas"))
     }
 }
 
@@ -297,6 +457,7 @@ fn delete_surplus(cib: &mut Doc, all: &Definition, kept: &Definition) {
             application::delete(cib, &application::address_id(&service.id));
         }
         application::delete(cib, &service.id);
+        exits::forget(cib, &service.id);
     }
 }
 
@@ -346,16 +507,9 @@ impl Kind for Deployment {
                 None => self.create(seen),
             },
             Phase::Changing => self.change(seen, age),
-            Phase::Watching => {
-                self.ensure_still_healthy(seen)?;
-                if age.elapsed.as_millis() < self.order.policy.healthy_ms.into() {
-                    return Ok(Step::wait(UNLIMITED_S, ""));
-                }
-                Ok(self.commit(seen))
-            }
-            Phase::Committed | Phase::Undoing | Phase::Undone => {
-                Ok(Step::Done(self.result(&seen.facts.cib)))
-            }
+            Phase::Watching => self.await_health(seen, age),
+            Phase::Committed if !self.obsolete.is_empty() => Ok(self.await_pruning(seen, age)),
+            Phase::Committed | Phase::Undoing | Phase::Undone => Ok(Step::Done(self.result(seen))),
         }
     }
 
@@ -365,9 +519,7 @@ impl Kind for Deployment {
             Phase::New | Phase::Pulling(_) | Phase::Pulled(_) => {
                 Ok(Step::Done("nothing was changed".to_owned()))
             }
-            Phase::Committed => {
-                Ok(Step::Done(format!("too late: {}", self.result(&seen.facts.cib))))
-            }
+            Phase::Committed => Ok(Step::Done(format!("too late: {}", self.result(seen)))),
             Phase::Changing | Phase::Watching => {
                 self.order.previous = self.order.previous.staying_with_data_of(&self.order.wanted);
                 let begun = self.tasks.len().min(self.position + 1);
@@ -375,7 +527,14 @@ impl Kind for Deployment {
                 self.position = 0;
                 self.work = Work::default();
                 self.phase = Phase::Undoing;
-                Ok(Action::new(format!("Returning {application} to its previous state")).into())
+
+                let history = History::read(&seen.facts.cib, &application);
+                let change = edit(&seen.facts.cib, |cib| {
+                    self.pins.restore(cib, &history, &self.order.previous)
+                });
+                Ok(Action::new(format!("Returning {application} to its previous state"))
+                    .edit(change)
+                    .into())
             }
             Phase::Undoing => {
                 let Some(task) = self.tasks.get(self.position).cloned() else {
@@ -408,7 +567,10 @@ impl Kind for Deployment {
     }
 
     fn pulls(&self) -> Vec<(String, (Image, u32))> {
-        let Phase::Pulling(id) = &self.phase else { return Vec::new() };
+        let Phase::Pulling(id) = &self.phase else {
+            let obsolete = self.obsolete.iter().cloned();
+            return obsolete.map(|(key, image)| (key, (image, PRUNING_MS))).collect();
+        };
         let images = self.order.images.iter().enumerate();
         images
             .map(|(index, image)| {
@@ -419,6 +581,11 @@ impl Kind for Deployment {
 
     fn stopping(&self) -> Option<&str> {
         let task = self.tasks.get(self.position).filter(|_| self.work.is_stopping())?;
+        Some(&task.service)
+    }
+
+    fn on_trial(&self) -> Option<&str> {
+        let task = self.tasks.get(self.position).filter(|_| self.phase == Phase::Changing)?;
         Some(&task.service)
     }
 

@@ -13,8 +13,8 @@ use crm_api::secret::Place;
 use crm_procedures::kinds::Reader;
 use crm_procedures::workload::Workload;
 
-use self::application::Service;
 use self::application::history::{self, History};
+use self::application::{Service, exits};
 pub use self::deployment::Deployment;
 
 const KINDS: &[Reader] = &[Reader::of::<Deployment>(), Reader::of::<command::Command>()];
@@ -27,7 +27,8 @@ impl Workload for Applications {
     }
 
     fn recorded_in(&self, block: &str) -> Option<&'static str> {
-        block.starts_with(history::PREFIX).then_some("application")
+        let is_own = block.starts_with(history::PREFIX) || block.starts_with(exits::PREFIX);
+        is_own.then_some("application")
     }
 
     /// A rollback needs the secrets of the earlier revisions.

@@ -7,6 +7,9 @@ use crate::text::parse_ms;
 pub const SECRET_PREFIX: &str = "secret_";
 /// The parameter that names a container's bundle. Replicas share the secrets of their bundle.
 pub const BUNDLE: &str = "bundle";
+/// With a container's id, the attribute of the node on which it has exited and awaits its restart. It does not move
+/// meanwhile, because the services that share its node would restart with it.
+pub const STAYS_ATTRIBUTE: &str = "#stays-";
 /// The monitor interval of a bundle's containers.
 pub const INTERVAL: &str = "health_interval";
 /// The start timeout of a bundle's containers.

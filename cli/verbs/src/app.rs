@@ -248,6 +248,7 @@ fn carry_out(
         ..Preview::default()
     };
     if !plan.has_work() && !options.dry_run {
+        application::revive(session, plan)?;
         for warning in application::ensure_running(session, plan)? {
             session.warn(&warning);
         }
@@ -279,12 +280,13 @@ fn carry_out(
 
     let json = session.json;
     let policy = session.consent(Duration::ZERO);
+    application::revive(session, plan)?;
     let result = application::run(session, plan, policy, options.detach, &mut |step| {
         progress!(json, "{}", single_line(step))
     });
     application::remove_unused(session, before);
     let mut deployed = result?;
-    if plan.changes.is_empty() && !options.detach {
+    if !options.detach {
         deployed.warnings.extend(application::ensure_running(session, plan)?);
     }
 

@@ -20,6 +20,7 @@ mod node;
 mod preparations;
 mod protocol;
 mod query;
+mod restarts;
 mod secret_job;
 mod secrets;
 mod watchdog;

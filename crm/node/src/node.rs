@@ -21,6 +21,7 @@ mod procedures;
 mod readiness;
 mod remote;
 mod removal;
+mod restarts;
 mod saved_attributes;
 mod self_fence;
 mod timeouts;
@@ -51,6 +52,7 @@ use self::ping::Pings;
 use self::remote::Remotes;
 use self::voting::Voters;
 use crate::host_waits::{self, HostWaits};
+use crate::restarts::Restarts;
 use crate::secrets::Secrets;
 use crate::watchdog::Watchdogs;
 use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
@@ -146,6 +148,7 @@ pub struct Node {
     pings: Pings,
     observations: Observations,
     host_waits: HostWaits,
+    restarts: Restarts,
     images: images::Images,
     /// See [`Node::end_inherited_waits`].
     may_inherit_waits: bool,
@@ -229,6 +232,7 @@ impl Node {
             pings: Pings::default(),
             observations: Observations::default(),
             host_waits: HostWaits::default(),
+            restarts: Restarts::default(),
             images: images::Images::default(),
             may_inherit_waits: true,
             readiness: None,
@@ -405,6 +409,7 @@ impl Node {
         self.executor.handle_timeout(now);
         self.remotes.handle_timeout(now);
         self.host_waits.handle_timeout(now);
+        self.restarts.handle_timeout(now);
         self.images.preparations.handle_timeout(now);
         self.controller.handle_timeout(now);
         self.with_secrets(now, Secrets::handle_timeout);
@@ -444,6 +449,7 @@ impl Node {
             self.executor.poll_timeout(),
             self.remotes.poll_timeout(),
             self.host_waits.poll_timeout(),
+            self.restarts.poll_timeout(),
             self.images.preparations.poll_timeout(),
             self.controller.poll_timeout(),
             self.secrets.poll_timeout(),
@@ -801,6 +807,8 @@ impl Node {
                 self.prepare_host(now, host, operation);
             } else if let Some((place, effect)) = self.host_waits.poll_effect() {
                 self.host_wait_effect(now, place, effect);
+            } else if let Some((place, effect)) = self.restarts.poll_effect() {
+                self.restart_effect(now, place, effect);
             } else if let Some(effect) = self.controller.poll_effect() {
                 self.controller_effect(now, effect);
             } else if !self.with_watchdogs(now, Watchdogs::check) && !self.alerts_effect() {

@@ -20,6 +20,8 @@ pub struct Requests {
     pub pulls: BTreeMap<String, (Image, u32)>,
     /// The bundles whose starts are no longer wanted.
     pub withdrawn: BTreeSet<String>,
+    /// See [`Kind::on_trial`](crate::step::Kind::on_trial).
+    pub on_trial: BTreeSet<String>,
 }
 
 pub fn requests(workloads: Workloads, cib: &Doc) -> Requests {
@@ -27,6 +29,7 @@ pub fn requests(workloads: Workloads, cib: &Doc) -> Requests {
     for work in in_progress(workloads, cib) {
         requests.pulls.extend(work.kind().pulls());
         requests.withdrawn.extend(work.kind().stopping().map(str::to_owned));
+        requests.on_trial.extend(work.kind().on_trial().map(str::to_owned));
     }
     requests
 }

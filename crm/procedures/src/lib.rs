@@ -34,6 +34,7 @@ pub mod record;
 pub mod redundancy;
 pub mod registry;
 pub mod replicated;
+pub mod restarts;
 pub mod step;
 pub mod takeover;
 pub mod update;

@@ -72,6 +72,11 @@ pub trait Kind {
         None
     }
 
+    /// A bundle whose new definition it is trying, and whose starts are to fail as soon as they are unhealthy.
+    fn on_trial(&self) -> Option<&str> {
+        None
+    }
+
     /// The secrets that it refers to. The resources may no longer, or not yet.
     fn secrets(&self) -> Vec<Place> {
         Vec::new()

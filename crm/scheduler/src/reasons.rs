@@ -29,6 +29,8 @@ pub enum Reason {
     FatalError,
     /// The fail count has reached `migration-threshold`.
     MigrationThreshold,
+    /// A container has exited, and is restarted on the same node after a pause.
+    AwaitsRestart,
     /// The ticket is not granted, was lost or is in standby.
     Ticket,
     /// `target-role` stops the resource.

@@ -1,11 +1,14 @@
 //! `container`: a container run by Podman or Docker.
 
+mod addresses;
 mod api;
 mod command;
 mod config;
+mod exits;
 mod health;
 mod host;
 pub(crate) mod image;
+mod image_volumes;
 mod login;
 mod metadata;
 mod networks;
@@ -16,6 +19,7 @@ mod runtime;
 mod scopes;
 mod secrets;
 pub mod spec;
+mod startup;
 mod stop;
 mod trial;
 mod volumes;
@@ -24,7 +28,9 @@ use std::time::Duration;
 
 use cib_model::not_ready::{CHECK, Lack};
 
+use self::addresses::Leases;
 use self::config::{Completion, Config};
+use self::exits::Outcome;
 use self::health::Verdict;
 pub(crate) use self::metadata::METADATA;
 use self::runtime::{Runtime, State};
@@ -37,6 +43,8 @@ const REPORT_TIME: Duration = Duration::from_secs(3);
 const EARLY: Duration = Duration::from_secs(9);
 /// The content of a server's [`Config::started_mark`].
 const SERVER: &str = "server";
+/// Its content once the cluster has a record of the container's completion.
+const COMPLETED: &str = "completed";
 
 pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     if action == image::PULL {
@@ -74,25 +82,65 @@ fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
     let (runtime, state) = host::ask_engine(&config, Duration::ZERO)?;
     match state {
         State::Running { .. } if config.completion != Completion::Required => {
-            return mark_started(context, &config);
+            return mark_started(context, &config, "");
         }
         State::Running { .. } => {}
         State::Unsettled { status } => return Err(unsettled(&config, &status)),
+        State::Ended { .. } | State::Absent if has_completed_earlier(&config)? => {
+            eprintln!("container {} has completed earlier, and does not run again", config.name);
+            return mark_started(context, &config, COMPLETED);
+        }
         State::Ended { .. } if config.reuse => {
             provide(context, &mut config)?;
             runtime.resume(&config.name)?;
         }
         State::Ended { .. } | State::Absent => {
             if state != State::Absent {
-                runtime.remove(&config.name)?;
+                runtime.remove(&config.name, config.anonymous_volumes())?;
             }
             provide(context, &mut config)?;
-            create(&config, &mut deadline)?;
+            create(&mut config, &mut deadline)?;
         }
     }
 
-    wait_until_healthy(&config, &*runtime, deadline)?;
-    mark_started(context, &config)
+    startup::wait_until_healthy(context, &config, &*runtime, deadline)?;
+    mark_started(context, &config, "")
+}
+
+/// Whether the cluster knows that this task has completed. Fails if its restart policy forbids another start.
+fn has_completed_earlier(config: &Config) -> Result<bool, Failure> {
+    let Some(exits) = &config.exits else { return Ok(false) };
+    Ok(exits.begin()? == Outcome::Completed)
+}
+
+/// Tells the cluster that a task has completed. After a failure, the next monitor or the stop tries again.
+fn record_completion(config: &Config, state: &State) {
+    let Some(exits) = &config.exits else { return };
+    if !has_completed(config, state) || !may_stay_exited(config) || is_completion_recorded(config) {
+        return;
+    }
+    match exits.note_completion() {
+        // Without the mark, it is only recorded once more.
+        Ok(()) => _ = common_fs::volatile::write(&config.started_mark, COMPLETED),
+        Err(failure) => eprintln!("WARNING: {}", failure.reason.unwrap_or_default()),
+    }
+}
+
+/// Tells the cluster how a container has ended by itself. Call once, before its removal.
+fn record_exit(config: &Config, state: &State) {
+    record_completion(config, state);
+
+    let has_failed = matches!(state, State::Ended { exit_code, .. } if *exit_code != 0);
+    if let Some(exits) =
+        config.exits.as_ref().filter(|_| has_failed && !is_completion_recorded(config))
+        && let Err(failure) = exits.note_failure()
+    {
+        eprintln!("WARNING: {}", failure.reason.unwrap_or_default());
+    }
+}
+
+fn is_completion_recorded(config: &Config) -> bool {
+    std::fs::read_to_string(&config.started_mark).is_ok_and(|text| text == COMPLETED)
 }
 
 /// Writes what a container needs on the host before it runs.
@@ -114,7 +162,7 @@ fn provide(context: &Context, config: &mut Config) -> Result<(), Failure> {
     Ok(())
 }
 
-fn create(config: &Config, deadline: &mut Deadline) -> Result<(), Failure> {
+fn create(config: &mut Config, deadline: &mut Deadline) -> Result<(), Failure> {
     let command = config.command()?;
     command
         .ensure_image(config, deadline.left())
@@ -123,12 +171,30 @@ fn create(config: &Config, deadline: &mut Deadline) -> Result<(), Failure> {
         networks::ensure(&command, network)?;
     }
     volumes::prepare(&command, config)?;
-    command.run(config)
+    if config.is_service {
+        image_volumes::mount(&command, config)?;
+    }
+
+    let _permit = config.floating_address.and_then(ports::permit_binding);
+    let leases = Leases::inherit(&command, config);
+    match command.run(config, &leases) {
+        // Another container may have one of the addresses, or the network may have another range now.
+        Err(failure) if !leases.is_empty() => {
+            eprintln!("{}; trying again with new addresses", failure.reason.unwrap_or_default());
+            if command.state(&config.name)? != State::Absent {
+                command.remove(&config.name, config.anonymous_volumes())?;
+            }
+            command.run(config, &Leases::default())?;
+        }
+        result => result?,
+    }
+    addresses::remember(&command, config);
+    Ok(())
 }
 
-fn mark_started(context: &Context, config: &Config) -> Result<(), Failure> {
+fn mark_started(context: &Context, config: &Config, content: &str) -> Result<(), Failure> {
     let written = std::fs::create_dir_all(context.state_dir())
-        .and_then(|()| common_fs::volatile::write(&config.started_mark, ""));
+        .and_then(|()| common_fs::volatile::write(&config.started_mark, content));
     match written {
         Err(error) if config.completion != Completion::Never => Err(Failure::generic(format!(
             "Cannot write {}: {error}",
@@ -182,46 +248,6 @@ fn note_server(config: &Config) {
     }
 }
 
-/// Fails at once if the container exits.
-fn wait_until_healthy(
-    config: &Config,
-    runtime: &dyn Runtime,
-    mut deadline: Deadline,
-) -> Result<(), Failure> {
-    loop {
-        let pid = match runtime.state(&config.name)? {
-            state if has_completed(config, &state) => return Ok(()),
-            State::Running { pid } => pid,
-            State::Unsettled { status } => return Err(unsettled(config, &status)),
-            State::Ended { status, exit_code } => {
-                return Err(Failure::generic(has_exited(config, &status, exit_code)));
-            }
-            State::Absent => {
-                return Err(Failure::generic(format!(
-                    "Container {} disappeared after it was started",
-                    config.name
-                )));
-            }
-        };
-        let mut verdict = match config.completion {
-            Completion::Required => {
-                Err(format!("Container {} has not completed in time", config.name))
-            }
-            _ => check_inside(config)?,
-        };
-        if let Some(health) = config.health.as_ref().filter(|_| verdict.is_ok()) {
-            let left = deadline.left() + REPORT_TIME / 3;
-            verdict = health
-                .check(config, pid, health.timeout.min(left))?
-                .and_then(|()| health.count(Ok(())));
-        }
-        if verdict.is_ok() || deadline.left().is_zero() {
-            return verdict.map_err(Failure::generic);
-        }
-        std::thread::sleep(Duration::from_millis(250));
-    }
-}
-
 fn unsettled(config: &Config, status: &str) -> Failure {
     Failure::generic(format!("Container {} is {status}", config.name))
 }
@@ -233,8 +259,10 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
         }
         other => other?,
     };
+    record_completion(config, &state);
     match state {
         _ if has_completed(config, &state) && may_stay_exited(config) => Ok(()),
+        State::Absent | State::Ended { .. } if is_completion_recorded(config) => Ok(()),
         // A start waits for the exit. If this counted as started, what depends on the job would not.
         State::Running { .. } if config.completion == Completion::Required => {
             Err(Failure::generic(format!(

@@ -24,6 +24,7 @@ pub mod metadata;
 pub mod ocf;
 pub mod overload;
 mod process;
+mod process_scope;
 pub mod process_tree;
 pub mod statefile;
 mod stateful;

@@ -1,6 +1,5 @@
 //! `process`: a program that runs in the foreground.
 
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread::sleep;
@@ -9,10 +8,11 @@ use std::time::{Duration, Instant};
 use cib_model::not_ready::{CHECK, Lack};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, setsid};
+use nix::unistd::Pid;
 
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{self, Context, ExitCode, Failure};
+use crate::process_scope::{self, Launched, Scope};
 use crate::process_tree::{self, Process, ProcessTree};
 use crate::statefile::StateFile;
 
@@ -24,9 +24,9 @@ const STOP_TIMEOUT_S: u64 = 10;
 pub(crate) const METADATA: Metadata = Metadata {
     name: "process",
     short: "Runs a program",
-    long: "Runs a foreground program in its own session. Stop terminates all processes of that session, \
-        the daemons that have inherited its variable SYSTOLE_PROCESS, and their descendants, and waits until they \
-        have exited.",
+    long: "Runs a foreground program in its own session. Stop terminates every process that it has \
+        started, including daemons, and waits until they have exited. They are tracked with a control group, or, \
+        where the host offers none, by a parent process that adopts them.",
     parameters: &[
         Parameter::new(
             "command",
@@ -91,116 +91,160 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
         )
         .for_lack_of(Lack::Path)),
         "validate-all" | CHECK => Ok(()),
-        "start" => start(context, &state, program, words),
+        "start" => start(context, &state, program, &Vec::from_iter(words)),
         "reload-agent" => monitor(context, &state),
         _ => Err(Failure::answer(ExitCode::Unimplemented)),
     }
 }
 
+/// The processes of a program that has been started.
+struct Program {
+    tree: ProcessTree,
+    /// `None` if release 0.2.0 has started the program.
+    scope: Option<Scope>,
+}
+
+impl Program {
+    /// The state file has the program's identity in its first line, and its scope in the second.
+    fn recorded(state: &StateFile) -> Result<Option<Program>, Failure> {
+        let text = state.read()?.unwrap_or_default();
+        let (identity, scope) = text.split_once('\n').unwrap_or((&text, ""));
+        let Some(tree) = ProcessTree::from_record(identity, &process_tree::boot_id()) else {
+            return Ok(None);
+        };
+        let scope = Scope::from_record(scope, state.path());
+        Ok(Some(Program { tree: tree.marked(state.path()), scope }))
+    }
+
+    fn living(&mut self) -> Result<Vec<i32>, Failure> {
+        let failed = |error| Failure::generic(format!("Cannot list the processes: {error}"));
+        let all = Process::all().map_err(failed)?;
+
+        // The tree also has the descendants that have moved to another control group.
+        let mut pids = self.tree.living(&all);
+        if let Some(scope) = &self.scope {
+            pids.extend(scope.members(&all).map_err(failed)?);
+        }
+        pids.sort_unstable();
+        pids.dedup();
+        Ok(pids)
+    }
+
+    /// Confirms a list without processes. That is not atomic: one may have forked and exited while it was read.
+    fn has_ended(&mut self) -> Result<bool, Failure> {
+        if !self.living()?.is_empty() {
+            return Ok(false);
+        }
+        self.scope.as_ref().map_or(Ok(true), Scope::is_empty).map_err(|error| {
+            Failure::generic(format!("Daemons of the program may be left: {error}"))
+        })
+    }
+}
+
 fn monitor(context: &Context, state: &StateFile) -> Result<(), Failure> {
-    let Some(mut tree) = recorded(state)? else {
+    let Some(mut program) = Program::recorded(state)? else {
         return Err(Failure::answer(ExitCode::NotRunning));
     };
-    if let Some(pid) = tree.living_leader() {
+    if let Some(pid) = program.tree.living_leader() {
         ocf::name_process(pid);
         return Ok(());
     }
-    let program = context.parameter("command").unwrap_or_default();
-    let program = program.split_whitespace().next().unwrap_or("the program");
-    match living(&mut tree)?.first() {
-        Some(pid) => Err(Failure::generic(format!(
-            "{program} has exited, but its process {pid} is still running"
-        ))),
-        None if context.is_probe() => Err(Failure::answer(ExitCode::NotRunning)),
-        None => Err(Failure::new(ExitCode::NotRunning, format!("{program} has exited"))),
+
+    let command = context.parameter("command").unwrap_or_default();
+    let name = command.split_whitespace().next().unwrap_or("the program");
+    let begun = Instant::now();
+    loop {
+        if let Some(pid) = program.living()?.first() {
+            let reason = format!("{name} has exited, but its process {pid} is still running");
+            return Err(Failure::generic(reason));
+        }
+        if program.has_ended()? {
+            break;
+        }
+        // The scope becomes empty a moment after its last process has exited.
+        if begun.elapsed() >= context.timeout() / 2 {
+            return Err(Failure::generic(format!("{name} has exited, but has left processes")));
+        }
+        sleep(SETTLE);
     }
+
+    if context.is_probe() {
+        return Err(Failure::answer(ExitCode::NotRunning));
+    }
+    Err(Failure::new(ExitCode::NotRunning, format!("{name} has exited")))
 }
 
-fn recorded(state: &StateFile) -> Result<Option<ProcessTree>, Failure> {
-    let tree =
-        state.read()?.and_then(|text| ProcessTree::from_record(&text, &process_tree::boot_id()));
-    Ok(tree.map(|tree| tree.marked(state.path())))
-}
-
-fn living(tree: &mut ProcessTree) -> Result<Vec<i32>, Failure> {
-    let all = Process::all()
-        .map_err(|error| Failure::generic(format!("Cannot list the processes: {error}")))?;
-    Ok(tree.living(&all))
-}
-
-fn start<'a>(
+fn start(
     context: &Context,
     state: &StateFile,
     program: &str,
-    arguments: impl Iterator<Item = &'a str>,
+    arguments: &[&str],
 ) -> Result<(), Failure> {
-    if recorded(state)?.is_some_and(|tree| tree.living_leader().is_some()) {
+    if Program::recorded(state)?.is_some_and(|earlier| earlier.tree.living_leader().is_some()) {
         return Ok(());
     }
     // Stop any processes left from an earlier run first.
     stop(context, state)?;
-    let mut command = Command::new(program);
-    command.args(arguments).current_dir("/").env(process_tree::MARK, state.path());
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    // SAFETY: between fork and exec only setsid is called, which is async-signal-safe.
-    unsafe {
-        command.pre_exec(|| {
-            setsid()?;
-            Ok(())
-        });
-    }
-    let mut child = command
-        .spawn()
+
+    let command = || {
+        let mut command = Command::new(program);
+        command.args(arguments).current_dir("/").env(process_tree::MARK, state.path());
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command
+    };
+    let Launched { pid, scope, mut ending } = process_scope::launch(command, state.path())
         .map_err(|error| Failure::generic(format!("{program} cannot be started: {error}")))?;
-    let pid = i32::try_from(child.id()).unwrap_or(0);
+
     let started = Process::read(pid).map_or(0, |process| process.started);
-    if let Err(failure) = state.write(&format!("{pid} {started} {}", process_tree::boot_id())) {
+    let record = format!("{pid} {started} {}\n{}", process_tree::boot_id(), scope.to_record());
+    if let Err(failure) = state.write(&record) {
         // Without the state file, a later stop could not find the process.
-        end(context, ProcessTree::new(pid, started).marked(state.path()))?;
+        let tree = ProcessTree::new(pid, started).marked(state.path());
+        end(context, Program { tree, scope: Some(scope) })?;
         return Err(failure);
     }
+
     sleep(SETTLE);
-    match child.try_wait() {
-        Ok(Some(status)) => {
-            // The program may have forked into the background.
-            stop(context, state)?;
-            Err(Failure::generic(format!("{program} exited immediately after starting: {status}")))
-        }
-        _ => Ok(()),
-    }
+    let Some(status) = ending() else { return Ok(()) };
+    // The program may have forked into the background.
+    stop(context, state)?;
+    Err(Failure::generic(format!("{program} exited immediately after starting: {status}")))
 }
 
 fn stop(context: &Context, state: &StateFile) -> Result<(), Failure> {
-    if let Some(tree) = recorded(state)? {
-        end(context, tree)?;
+    if let Some(program) = Program::recorded(state)? {
+        end(context, program)?;
     }
     state.remove()
 }
 
-/// Returns once no process of the tree is left.
-fn end(context: &Context, mut tree: ProcessTree) -> Result<(), Failure> {
+/// Returns once no process of the program is left.
+fn end(context: &Context, mut program: Program) -> Result<(), Failure> {
     let grace_s = context.parsed_or_default::<u64>("stop_timeout").unwrap_or(STOP_TIMEOUT_S);
     let grace = Duration::from_secs(grace_s).min(context.timeout() / 10 * 9);
     let begun = Instant::now();
-    let mut left = living(&mut tree)?;
+
+    let mut left = program.living()?;
     signal(&left, Signal::SIGTERM)?;
     // A stopped process does not act on SIGTERM.
     signal(&left, Signal::SIGCONT)?;
+
     let mut pause = Duration::from_millis(2);
-    while let Some(pid) = left.first() {
+    while !left.is_empty() || !program.has_ended()? {
         if begun.elapsed() >= grace {
             signal(&left, Signal::SIGKILL)?;
         }
         if begun.elapsed() >= context.timeout() {
-            return Err(Failure::generic(format!("Process {pid} still exists after SIGKILL")));
+            let which = left.first().map_or("A process".to_owned(), |pid| format!("Process {pid}"));
+            return Err(Failure::generic(format!("{which} still exists after SIGKILL")));
         }
         sleep(pause);
         pause = (pause * 2).min(Duration::from_millis(50));
-        left = living(&mut tree)?;
-        if left.is_empty() {
-            // The list is not atomic: a process may have forked and exited while it was read.
-            left = living(&mut tree)?;
-        }
+        left = program.living()?;
+    }
+
+    if let Some(scope) = &program.scope {
+        scope.remove();
     }
     Ok(())
 }

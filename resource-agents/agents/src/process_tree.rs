@@ -19,7 +19,7 @@ pub struct Process {
     session: i32,
     /// In clock ticks since the boot. Process ids are reused, so this is part of the identity.
     pub started: u64,
-    is_alive: bool,
+    pub(crate) is_alive: bool,
 }
 
 impl Process {

@@ -217,3 +217,65 @@ fn a_daemon_of_the_program_is_stopped_but_not_that_of_another() {
     assert_eq!(after_first, [false, true]);
     assert!(!is_alive(&daemons[1]));
 }
+
+/// Starts a daemon that has neither the program's session nor its environment, and whose parent has exited.
+fn with_hidden_daemon() -> Sandbox {
+    Sandbox::new(&format!("env -i setsid -f {STUBBORN} daemon\nexec sleep 600"))
+}
+
+#[test]
+fn a_daemon_without_the_environment_is_stopped() {
+    let sandbox = with_hidden_daemon();
+    assert_eq!(sandbox.process("start"), 0);
+    let daemon = sandbox.pid("daemon");
+
+    assert_eq!(sandbox.process("stop"), 0);
+    assert!(!is_alive(&daemon));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn without_control_groups_a_stop_succeeds_only_while_the_keeper_lives() {
+    for kills_keeper in [false, true] {
+        let sandbox = with_hidden_daemon();
+        let script = "mount -t tmpfs none /sys/fs/cgroup && exec $0 process start";
+        let mut start = Command::new("unshare");
+        start.args(["--mount", "sh", "-c", script, env!("CARGO_BIN_EXE_systole-agent")]);
+        start.env("HA_RSCTMP", sandbox.path("")).env("OCF_RESOURCE_INSTANCE", "web");
+        assert!(
+            start.env("OCF_RESKEY_command", sandbox.path("program")).status().unwrap().success()
+        );
+
+        let daemon = sandbox.pid("daemon");
+        let state = fs::read_to_string(sandbox.path("process-web.state")).unwrap();
+        let keeper = state.split_once("keeper ").unwrap().1.split(' ').next().unwrap();
+        let end = |pid: &str| {
+            let id = nix::unistd::Pid::from_raw(pid.parse().unwrap());
+            nix::sys::signal::kill(id, nix::sys::signal::Signal::SIGKILL).unwrap();
+            wait(|| !is_alive(pid));
+        };
+
+        if kills_keeper {
+            end(keeper);
+            assert_eq!(["stop", "monitor"].map(|action| sandbox.process(action)), [1, 1]);
+            end(&daemon);
+            fs::remove_file(sandbox.path("process-web.state.running")).unwrap();
+        }
+        assert_eq!(sandbox.process("stop"), 0);
+        assert!(!is_alive(&daemon));
+    }
+}
+
+#[test]
+fn a_build_in_dockers_containerd_store_is_not_expected_in_a_registry() {
+    for (digest, expected) in [("ab12", Some("ab12\n")), ("cd34", None)] {
+        let sandbox = Sandbox::new(&format!(
+            "case $1 in image) echo sha256:ab12 own@sha256:{digest};;
+             pull) echo 'Error response from daemon: pull access denied for own' >&2; exit 1;; esac"
+        ));
+        let parameters = [("runtime", &*sandbox.path("program")), ("image", "own:1")];
+        let output = sandbox.output("container", "pull", &parameters);
+        let identity = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.status.success().then_some(&*identity), expected);
+    }
+}

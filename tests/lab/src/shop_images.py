@@ -2,7 +2,7 @@
 
 `shop:N` serves "N GREETING PASSWORD", and with the argument `migrate` adds N to the database. In `shop:broken-N` the
 server fails, and in `shop:bad-migration` the job does. `postgres:17` stands in for a database: it serves the
-migrations that it has stored. `bare:1` has only BusyBox, without a shell.
+migrations that it has stored. `bare:1` has only BusyBox, without a shell. `keeper:1` has a `VOLUME`.
 """
 import base64
 import gzip
@@ -104,3 +104,4 @@ versions = numbers + [f"broken-{number}" for number in numbers] + ["bad-migratio
 push("shop", layer(PROGRAMS), {version: shop(version) for version in versions})
 push("postgres", layer(PROGRAMS, is_database=True), {"17": {"Cmd": ["database"], "User": "999:999"}})
 push("bare", layer([]), {"1": {"Entrypoint": ["/bin/busybox"], "Cmd": ["sleep", "9999"]}})
+push("keeper", layer(PROGRAMS), {"1": {"Cmd": ["sleep", "9999"], "Volumes": {"/data": {}}}})

@@ -6,6 +6,7 @@ mod compose;
 mod daily_work;
 mod logs;
 mod neighbours;
+mod recovery;
 mod updates;
 
 use std::net::{Ipv4Addr, SocketAddr};

@@ -161,6 +161,11 @@ fn against(agent: &Agent, sources: &[Node<'_>], known: &[AgentParameter]) -> Vec
     found
 }
 
+fn is_quoted_in(description: &str, word: &str) -> bool {
+    !word.is_empty()
+        && ['"', '\''].iter().any(|quote| description.contains(&format!("{quote}{word}{quote}")))
+}
+
 fn value_error(parameter: &AgentParameter, value: &str) -> Option<String> {
     let (name, text) = (&parameter.name, value.trim());
     // The value of a secret is stored elsewhere.
@@ -170,7 +175,8 @@ fn value_error(parameter: &AgentParameter, value: &str) -> Option<String> {
     let values = &parameter.values;
     match parameter.r#type.as_str() {
         "integer" if !is_number(text) => Some(format!("{name}={value} is not an integer")),
-        "boolean" if parse_bool(text).is_none() => {
+        // Some agents declare a boolean that takes further words, such as `force_unmount=safe` of `Filesystem`.
+        "boolean" if parse_bool(text).is_none() && !is_quoted_in(&parameter.description, text) => {
             Some(format!("{name}={value} is not a boolean (true or false)"))
         }
         "select" if !values.is_empty() && !values.iter().any(|known| known == text) => {

@@ -1,8 +1,11 @@
 //! Writes the bundle, the address and the constraints of each service.
 
+use std::net::IpAddr;
+
 use admin_ops::application::{Source, stored_secret};
 use admin_ops::edit::xml_id;
 use anyhow::Context;
+use application_workload::application::exits::RESTART_LIMIT;
 use application_workload::application::{CONSTRAINT_PREFIX, Definition, address_id};
 use cib_model::container::{
     APPLICATION, COMPLETION, DRAIN_PERIOD, INTERVAL, JOB, MAY_COMPLETE, MAY_COMPLETE_EARLY,
@@ -14,6 +17,7 @@ use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_procedures::update::image::without_digest;
 use resource_agents_agents::container_spec::registry_of;
 
+use super::health::START_PERIOD;
 use super::service::{Ending, Need, Pull, Service};
 use super::{Engine, Project, logins, payload};
 
@@ -110,7 +114,15 @@ fn parameters(project: &Project<'_>, service: &Service) -> anyhow::Result<Parame
         all.push((VOLUMES, serde_json::to_string(&service.volumes)?));
     }
     all.extend((service.pull == Pull::Never).then(|| ("allow_pull", "false".to_owned())));
+    let restart_limit = service.restart_limit.filter(|_| service.ending != Ending::Job);
+    all.extend(restart_limit.map(|count| (RESTART_LIMIT, count.to_string())));
     all.extend(service.grace_period_s.map(|seconds| (STOP_TIMEOUT, seconds.to_string())));
+
+    if let Some(address) = &extension.address {
+        let prefix = port_prefix(address.ip);
+        let is_bound = published(project, service).iter().any(|port| port.starts_with(&prefix));
+        all.extend(is_bound.then(|| ("floating_address", address.ip.to_string())));
+    }
 
     let is_balanced = !service.is_single()
         && (!service.ports.is_empty() || service.network_mode.as_deref() == Some("host"));
@@ -130,10 +142,25 @@ fn parameters(project: &Project<'_>, service: &Service) -> anyhow::Result<Parame
     if let Some(seconds) =
         extension.start_timeout_s.or((service.ending == Ending::Job).then_some(JOB_TIMEOUT_S))
     {
-        all.retain(|(name, _)| *name != START_TIMEOUT);
+        all.retain(|(name, _)| ![START_TIMEOUT, START_PERIOD].contains(name));
         all.push((START_TIMEOUT, format!("{seconds}s")));
     }
     Ok(all.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+}
+
+/// What binds a published port to an address.
+fn port_prefix(address: IpAddr) -> String {
+    if address.is_ipv6() { format!("[{address}]:") } else { format!("{address}:") }
+}
+
+/// Podman's name server has port 53 on the host's address in each network, so a service gets it only on its own.
+fn published(project: &Project<'_>, service: &Service) -> Vec<String> {
+    let address = service.extension.address.as_ref().filter(|_| project.engine == Engine::Podman);
+    let bind = |port: &String| match address {
+        Some(address) if port.starts_with("53:") => port_prefix(address.ip) + port,
+        _ => port.clone(),
+    };
+    service.ports.iter().map(bind).collect()
 }
 
 fn health(service: &Service) -> Vec<(&'static str, String)> {
@@ -300,7 +327,8 @@ impl Writer<'_> {
     ) {
         let is_port = |text: &str| text.parse::<u16>().is_ok();
         let mut mappings = Vec::new();
-        for port in &service.ports {
+        let ports = published(self.project, service);
+        for port in &ports {
             match port.split_once(':') {
                 Some((host, inner)) if is_port(host) && is_port(inner) => {
                     mappings.push((host, inner))

@@ -5,6 +5,8 @@ use cib_model::container::{INTERVAL, START_TIMEOUT, TIMEOUT};
 
 use crate::yaml::YamlNode;
 
+/// The parameter with which a deployment gives up on an unhealthy container before its start timeout.
+pub(super) const START_PERIOD: &str = "health_start_period";
 /// The part of the start timeout for pulling the image and creating the container.
 const CREATION_S: u64 = 60;
 /// The longest duration, which keeps the start timeout within what the cluster supports.
@@ -47,13 +49,18 @@ impl Check {
         };
         let start_s =
             self.start_period_s + self.retries * (self.interval_s + self.timeout_s) + CREATION_S;
-        vec![
+        let mut parameters = vec![
             command,
             (INTERVAL, format!("{}s", self.interval_s)),
             (TIMEOUT, format!("{}s", self.timeout_s)),
             ("health_retries", self.retries.to_string()),
             (START_TIMEOUT, format!("{}s", start_s.min(DURATION_MAX_S))),
-        ]
+        ];
+        // The image's own check may have a timing of its own.
+        if !self.command.is_empty() {
+            parameters.push((START_PERIOD, format!("{}s", self.start_period_s)));
+        }
+        parameters
     }
 }
 
@@ -139,7 +146,7 @@ mod tests {
             "{test: [CMD, up, -q], interval: 1m30s, timeout: 500ms, retries: 2, start_period: 8s}",
         );
         let expected = "health_cmd=up -q health_interval=90s health_timeout=1s health_retries=2 \
-                        health_start_timeout=250s";
+                        health_start_timeout=250s health_start_period=8s";
         assert_eq!(all.unwrap().join(" "), expected);
     }
 

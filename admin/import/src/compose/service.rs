@@ -49,6 +49,8 @@ pub(super) struct Service {
     pub(super) placement: Placement,
     pub(super) health: Option<health::Check>,
     pub(super) ending: Ending,
+    /// How often it is restarted after an exit with an error; `None` if there is no limit.
+    pub(super) restart_limit: Option<u32>,
     pub(super) grace_period_s: Option<u64>,
     pub(super) extension: OfService,
     /// Set by `storage`: the mounts as `[source, target, options]`, and what the agent prepares for them.
@@ -253,7 +255,7 @@ impl Service {
             build.accept();
             service.is_built = true;
             service.notes.push(format!(
-                "line {}: the cluster does not build the image {image}; build it on every node, or push it to a \
+                "line {}: the cluster does not build the image {image}; load one build on every node, or push it to a \
                  registry that all nodes can reach",
                 build.line
             ));
@@ -350,7 +352,7 @@ impl Service {
             (false, false) => Ending::Completion,
         };
         if let Some(policy) = policy {
-            policy.expect(&["always", "unless-stopped", "any", "on-failure", "no", "none"]);
+            self.restart_limit = self.read_restart_limit(part, policy);
             if matches!(policy.peek(), Some("no" | "none")) && self.ending == Ending::Failure {
                 self.notes.push(format!(
                     "line {}: the cluster restarts {} although its restart policy says no, because it has ports or \
@@ -360,6 +362,24 @@ impl Service {
             }
         }
         Ok(())
+    }
+
+    fn read_restart_limit(&self, service: &YamlNode, policy: &YamlNode) -> Option<u32> {
+        let retries = policy.peek().and_then(|text| text.strip_prefix("on-failure:")?.parse().ok());
+        if retries.is_some() {
+            policy.accept();
+        } else {
+            policy.expect(&["always", "unless-stopped", "any", "on-failure", "no", "none"]);
+        }
+        if self.ending == Ending::Completion && matches!(policy.peek(), Some("no" | "none")) {
+            return Some(0);
+        }
+
+        let attempts = || {
+            service.get("deploy")?.get("restart_policy")?.get("max_attempts")?.text()?.parse().ok()
+        };
+        // As in Docker, 0 stands for no limit.
+        retries.or_else(attempts).filter(|count| *count > 0)
     }
 
     pub(super) fn is_single(&self) -> bool {

@@ -161,7 +161,7 @@ fn data_of(
         Origin::Anonymous => {
             service.options.push(format!("--volume={}", mount.target));
             service.notes.push(format!(
-                "line {}: the volume {} of {} has no name, so a replica loses its contents whenever it stops",
+                "line {}: the volume {} of {} has no name, so a replica has other contents on each node",
                 mount.line, mount.target, service.name
             ));
             return Ok(None);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use application_workload::application::history::History;
-use application_workload::application::{self, Definition, Service, address_id};
+use application_workload::application::{self, Definition, LOCAL_IMAGE, Service, address_id};
 use application_workload::deployment::{self, Order, Purpose};
 use cib_model::INFINITY;
 use cib_model::container::{START_TIMEOUT, bundle_of};
@@ -137,7 +137,7 @@ impl Plan {
         let order = Order {
             application: source.name.clone(),
             purpose,
-            images: images(&after, &previous, &wanted, &source, settings),
+            images: images(&after, &previous, &wanted, purpose, &source, settings),
             policy: policy(&wanted, settings)?,
             previous,
             wanted,
@@ -208,6 +208,7 @@ fn images(
     after: &Doc,
     previous: &Definition,
     wanted: &Definition,
+    purpose: Purpose,
     source: &Source,
     settings: &Settings,
 ) -> Vec<Image> {
@@ -223,13 +224,18 @@ fn images(
                 || (settings.pull && !source.pinned.contains(&service.id)));
         let has_new_secret =
             source.secrets.iter().any(|secret| secret.place.resource() == service.id);
-        if earlier == Some(service) && !is_refreshed && !has_new_secret {
+        // A name without a digest may stand for a new build. A rollback returns to the build of its revision.
+        let may_be_rebuilt = purpose == Purpose::Deploy && !name.contains('@');
+        if earlier == Some(service) && !is_refreshed && !has_new_secret && !may_be_rebuilt {
             continue;
         }
 
         // A container that is not started needs no payload.
         let mut params = container_params(&view, &service.id);
         params.retain(|(name, _)| !name.starts_with(cib_model::container::SECRET_PREFIX));
+        if purpose == Purpose::Deploy {
+            params.retain(|(name, _)| name != LOCAL_IMAGE);
+        }
 
         images.push(Image {
             target: service.id.clone(),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use application_workload::application::history::History;
-use application_workload::application::{Definition, HostPort, Service};
+use application_workload::application::{Definition, HostPort, LOCAL_IMAGE, Service};
 use application_workload::deployment::{Goal, Order, Task};
 use cib_model::container::{PAYLOAD, SECRET_PREFIX, VOLUMES};
 use cib_model::redaction;
@@ -136,6 +136,7 @@ fn differences(old: &Service, new: &Service, has_payload_details: bool) -> Vec<S
 }
 
 pub(super) fn effects(order: &Order, tasks: &[Task]) -> Vec<String> {
+    let is_local = |service: &Service| service.parameter(LOCAL_IMAGE).is_some();
     let mut lines = Vec::new();
     for image in &order.images {
         let name = without_digest(&image.name);
@@ -145,6 +146,9 @@ pub(super) fn effects(order: &Order, tasks: &[Task]) -> Vec<String> {
             .is_some_and(|old| without_digest(&old.image()) == name);
         let line = match (is_unchanged, image.name.contains('@')) {
             (false, _) => format!("Pull {name} on every eligible node"),
+            (true, false) if order.previous.get(&image.target).is_some_and(is_local) => {
+                format!("Update {} if the nodes have a new build of {name}", image.target)
+            }
             (true, false) => {
                 format!("Pull {name} again, and update {} if that is a new image", image.target)
             }

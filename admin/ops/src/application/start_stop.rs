@@ -5,7 +5,7 @@ use std::time::Duration;
 use application_workload::application::Service;
 use cib_model::Role;
 
-use super::{nodes_running, select, show};
+use super::{nodes_running, revive, select};
 use crate::transaction::Transaction;
 use crate::{Cluster, ErrorKind, edit, resource, settle};
 
@@ -42,8 +42,8 @@ pub fn start(
     let ids = set_role(cluster, transaction, name, services, None)?;
     settle::settle(cluster, timeout, |_| {})?;
 
-    for service in show(cluster, name)?.services {
-        if ids.contains(&service.id) && matches!(service.state.as_str(), "down" | "stopped") {
+    for service in revive::await_services(cluster, name, |service| ids.contains(&service.id))? {
+        if matches!(service.state.as_str(), "down" | "stopped") {
             anyhow::bail!("{0} has not started; see 'systole explain {0}'", service.id);
         }
     }

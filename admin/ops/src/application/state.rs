@@ -1,10 +1,11 @@
 //! The state of applications and bundles, for all front ends.
 
 use application_workload::application::history::{self, History};
-use application_workload::application::{Definition, Service, address_id};
+use application_workload::application::{Definition, Service, address_id, exits, image_volumes};
 use cib_model::redaction;
 use cib_xml::Doc;
 use crm_api::{LogLine, LogSelection, Request, Response};
+use crm_procedures::restarts::{self, Tally};
 use crm_procedures::update::image::without_digest;
 use crm_scheduler::overview::{Overview, RscView};
 use serde::Serialize;
@@ -13,6 +14,9 @@ use utoipa::ToSchema;
 use super::{find, names, short_name};
 use crate::procedure::Procedure;
 use crate::{Cluster, status};
+
+/// The state of a replica that has failed, and waits for its next start.
+pub(super) const RESTARTING: &str = "restarting";
 
 /// An application and its services.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -51,6 +55,8 @@ pub struct ServiceState {
     pub image: String,
     /// `healthy`, `degraded`, `down`, `stopped`, or `job` for one that runs only during deployments.
     pub state: String,
+    /// Why it is down or degraded, with the remedy; `null` if no failure of its own is known.
+    pub problem: Option<String>,
     /// The number of replicas that are running, and of those that should be.
     pub running: usize,
     pub wanted: usize,
@@ -71,7 +77,8 @@ pub struct Replica {
     /// The id of its container.
     pub id: String,
     pub node: Option<String>,
-    /// `running`, `starting`, `stopping`, `failed`, `stopped`, or `exited` for one that has ended by itself.
+    /// `running`, `starting`, `stopping`, `failed`, `stopped`, `restarting` for one that waits for its next try, or
+    /// `exited` for one that has ended by itself.
     pub state: String,
     /// The processor and memory use as the runtime reports them, such as `1.5%` and `20MB`; `null` if unknown.
     pub cpu: Option<String>,
@@ -124,7 +131,12 @@ pub fn show(cluster: &mut Cluster, name: &str) -> anyhow::Result<Application> {
 /// `None` if the resource is no bundle.
 pub fn of_bundle(cib: &Doc, view: &Overview, id: &str) -> Option<ServiceState> {
     let definition = Definition::of(cib, "", &[id.to_owned()]);
-    Some(service_state(view, super::containing(cib, id).unwrap_or_default(), definition.get(id)?))
+    Some(service_state(
+        cib,
+        view,
+        super::containing(cib, id).unwrap_or_default(),
+        definition.get(id)?,
+    ))
 }
 
 fn describe(
@@ -136,7 +148,7 @@ fn describe(
     let definition = Definition::of(cib, name, &[]);
     let history = History::read(cib, name);
     let services: Vec<ServiceState> =
-        definition.services.iter().map(|service| service_state(view, name, service)).collect();
+        definition.services.iter().map(|service| service_state(cib, view, name, service)).collect();
 
     let mut own = procedures
         .iter()
@@ -175,12 +187,21 @@ fn revision(revision: &history::Revision) -> Revision {
     }
 }
 
-fn service_state(view: &Overview, application: &str, service: &Service) -> ServiceState {
+fn service_state(cib: &Doc, view: &Overview, application: &str, service: &Service) -> ServiceState {
     let find = |id: &str| view.resources.iter().find(|rsc| *rsc.id == *id);
     let containers = find(&service.id).into_iter().flat_map(|bundle| &bundle.replicas);
-    let replicas: Vec<Replica> =
+    let mut replicas: Vec<Replica> =
         containers.map(|one| replica(view, &view.resources[one.container])).collect();
     let running = replicas.iter().filter(|replica| replica.state == "running").count();
+
+    let mut problem = None;
+    for replica in replicas.iter_mut().filter(|_| !service.is_disabled()) {
+        if replica.state == "running" && exits::has_completed(cib, &service.id, &replica.id) {
+            LogLine::EXITED.clone_into(&mut replica.state);
+        } else {
+            problem = explain(view, application, replica).or(problem);
+        }
+    }
 
     let address = service.address();
     let holder = match address {
@@ -197,7 +218,7 @@ fn service_state(view: &Overview, application: &str, service: &Service) -> Servi
         "stopped"
     } else if running == 0 || (address.is_some() && address_node.is_none()) {
         "down"
-    } else if running < wanted {
+    } else if running < wanted || problem.is_some() {
         "degraded"
     } else {
         "healthy"
@@ -213,6 +234,7 @@ fn service_state(view: &Overview, application: &str, service: &Service) -> Servi
         id: service.id.clone(),
         image: redaction::output(&[], &service.image()),
         state: state.to_owned(),
+        problem,
         running,
         wanted,
         replicas,
@@ -220,8 +242,49 @@ fn service_state(view: &Overview, application: &str, service: &Service) -> Servi
         volumes: service.mounts().into_iter().map(volume).collect(),
         address,
         address_node,
-        nodes: service.nodes(),
+        nodes: image_volumes::node_of(cib, &service.id)
+            .map_or_else(|| service.nodes(), |node| vec![node.to_owned()]),
     }
+}
+
+/// Describes the failures that keep a replica from running steadily, and refines its state with them.
+fn explain(view: &Overview, application: &str, replica: &mut Replica) -> Option<String> {
+    let id = &replica.id;
+    let attribute = format!("{}{id}", restarts::ATTRIBUTE);
+    let mut tallies = Vec::new();
+    for node in view.nodes.iter().filter(|node| node.online) {
+        let value = node.attrs.iter().find(|(name, _)| **name == *attribute);
+        tallies.extend(value.and_then(|(_, value)| Some((&*node.name, Tally::parse(value)?))));
+    }
+
+    let advice = format!("see 'systole app logs {application}'");
+    if replica.state == "running" {
+        let (_, own) = tallies.iter().find(|(node, _)| replica.node.as_deref() == Some(node))?;
+        return own.is_crash_loop().then(|| {
+            format!(
+                "{id} is in a crash loop: it has failed {} times in a row; {advice}",
+                own.failures
+            )
+        });
+    }
+
+    let is_own =
+        |key: &str| cib_model::parse_op_key(key).is_some_and(|(resource, ..)| resource == id);
+    let failures = view.failed.iter().map(|failure| &failure.op);
+    let failures = failures.filter(|op| op.key().is_some_and(is_own));
+    let is_final = |rc: Option<i32>| rc == Some(cib_model::exit::NOT_CONFIGURED);
+    let latest = failures.max_by_key(|op| (is_final(op.rc), op.last_rc_change()));
+    let reason = latest.and_then(|op| op.exit_reason()).filter(|reason| !reason.is_empty());
+
+    if tallies.is_empty() || latest.is_some_and(|op| is_final(op.rc)) {
+        return reason.map(str::to_owned);
+    }
+    if replica.state == "stopped" {
+        RESTARTING.clone_into(&mut replica.state);
+    }
+    let count = tallies.iter().map(|(_, tally)| tally.failures).fold(0, u32::saturating_add);
+    let reason = reason.map_or(String::new(), |reason| format!(" ({reason})"));
+    Some(format!("{id} is being restarted after failure {count}{reason}; {advice}"))
 }
 
 fn replica(view: &Overview, rsc: &RscView) -> Replica {

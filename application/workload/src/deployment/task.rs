@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::edit;
 use super::plan::{Goal, Task};
+use super::recovery::{self, PATIENCE, Recovery};
 use crate::application::{self, Service, address_id};
 
 /// How long the cluster may be at rest without the result. A cleanup may be on its way.
@@ -49,6 +50,17 @@ pub(super) struct Work {
     /// Those among them whose cleanup has been requested.
     cleaned: BTreeSet<String>,
     has_started_any: bool,
+    #[serde(default)]
+    recovery: Recovery,
+}
+
+/// Which failures of a service are left to the cluster's restarts, for a limited time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Tolerance {
+    None,
+    Exits,
+    /// The deployment has not changed the service, but may have interrupted what it needs.
+    All,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,7 +94,7 @@ impl Context<'_> {
     }
 
     fn running(&self, id: &str) -> usize {
-        self.seen.instances_of(id).filter(|one| one.is_up && is_main_part(one, id)).count()
+        running(self.seen, id)
     }
 
     fn is_at_rest(&self) -> bool {
@@ -150,6 +162,11 @@ impl Context<'_> {
     }
 }
 
+/// The number of a service's replicas that are up.
+pub(super) fn running(seen: &Observation<'_>, id: &str) -> usize {
+    seen.instances_of(id).filter(|one| one.is_up && is_main_part(one, id)).count()
+}
+
 /// A replica of a bundle may also have an address.
 fn is_main_part(instance: &crm_procedures::observation::Instance, id: &str) -> bool {
     let own = instance.lineage.first().map(String::as_str).unwrap_or_default();
@@ -161,23 +178,76 @@ impl Work {
         self.stage == Stage::Stopping
     }
 
+    pub(super) fn is_starting(&self) -> bool {
+        self.stage == Stage::Starting
+    }
+
+    /// The services that have failed, and that the cluster is restarting.
+    pub(super) fn awaited(&self) -> &BTreeSet<String> {
+        self.recovery.awaited()
+    }
+
     pub(super) fn has_started_any(&self) -> bool {
         self.has_started_any
     }
 
     pub(super) fn next_task(&mut self) {
         self.stage = Stage::New;
+        self.recovery.renew();
+    }
+
+    /// Accepts the failures that a service has now.
+    pub(super) fn forgive(&mut self, seen: &Observation<'_>, id: &str) {
+        self.earlier_failures.extend(seen.failure_ids(id));
+        self.earlier_failures.extend(seen.failure_ids(&address_id(id)));
+    }
+
+    /// Follows a service that should be running. Returns a note if it has failed, or is back. An error says why the
+    /// deployment cannot go on.
+    pub(super) fn watch(
+        &mut self,
+        seen: &Observation<'_>,
+        service: &Service,
+        tolerance: Tolerance,
+        deadline: Duration,
+    ) -> Result<Option<String>, String> {
+        let id = &service.id;
+        let is_up = running(seen, id) > 0;
+        let failure = seen.failures_of(id).find(|one| !self.earlier_failures.contains(&one.id));
+
+        let Some(failure) = failure.filter(|_| !is_up || tolerance != Tolerance::All) else {
+            if let Some(reason) = self.new_failure(seen, id).filter(|_| tolerance != Tolerance::All)
+            {
+                return Err(reason);
+            }
+            let is_back = is_up && seen.is_at_rest(id) && self.recovery.is_back(id);
+            return Ok(is_back.then(|| format!("{id} runs again")));
+        };
+
+        let is_tolerated = match tolerance {
+            Tolerance::None => false,
+            Tolerance::Exits => recovery::is_retried_exit(seen, service, failure),
+            Tolerance::All => !failure.is_fatal,
+        };
+        let patience = start_timeout(Some(service)).max(PATIENCE).min(deadline);
+        if !is_tolerated || !self.recovery.allows(id, seen.facts.now.seconds, patience) {
+            return Err(failure.description.clone());
+        }
+
+        // Its node clears the failure after a pause.
+        self.earlier_failures.insert(failure.id.clone());
+        self.cleaned.insert(failure.id.clone());
+        Ok(Some(format!("Waiting for a restart of {id}: {}", failure.description)))
     }
 
     /// Describes a failure of a service or its address with the present definition.
-    pub(super) fn new_failure(&self, seen: &Observation<'_>, id: &str) -> Option<String> {
+    fn new_failure(&self, seen: &Observation<'_>, id: &str) -> Option<String> {
         let failure_of = |id: &str| seen.new_failure(id, &self.earlier_failures);
         failure_of(id).or_else(|| failure_of(&address_id(id)))
     }
 
     fn forgive_failures(&mut self, cx: &Context<'_>) {
-        self.earlier_failures.extend(cx.seen.failure_ids(cx.id()));
-        self.earlier_failures.extend(cx.seen.failure_ids(&address_id(cx.id())));
+        self.forgive(cx.seen, cx.id());
     }
 
     /// An error says why the goal cannot be reached.

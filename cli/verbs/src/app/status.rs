@@ -61,6 +61,7 @@ fn lines(application: &Application) -> Vec<String> {
     for service in &application.services {
         lines.push(String::new());
         lines.push(format!("{} {}  {}", service.name, count(service), service.image));
+        lines.extend(service.problem.iter().map(|problem| format!("  ! {problem}")));
 
         for replica in
             service.replicas.iter().filter(|replica| service.wanted > 0 || replica.node.is_some())

@@ -295,7 +295,7 @@ impl Node {
     pub(super) fn executor_effect(&mut self, now: Instant, effect: crm_executor::Effect) {
         use crm_executor::Effect as E;
         match effect {
-            E::Run { run, operation, keep } => {
+            E::Run { run, mut operation, keep } => {
                 // During an emergency stop, the other nodes recover this node's resources.
                 assert!(
                     !self.emergency || !operation.may_activate(),
@@ -308,6 +308,7 @@ impl Node {
                 if let Some(retries) = self.retries_of(now, &operation) {
                     self.executor.allow_retries(&operation, retries);
                 }
+                self.brief_start(&mut operation);
                 self.effects.push_back(Effect::RunAgent { run, operation, keep });
             }
             E::Keep { resource, with } => {
@@ -369,6 +370,7 @@ impl Node {
             }
             E::Connected { node, started, calls } => {
                 self.host_waits.abandon(&node);
+                self.restarts.abandon(&node);
                 self.images.preparations.abandon(now, &node);
                 self.may_inherit_waits = true;
                 self.remotes.connect(node, started, calls);
@@ -376,6 +378,7 @@ impl Node {
             }
             E::Disconnected { node } => {
                 self.host_waits.abandon(&node);
+                self.restarts.abandon(&node);
                 self.images.preparations.abandon(now, &node);
                 self.remotes.disconnect(&node);
             }

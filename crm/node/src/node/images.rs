@@ -26,6 +26,8 @@ pub(super) struct Images {
     pulls: BTreeMap<String, Option<String>>,
     /// The bundles whose starts have been aborted for a procedure.
     withdrawn: BTreeSet<String>,
+    /// The bundles whose new definitions a procedure is trying.
+    pub(super) on_trial: BTreeSet<String>,
     pub(super) preparations: Preparations,
 }
 
@@ -37,7 +39,7 @@ pub(super) fn is_own(operation: &Operation) -> bool {
 impl Node {
     /// Call when the records of updates or procedures may have changed.
     pub(super) fn note_images(&mut self, now: Instant) {
-        let demands::Requests { mut pulls, withdrawn } =
+        let demands::Requests { mut pulls, withdrawn, on_trial } =
             demands::requests(self.setup.workloads, self.cib());
         if let Some(record) = self.active_update().filter(|record| !record.state.has_failed()) {
             for (index, image) in record.images.iter().enumerate() {
@@ -65,6 +67,7 @@ impl Node {
             self.executor.handle(now, Input::AbortStart { resource });
         }
         self.images.withdrawn = withdrawn;
+        self.images.on_trial = on_trial;
     }
 
     /// Call regularly while there is a record.

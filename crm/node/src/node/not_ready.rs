@@ -1,10 +1,12 @@
 //! Connects [`crate::host_waits`] to the executors, the node attributes and the history.
 
+use cib_model::container::STAYS_ATTRIBUTE;
 use cib_model::not_ready::{ATTRIBUTE, Lack};
 use cib_model::{EXIT_REASON_MAX, RecordedNode};
 use crm_attributes::{Change, Update};
 use crm_controller::Level;
 use crm_executor::{Input, Report};
+use crm_procedures::restarts;
 use membership_base::Instant;
 
 use super::Node;
@@ -13,15 +15,28 @@ use crate::host_waits::{Effect, Place};
 
 /// Appended to the exit reason, which every front end shows.
 const REMEDY: &str = "; this failure clears itself once the host is ready";
+/// The same for a service's container; see [`crate::restarts`].
+const RETRY: &str = "; the cluster tries again by itself";
 
 impl Node {
     /// Call with each result before it is recorded.
     pub(super) fn note_lack(&mut self, now: Instant, node: &str, report: &mut Report) {
-        if self.host_waits.ended(now, node, &report.operation, &report.outcome) {
-            let reason = &mut report.outcome.reason;
-            reason.truncate(reason.floor_char_boundary(EXIT_REASON_MAX - REMEDY.len()));
-            reason.push_str(REMEDY);
-        }
+        let Report { operation, outcome, .. } = report;
+        let place = Place { node: node.to_owned(), resource: operation.resource.clone() };
+        // A deployment may undo the definition instead, and a timeout has no reason to add to.
+        let is_worth_saying = !self.is_on_trial(&operation.resource) && !outcome.reason.is_empty();
+        let remedy = if self.host_waits.ended(now, node, operation, outcome) {
+            self.restarts.end(&place);
+            REMEDY
+        } else if self.restarts.ended(now, place, operation, outcome) && is_worth_saying {
+            RETRY
+        } else {
+            return;
+        };
+
+        let reason = &mut outcome.reason;
+        reason.truncate(reason.floor_char_boundary(EXIT_REASON_MAX - remedy.len()));
+        reason.push_str(remedy);
     }
 
     pub(super) fn host_checked(&mut self, now: Instant, node: &str, report: &Report) {
@@ -30,7 +45,7 @@ impl Node {
     }
 
     /// Quorum is not needed: `no-quorum-policy` decides whether the resource then starts.
-    fn can_clean_up(&self) -> bool {
+    pub(super) fn can_clean_up(&self) -> bool {
         self.is_synced() && self.dc().is_some() && self.attributes.agreed().is_some()
     }
 
@@ -64,7 +79,7 @@ impl Node {
         self.send(Message::Attributes(crm_attributes::Message::Update(vec![update])));
     }
 
-    fn has_failure(&self, Place { node, resource }: &Place) -> bool {
+    pub(super) fn has_failure(&self, Place { node, resource }: &Place) -> bool {
         let fail_count = format!("fail-count-{resource}#");
         if self.attributes.all().any(|(name, of, _)| of == node && name.starts_with(&fail_count)) {
             return true;
@@ -79,7 +94,7 @@ impl Node {
     }
 
     /// Fail counts outlast a crash of the daemon and a move of a remote connection, but the parameters for the checks
-    /// do not. Such a node gets another try, whose failure begins a new wait.
+    /// and the timers of restarts do not. Such a node gets another try, whose failure begins a new wait.
     pub(super) fn end_inherited_waits(&mut self) {
         // An undelivered message may delete the attribute of a wait that has ended otherwise.
         if !self.may_inherit_waits || self.own_undelivered > 0 || self.dc().is_none() {
@@ -88,11 +103,18 @@ impl Node {
 
         let mut inherited = Vec::new();
         for (name, node, _) in self.attributes.all() {
-            let Some(resource) = name.strip_prefix(ATTRIBUTE) else { continue };
+            let of_wait = name.strip_prefix(ATTRIBUTE);
+            let of_restart =
+                name.strip_prefix(restarts::ATTRIBUTE).or(name.strip_prefix(STAYS_ATTRIBUTE));
+            let Some(resource) = of_wait.or(of_restart) else { continue };
             let place = Place { node: node.to_owned(), resource: resource.to_owned() };
             let is_ours = node == self.name() || self.remotes.is_connected(node);
-            if is_ours && !self.host_waits.is_waiting(&place) {
-                inherited.push(place);
+            let is_known = match of_wait {
+                Some(_) => self.host_waits.is_waiting(&place),
+                None => self.restarts.knows(&place),
+            };
+            if is_ours && !is_known {
+                inherited.push((place, name.to_owned()));
             }
         }
 
@@ -101,13 +123,14 @@ impl Node {
         }
 
         self.may_inherit_waits = false;
-        for place in inherited {
+        for (place, attribute) in inherited {
             for kind in ["fail-count", "last-failure"] {
                 let node = place.node.clone();
                 let prefix = format!("{kind}-{}#", place.resource);
                 self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
             }
-            self.publish_lack(&place, None);
+            let update = Update::new(&place.node, &attribute, Change::Delete);
+            self.send(Message::Attributes(crm_attributes::Message::Update(vec![update])));
         }
     }
 }

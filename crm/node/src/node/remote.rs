@@ -139,7 +139,7 @@ impl Node {
         use crm_executor::Effect as E;
         match effect {
             // All members already know the start parameters from the request.
-            E::Run { run, operation, .. } => {
+            E::Run { run, mut operation, .. } => {
                 if let Some(outcome) = self.remotes.refusal(&node, &operation) {
                     return self.remotes.handle(
                         now,
@@ -155,6 +155,7 @@ impl Node {
                 {
                     remote.executor.allow_retries(&operation, retries);
                 }
+                self.brief_start(&mut operation);
                 self.effects.push_back(Effect::RunRemotely { node, run, operation });
             }
             E::Kill { run } => self.effects.push_back(Effect::KillRemotely { node, run }),

@@ -1,7 +1,7 @@
 //! The container images of an update or deployment. Each eligible node pulls them, and reports the result in a
 //! private node attribute.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::container::{APPLICATION, BUNDLE, REGISTRY_CREDENTIALS};
 use cib_xml::{Doc, Node};
@@ -21,6 +21,8 @@ pub const RESOURCE_PREFIX: &str = "#pull-";
 
 /// Precedes each warning in a result.
 const WARNING: &str = " ; ";
+/// Begins a part of a result that is no warning, but the path of a volume on which nothing is mounted.
+const VOLUME: &str = "volume=";
 
 /// Identifies the `index`th image of an update or deployment.
 pub fn key(update: &str, index: usize) -> String {
@@ -102,7 +104,7 @@ impl Image {
         let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for node in &self.nodes {
             let Some(result) = pulls.get(&(node.clone(), key.to_owned())) else { continue };
-            for warning in result.split(WARNING).skip(1) {
+            for warning in result.split(WARNING).skip(1).filter(|part| !part.starts_with(VOLUME)) {
                 nodes.entry(warning).or_default().push(node);
             }
         }
@@ -110,6 +112,22 @@ impl Image {
             .iter()
             .map(|(text, nodes)| format!("{} on {}: {text}", self.target, nodes.join(", ")))
             .collect()
+    }
+
+    fn first_result<'a>(&self, key: &str, pulls: &'a Pulls) -> Option<&'a String> {
+        pulls.get(&(self.nodes.first()?.clone(), key.to_owned()))
+    }
+
+    /// Once the pulls are done: the id of the image, unless no node was asked.
+    pub fn id<'a>(&self, key: &str, pulls: &'a Pulls) -> Option<&'a str> {
+        self.first_result(key, pulls)?.split_whitespace().next()
+    }
+
+    /// Once the pulls are done: the volumes of the image on which its service mounts nothing.
+    pub fn unmounted_volumes(&self, key: &str, pulls: &Pulls) -> BTreeSet<String> {
+        let parts =
+            self.first_result(key, pulls).into_iter().flat_map(|result| result.split(WARNING));
+        parts.filter_map(|part| part.strip_prefix(VOLUME)).map(str::to_owned).collect()
     }
 
     pub fn progress(&self, key: &str, pulls: &Pulls) -> Progress {

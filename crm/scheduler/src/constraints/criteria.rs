@@ -1,5 +1,6 @@
 //! Scores from location constraints, node health, stickiness, failures and shutdown locks.
 
+use cib_model::container::STAYS_ATTRIBUTE;
 use cib_model::{
     INFINITY, NoQuorumPolicy, Role, Str, add_scores, is_true, parse_score_with, scan_int,
     seconds_of_ms,
@@ -69,6 +70,7 @@ impl Constrained {
             if self[node].has_failures {
                 top.iter().for_each(|rsc| self.check_threshold(*rsc, node));
             }
+            self.keep_exited_containers(node);
         }
         if !self.config.quorate && self.config.no_quorum == NoQuorumPolicy::Freeze {
             let model = self.model.clone();
@@ -168,6 +170,33 @@ impl Constrained {
         let r = &self[rsc];
         if r.children.is_empty() && !r.active.is_empty() && !r.active.contains(&node) {
             self.resource_location(rsc, Some(node), -INFINITY, Reason::JoinedWithoutQuorum);
+        }
+    }
+
+    /// See [`STAYS_ATTRIBUTE`]. While its failed start bans a container from its node, it runs nowhere.
+    fn keep_exited_containers(&mut self, home: NodeIx) {
+        /// Outweighs any usual stickiness, but not the colocations of an application.
+        const PREFERENCE: i32 = 10_000;
+
+        let node = &self[home];
+        if !node.online || node.unclean || node.standby || node.shutdown || node.maintenance {
+            return;
+        }
+        let ids = node.attrs.iter().filter_map(|(name, _)| name.strip_prefix(STAYS_ATTRIBUTE));
+        let containers: Vec<RscIx> = ids.filter_map(|id| self.find_rsc(id)).collect();
+
+        for container in containers {
+            if self[container].active.iter().any(|node| *node != home) {
+                continue;
+            }
+            let (failures, _) = self.failcount(home, container, Count::EFFECTIVE, None);
+            if failures < INFINITY {
+                self.resource_location(container, Some(home), PREFERENCE, Reason::AwaitsRestart);
+                continue;
+            }
+            for other in self.node_order.clone().into_iter().filter(|node| *node != home) {
+                self.resource_location(container, Some(other), -INFINITY, Reason::AwaitsRestart);
+            }
         }
     }
 

@@ -223,6 +223,9 @@ fn words(plan: &Ordered, rsc: RscIx, node: NodeIx, why: &Reason) -> (String, Opt
         Reason::HardError => (failed(plan, rsc, node, "a failure rules out this node"), cleanup()),
         Reason::FatalError => (failed(plan, rsc, node, "a failure rules out all nodes"), cleanup()),
         Reason::MigrationThreshold => (threshold(plan, rsc, node), cleanup()),
+        Reason::AwaitsRestart => {
+            ("it has exited, and is restarted on the same node after a pause".to_owned(), None)
+        }
         Reason::Ticket => ticket(plan, rsc),
         Reason::TargetRole if plan.is_being_deleted(rsc) => {
             ("it is being deleted".to_owned(), None)

@@ -4,7 +4,9 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use super::runtime::{Runtime, State, is_ambiguous, is_another, is_not_found, lacks_storage};
+use super::runtime::{
+    AnonymousVolumes, Runtime, State, is_ambiguous, is_another, is_not_found, lacks_storage,
+};
 use crate::ocf::Failure;
 
 /// Longer responses are truncated.
@@ -127,10 +129,11 @@ impl Runtime for Socket {
         self.change("POST", &format!("/containers/{name}/kill"), Duration::ZERO, true)
     }
 
-    fn remove(&self, name: &str) -> Result<(), Failure> {
+    fn remove(&self, name: &str, volumes: AnonymousVolumes) -> Result<(), Failure> {
+        let deletes_volumes = volumes == AnonymousVolumes::Delete;
         self.change(
             "DELETE",
-            &format!("/containers/{name}?force=true&v=true"),
+            &format!("/containers/{name}?force=true&v={deletes_volumes}"),
             Duration::ZERO,
             true,
         )

@@ -9,12 +9,14 @@ use cib_model::not_ready::Lack;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use super::addresses::Leases;
 use super::config::Config;
 use super::health::Verdict;
 use super::host::missing_sources;
 use super::networks::join_options;
 use super::runtime::{
-    Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found, lacks_storage,
+    AnonymousVolumes, Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found,
+    lacks_storage,
 };
 use crate::ocf::{ExitCode, Failure};
 use crate::overload;
@@ -97,8 +99,14 @@ impl Command {
     /// Pulls the image if it is missing, and if that is allowed.
     pub(super) fn ensure_image(&self, config: &Config, timeout: Duration) -> Result<(), Failure> {
         let image = &config.image;
-        if self.call(&["image", "inspect", image])?.status.success() {
+        if self.call(&["image", "inspect", config.image_to_run()])?.status.success() {
             return Ok(());
+        }
+        if let Some(id) = &config.image_id {
+            let reason = format!(
+                "The build of {image} that was deployed ({id:.12}) is not on this host; load it, or deploy again"
+            );
+            return Err(Failure::new(ExitCode::NotInstalled, reason));
         }
         if !config.allow_pull {
             let reason =
@@ -149,22 +157,24 @@ impl Command {
         arguments.extend(config.ports.iter().map(|port| format!("--publish={port}")));
 
         arguments.extend_from_slice(&config.run_opts);
-        arguments.push(config.image.clone());
+        arguments.push(config.image_to_run().to_owned());
         arguments.extend_from_slice(&config.run_cmd);
         arguments
     }
 
     /// Creates and starts the container. Its image and networks must exist.
-    pub(super) fn run(&self, config: &Config) -> Result<(), Failure> {
+    pub(super) fn run(&self, config: &Config, leases: &Leases) -> Result<(), Failure> {
+        let addresses =
+            config.networks.first().map(|first| leases.options(first)).unwrap_or_default();
         // Docker takes only one network when it creates a container.
         let others = config.networks.get(1..).unwrap_or_default();
         if others.is_empty() {
-            return self.create(config, &["run", "--detach"]);
+            return self.create(config, &["run", "--detach"], &addresses);
         }
 
-        self.create(config, &["create"])?;
+        self.create(config, &["create"], &addresses)?;
         for network in others {
-            let options = join_options(network, "--alias");
+            let options = [join_options(network, "--alias"), leases.options(network)].concat();
             let mut arguments = vec!["network", "connect"];
             arguments.extend(options.iter().map(String::as_str));
             arguments.extend([network.name.as_str(), &config.name]);
@@ -173,9 +183,10 @@ impl Command {
         self.resume(&config.name)
     }
 
-    fn create(&self, config: &Config, verb: &[&str]) -> Result<(), Failure> {
+    fn create(&self, config: &Config, verb: &[&str], options: &[String]) -> Result<(), Failure> {
         let mut process = self.process();
-        process.args(verb).args(["--name", &config.name]).args(self.container_arguments(config));
+        process.args(verb).args(["--name", &config.name]).args(options);
+        process.args(self.container_arguments(config));
         process.envs(config.inherited.iter().cloned());
 
         let mut output = self.output(&mut process)?;
@@ -219,11 +230,11 @@ impl Command {
 
         // An interrupted call may have left one behind.
         if self.call_successfully(&create).is_err() {
-            self.remove(&name).ok();
+            self.remove(&name, AnonymousVolumes::Delete).ok();
             self.call_successfully(&create)?;
         }
         let result = examine(&name);
-        result.and(self.remove(&name))
+        result.and(self.remove(&name, AnonymousVolumes::Delete))
     }
 
     /// A part of a container's description, selected by a Go template.
@@ -368,15 +379,20 @@ impl Runtime for Command {
 
     fn stop(&self, name: &str, grace_period: Duration) -> Result<(), Failure> {
         let seconds = grace_period.as_secs().to_string();
-        self.call_successfully(&["stop", "--time", &seconds, name]).map(|_| ())
+        // The long option is `--time` in Podman, and `--timeout` since Docker 28.
+        self.call_successfully(&["stop", "-t", &seconds, name]).map(|_| ())
     }
 
     fn kill(&self, name: &str) -> Result<(), Failure> {
         self.call_successfully(&["kill", name]).map(|_| ())
     }
 
-    fn remove(&self, name: &str) -> Result<(), Failure> {
-        self.call_successfully(&["rm", "--force", "--volumes", name]).map(|_| ())
+    fn remove(&self, name: &str, volumes: AnonymousVolumes) -> Result<(), Failure> {
+        let arguments: &[&str] = match volumes {
+            AnonymousVolumes::Keep => &["rm", "--force", name],
+            AnonymousVolumes::Delete => &["rm", "--force", "--volumes", name],
+        };
+        self.call_successfully(arguments).map(|_| ())
     }
 
     fn resume(&self, name: &str) -> Result<(), Failure> {

@@ -1,5 +1,6 @@
 //! The validated parameters.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,12 +12,16 @@ use cib_model::text::parse_ms;
 use serde::de::DeserializeOwned;
 
 use super::command::{self, Command};
+use super::exits::Exits;
 use super::health::Health;
 use super::login::Login;
-use super::runtime::Runtime;
+use super::runtime::{AnonymousVolumes, Runtime};
 use super::spec::{Network, Volume};
 use super::{api, secrets};
 use crate::ocf::{Context, ExitCode, Failure};
+
+/// The parameter with `NAME=ID` of an image that is in no registry.
+pub(super) const LOCAL_IMAGE: &str = "local_image";
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Completion {
@@ -30,6 +35,8 @@ pub(super) enum Completion {
 #[derive(Default)]
 pub(super) struct Config {
     pub(super) image: String,
+    /// The build to run, whatever the name of the image stands for now.
+    pub(super) image_id: Option<String>,
     pub(super) name: String,
     pub(super) run_opts: Vec<String>,
     pub(super) run_cmd: Vec<String>,
@@ -40,12 +47,15 @@ pub(super) struct Config {
     pub(super) volumes: Vec<Volume>,
     pub(super) mount_points: Vec<String>,
     pub(super) ports: Vec<String>,
+    /// An address in the published ports that the host gets only after the container has started.
+    pub(super) floating_address: Option<IpAddr>,
     pub(super) allow_pull: bool,
     pub(super) login: Option<Login>,
     pub(super) reuse: bool,
     pub(super) drop_in_dependency: bool,
     pub(super) is_service: bool,
     pub(super) completion: Completion,
+    pub(super) exits: Option<Exits>,
     pub(super) grace_period: Option<Duration>,
     pub(super) drain_period: Duration,
     pub(super) monitor_cmd: Option<String>,
@@ -76,7 +86,19 @@ fn json_list<T: DeserializeOwned>(context: &Context, name: &str) -> Result<Vec<T
     })
 }
 
-fn completion(context: &Context) -> Result<Completion, Failure> {
+/// The id does not apply once the operator has named another image.
+fn image_id(context: &Context, image: &str) -> Result<Option<String>, Failure> {
+    let Some(text) = context.parameter(LOCAL_IMAGE) else { return Ok(None) };
+    let is_id = |id: &str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let Some((name, id)) = text.rsplit_once('=').filter(|(_, id)| is_id(id)) else {
+        return Err(configured(format!(
+            "{LOCAL_IMAGE}={text} is not valid; deploy the application again"
+        )));
+    };
+    Ok((name == image).then(|| id.to_owned()))
+}
+
+pub(super) fn completion(context: &Context) -> Result<Completion, Failure> {
     match context.parameter(COMPLETION) {
         None => Ok(Completion::Never),
         Some(MAY_COMPLETE) => Ok(Completion::Allowed),
@@ -115,13 +137,16 @@ impl Config {
             return Err(configured(format!("image={image} is not a valid image name")));
         }
         secrets::names(context)?;
+        context.parsed::<u32>("restart_limit", "a number")?;
 
         Ok(Config {
             grace_period: grace_period(context)?,
             drain_period: drain_period(context)?,
             health: Health::of(context, &name)?,
             login: Login::of(context)?,
+            image_id: image_id(context, &image)?,
             image,
+            floating_address: context.parsed("floating_address", "an IP address")?,
             run_opts: words(context, "run_opts")?,
             run_cmd: words(context, "run_cmd")?,
             network: context.parameter("network").map(str::to_owned),
@@ -132,7 +157,6 @@ impl Config {
             allow_pull: context.flag("allow_pull")?,
             reuse: context.flag("reuse")?,
             drop_in_dependency: context.flag("drop_in_dependency")?,
-            is_service: context.parameter(APPLICATION).is_some(),
             completion: completion(context)?,
             ..Config::identity(context, name)
         })
@@ -150,6 +174,8 @@ impl Config {
     fn identity(context: &Context, name: String) -> Config {
         Config {
             started_mark: context.state_dir().join(format!("container-{name}.started")),
+            is_service: context.parameter(APPLICATION).is_some(),
+            exits: Exits::of(context, &name),
             name,
             monitor_cmd: context.parameter("monitor_cmd").map(str::to_owned),
             runtime: context.parameter("runtime").unwrap_or("auto").to_owned(),
@@ -179,6 +205,15 @@ impl Config {
             drain_period: drain_period(context).unwrap_or_default(),
             ..identity
         })
+    }
+
+    pub(super) fn image_to_run(&self) -> &str {
+        self.image_id.as_deref().unwrap_or(&self.image)
+    }
+
+    /// Only a service that release 0.2.0 has started has any, and they may hold its data.
+    pub(super) fn anonymous_volumes(&self) -> AnonymousVolumes {
+        if self.is_service { AnonymousVolumes::Keep } else { AnonymousVolumes::Delete }
     }
 
     pub(super) fn command(&self) -> Result<Command, Failure> {

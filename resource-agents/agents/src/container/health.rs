@@ -26,7 +26,7 @@ pub(super) struct Health {
     port: Option<NonZeroU16>,
     path: Option<String>,
     pub(super) timeout: Duration,
-    retries: u32,
+    pub(super) retries: u32,
     /// The file with the number of consecutive failures.
     counter: PathBuf,
 }
@@ -148,11 +148,26 @@ pub(super) fn of_image(command: &Command, container: &str) -> Result<Vec<String>
     })
 }
 
+/// A server may listen only on the address of its host name, at which its clients arrive.
+fn connect(port: u16) -> io::Result<TcpStream> {
+    let loopback =
+        [SocketAddr::from((Ipv6Addr::LOCALHOST, port)), (Ipv4Addr::LOCALHOST, port).into()];
+    let refusal = match TcpStream::connect(&loopback[..]) {
+        Ok(stream) => return Ok(stream),
+        Err(error) => error,
+    };
+
+    let mut others = Vec::new();
+    for address in nix::ifaddrs::getifaddrs()?.filter_map(|interface| interface.address) {
+        others.extend(address.as_sockaddr_in().map(|own| SocketAddr::from((own.ip(), port))));
+        others.extend(address.as_sockaddr_in6().map(|own| SocketAddr::from((own.ip(), port))));
+    }
+    TcpStream::connect(&others[..]).map_err(|_| refusal)
+}
+
 /// Connects to a local port. With a path, the response to a GET request must have a status from 200 to 399.
 fn request(port: u16, path: Option<&str>) -> io::Result<()> {
-    let addresses =
-        [SocketAddr::from((Ipv6Addr::LOCALHOST, port)), (Ipv4Addr::LOCALHOST, port).into()];
-    let mut stream = TcpStream::connect(&addresses[..])?;
+    let mut stream = connect(port)?;
     let Some(path) = path else { return Ok(()) };
     let request =
         format!("GET {path} HTTP/1.1\r\nHost: localhost:{port}\r\nConnection: close\r\n\r\n");

@@ -1,10 +1,11 @@
-//! The internal action `pull`, with which a node fetches the image of a rolling update or a deployment.
+//! The internal action `pull`, with which a node fetches the image of a rolling update or a deployment, or discards
+//! one that no revision needs.
 
 use cib_model::container::{APPLICATION, BUNDLE};
 
 use super::command::Command;
 use super::config::Config;
-use super::trial;
+use super::{image_volumes, trial};
 use crate::ocf::{Context, Failure};
 
 pub(crate) const PULL: &str = "pull";
@@ -13,6 +14,12 @@ pub(crate) const PULL: &str = "pull";
 const IS_REPEATED: &str = "OCF_RESKEY_CRM_meta_repeated";
 /// Set if the image must not be pulled.
 const IS_LOCAL: &str = "OCF_RESKEY_CRM_meta_local";
+
+/// Set if the image is to be removed instead.
+const IS_OBSOLETE: &str = "OCF_RESKEY_CRM_meta_obsolete";
+
+/// How Docker reports that a registry has no such image, in lower case.
+const UNKNOWN: [&str; 3] = ["manifest unknown", "not found", "pull access denied"];
 
 /// How the runtimes report that they got no answer from a registry, in lower case.
 const UNREACHABLE: [&str; 7] = [
@@ -26,16 +33,62 @@ const UNREACHABLE: [&str; 7] = [
 ];
 
 /// Makes sure that the image is on this host. Prints its id and, if it is from a registry, its digests. For a
-/// service of an application, it then tries the container out, and prints each warning after ` ; `.
+/// service of an application, it then tries the container out, and prints after ` ; ` each warning, and
+/// `volume=PATH` for each volume of the image on which nothing is mounted.
 pub(super) fn pull(context: &Context) -> Result<(), Failure> {
     let name = format!("{}-pull", context.parameter(BUNDLE).unwrap_or("image"));
     let config = Config::named(context, name)?;
+    if context.variable(IS_OBSOLETE).is_some() {
+        return discard(context, &config);
+    }
 
-    let mut result = vec![fetch(context, &config)?.join(" ")];
+    let identity = fetch(context, &config)?;
+    let mut result = vec![identity.join(" ")];
     if context.parameter(APPLICATION).is_some() {
+        let command = config.command()?;
+        if let [id] = &identity[..] {
+            command.call_successfully(&["tag", id, &retaining_name(context, id)])?;
+        }
+
+        let volumes = image_volumes::unmounted(&command, &config)?;
+        result.extend(volumes.iter().map(|path| format!("volume={path}")));
         result.extend(trial::try_out(&config)?);
     }
     crate::print(&format!("{}\n", result.join(" ; ")));
+    Ok(())
+}
+
+/// A name for a service's local image. It keeps the image from being pruned once its own name stands for a newer build.
+fn retaining_name(context: &Context, id: &str) -> String {
+    let service = context.parameter(BUNDLE).unwrap_or("service");
+    let service = service.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    format!("localhost/systole-deployed:{id:.12}-{service:.100}")
+}
+
+/// Removes the names that a deployment has given an image. The runtime deletes the image with its last name, unless a
+/// container uses it. So an image that the operator has built or tagged stays.
+fn discard(context: &Context, config: &Config) -> Result<(), Failure> {
+    let command = config.command()?;
+    if let Some(id) = &config.image_id {
+        return command.call_successfully(&["rmi", &retaining_name(context, id)]).map(drop);
+    }
+    let Some((name, _)) = config.image.split_once('@') else { return Ok(()) };
+
+    let (id, _) = inspect(&command, &config.image)?;
+    let format = "{{range .RepoTags}}{{.}} {{end}}";
+    let tags = command.call_successfully(&["image", "inspect", "--format", format, &id])?;
+    let has_name = inspect(&command, name).is_ok_and(|(named, _)| named == id);
+    if tags.split_whitespace().count() > usize::from(has_name) {
+        return Ok(());
+    }
+
+    // Podman deletes an image by its id only if it has at most one name, and counts the digest as one.
+    if has_name {
+        command.call_successfully(&["rmi", name])?;
+    }
+    if inspect(&command, &id).is_ok() {
+        command.call_successfully(&["rmi", &id])?;
+    }
     Ok(())
 }
 
@@ -51,6 +104,10 @@ fn inspect(command: &Command, image: &str) -> Result<(String, Vec<String>), Fail
 fn fetch(context: &Context, config: &Config) -> Result<Vec<String>, Failure> {
     let command = config.command()?;
     let image = &config.image;
+    if let Some(id) = &config.image_id {
+        command.ensure_image(config, context.timeout())?;
+        return Ok(vec![id.clone()]);
+    }
     let local = inspect(&command, image);
 
     if let Some((_, digest)) = image.split_once('@') {
@@ -72,12 +129,18 @@ fn fetch(context: &Context, config: &Config) -> Result<Vec<String>, Failure> {
         // The operator may have loaded the image because the host cannot reach the registry.
         let reason = failure.reason.as_deref().unwrap_or_default().to_lowercase();
         let is_unreachable = UNREACHABLE.iter().any(|wording| reason.contains(wording));
-        return match local {
-            Ok((id, _)) if is_unreachable && context.variable(IS_REPEATED).is_none() => {
-                Ok(vec![id])
-            }
-            _ => Err(failure),
+        let is_unknown = UNKNOWN.iter().any(|wording| reason.contains(wording));
+        let Some((id, names)) = local.ok().filter(|_| context.variable(IS_REPEATED).is_none())
+        else {
+            return Err(failure);
         };
+
+        // Docker's containerd store gives every image its id as a digest, also one that was built here.
+        let may_be_built_here = names.iter().all(|name| name.ends_with(&id));
+        if is_unreachable || (is_unknown && may_be_built_here) {
+            return Ok(vec![id]);
+        }
+        return Err(failure);
     }
 
     // The image may also have digests in other repositories. A pull by digest excludes those, and keeps the

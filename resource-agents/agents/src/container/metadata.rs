@@ -122,8 +122,8 @@ pub(crate) const METADATA: Metadata = Metadata {
             Kind::Integer,
             None,
             "Port for the health check",
-            "A TCP port in the container that must accept connections on localhost. It need not be \
-             published. A start waits until all health checks pass.",
+            "A TCP port in the container that must accept connections, on localhost or on one of its \
+             addresses. It need not be published. A start waits until all health checks pass.",
         ).reloadable(),
         Parameter::new(
             "health_path",
@@ -162,6 +162,14 @@ pub(crate) const METADATA: Metadata = Metadata {
             "The container has failed once a health check fails in this many consecutive monitors.",
         ).reloadable(),
         Parameter::new(
+            "health_start_period",
+            Kind::Text,
+            None,
+            "Time before failed checks count",
+            "Set for the services of a Compose file. A deployment fails once health_retries checks have \
+             failed after this time, at the bundle's health_interval.",
+        ).reloadable(),
+        Parameter::new(
             "pass_env",
             Kind::Text,
             None,
@@ -198,6 +206,30 @@ pub(crate) const METADATA: Metadata = Metadata {
             "Application of the container",
             "Set for the services of a Compose file. Nodes pull their images and create their networks \
              in advance, and a start fails if the source of a mount is missing.",
+        ),
+        Parameter::new(
+            "restart_limit",
+            Kind::Integer,
+            None,
+            "Restarts after an error",
+            "Set for the services of a Compose file: how often a container that exits with an error is \
+             restarted, on all nodes together. By default there is no limit.",
+        ),
+        Parameter::new(
+            "local_image",
+            Kind::Text,
+            None,
+            "Deployed build of the image",
+            "Set by a deployment for an image that is in no registry, as NAME=ID. While image is NAME, \
+             the image with this id runs.",
+        ),
+        Parameter::new(
+            "floating_address",
+            Kind::Text,
+            None,
+            "Floating address of published ports",
+            "Set for the services of a Compose file: an address to which ports are bound before the host \
+             has it.",
         ),
         Parameter::new(
             "networks",

@@ -17,7 +17,7 @@ use common_fs::durable::{self, Access, Staged};
 use super::command::kill_marked;
 use super::config::{Config, configured};
 use super::payload::PROGRAMS;
-use super::runtime::{Runtime, State};
+use super::runtime::{AnonymousVolumes, Runtime, State};
 use super::spec::{COMMAND_SETTINGS, CommandSettings, OUTPUT_MAX, Piece, Stream};
 use crate::ocf::{Context, Failure};
 
@@ -126,7 +126,7 @@ fn run_in_new(
         _ => {
             // Podman's removal would first wait for a graceful stop. Usually the container has exited.
             let _ = runtime.kill(&config.name);
-            runtime.remove(&config.name)
+            runtime.remove(&config.name, AnonymousVolumes::Delete)
         }
     };
     super::clean_up(context, &config);
@@ -160,6 +160,8 @@ fn follow_new(
     let timeout = Duration::from_secs(settings.timeout_s);
     let began = Instant::now();
     super::provide(context, config)?;
+    // Unlike a replica, it leaves neither volumes nor addresses to a successor.
+    config.is_service = false;
     super::create(config, &mut crate::overload::Deadline::after(timeout))?;
 
     let runtime = config.command()?;

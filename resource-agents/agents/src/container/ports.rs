@@ -1,6 +1,8 @@
-//! Restores the forwarding of Podman's published ports, which a reload of the firewall removes. Docker needs no
-//! help: its proxy process keeps serving them.
+//! Published ports: lets the runtime bind them to a floating address, and restores their forwarding.
 
+use std::fs::File;
+use std::io::Write;
+use std::net::IpAddr;
 use std::process::Command as Process;
 
 use cib_model::container::option_values;
@@ -14,6 +16,45 @@ const LISTINGS: [&[&str]; 3] = [
     &["nft", "list", "ruleset"],
 ];
 
+/// While this exists, sockets can be bound to addresses that the host does not have.
+pub(super) struct BindingPermit {
+    setting: &'static str,
+    _lock: File,
+}
+
+impl Drop for BindingPermit {
+    fn drop(&mut self) {
+        if let Err(error) = set(self.setting, "0") {
+            eprintln!("cannot reset {}: {error}", self.setting);
+        }
+    }
+}
+
+/// The runtime binds a socket to reserve a published port, but a floating address follows only a healthy container.
+/// `None` if the host permits that anyway, or cannot be made to; the runtime then reports the address.
+pub(super) fn permit_binding(address: IpAddr) -> Option<BindingPermit> {
+    let setting = match address {
+        IpAddr::V4(_) => "/proc/sys/net/ipv4/ip_nonlocal_bind",
+        IpAddr::V6(_) => "/proc/sys/net/ipv6/ip_nonlocal_bind",
+    };
+
+    // Another start must not take this permit for the host's own setting.
+    let lock = common_fs::volatile::create("/run/lock/systole-container-ports").ok()?;
+    lock.lock().ok()?;
+    if std::fs::read_to_string(setting).ok()?.trim() != "0" {
+        return None;
+    }
+    set(setting, "1").ok()?;
+    Some(BindingPermit { setting, _lock: lock })
+}
+
+fn set(setting: &str, value: &str) -> std::io::Result<()> {
+    File::options().write(true).open(setting)?.write_all(value.as_bytes())
+}
+
+/// A reload of the firewall removes the rules for Podman's ports. Docker needs no help: its proxy process keeps
+/// serving them.
+///
 /// A failure is only logged: a container in an unusual network may need no such rules.
 pub(super) fn restore_forwarding(config: &Config) {
     let Some(port) = first_host_port(config) else { return };

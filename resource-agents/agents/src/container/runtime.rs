@@ -68,13 +68,20 @@ pub(super) fn is_another(name: &str, found_id: &str, found_name: &str) -> bool {
     found_id.starts_with(name) && found_name.trim_start_matches('/') != name
 }
 
+/// What becomes of a container's anonymous volumes when it is removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AnonymousVolumes {
+    Keep,
+    Delete,
+}
+
 /// An interface to the container runtime.
 pub(super) trait Runtime {
     fn state(&self, name: &str) -> Result<State, Failure>;
     /// Stops the container, killing it after the grace period.
     fn stop(&self, name: &str, grace_period: Duration) -> Result<(), Failure>;
     fn kill(&self, name: &str) -> Result<(), Failure>;
-    fn remove(&self, name: &str) -> Result<(), Failure>;
+    fn remove(&self, name: &str, volumes: AnonymousVolumes) -> Result<(), Failure>;
     fn resume(&self, name: &str) -> Result<(), Failure>;
     fn unpause(&self, name: &str) -> Result<(), Failure>;
 }

@@ -35,6 +35,7 @@ pub(super) fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
         other => other?,
     };
 
+    super::record_exit(config, &state);
     if matches!(&state, State::Unsettled { status } if status == "paused") {
         state = state_after(&*runtime, config, runtime.unpause(&config.name))?;
     }
@@ -48,7 +49,11 @@ pub(super) fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
         state = state_after(&*runtime, config, runtime.kill(&config.name))?;
     }
     if state != State::Absent && !config.reuse {
-        state = state_after(&*runtime, config, runtime.remove(&config.name))?;
+        state = state_after(
+            &*runtime,
+            config,
+            runtime.remove(&config.name, config.anonymous_volumes()),
+        )?;
     }
 
     let mut deadline = Deadline::after(KILL_TIMEOUT.min(context.timeout() / 5));

@@ -1,9 +1,7 @@
 //! Finds out whether a host would accept a container, without starting it. A deployment does that on every node
 //! before it changes anything.
 
-use super::command::Command;
 use super::config::Config;
-use super::spec::Volume;
 use super::{health, host, networks, volumes};
 use crate::ocf::Failure;
 
@@ -30,7 +28,6 @@ pub(super) fn try_out(config: &Config) -> Result<Vec<String>, Failure> {
 
     let arguments = without_data(config, &arguments);
     command.with_scratch_container(config, &arguments, |name| {
-        warnings.extend(unkept_volumes(&command, config, name));
         if config.health.as_ref().is_some_and(|health| health.from_image)
             && health::of_image(&command, name)?.is_empty()
         {
@@ -59,26 +56,4 @@ fn without_data(config: &Config, arguments: &[String]) -> Vec<String> {
         }
     };
     arguments.iter().map(replaced).collect()
-}
-
-/// Warns about the volumes that the image declares and that nothing is mounted on.
-fn unkept_volumes(command: &Command, config: &Config, container: &str) -> Vec<String> {
-    const FORMAT: &str = "{{range .Mounts}}{{.Name}} {{.Destination}}\n{{end}}";
-    let is_named = |found: &str| {
-        config
-            .volumes
-            .iter()
-            .any(|volume| matches!(volume, Volume::Runtime { name, .. } if name == found))
-    };
-
-    let mounts = command.inspect(container, FORMAT).unwrap_or_default();
-    let mounts = mounts.lines().filter_map(|line| line.split_once(' '));
-    let anonymous = mounts.filter(|(name, _)| !name.is_empty() && !is_named(name));
-    anonymous
-        .map(|(_, path)| {
-            format!(
-                "the data in {path} is deleted at each stop; to keep it, mount a named volume there"
-            )
-        })
-        .collect()
 }

@@ -142,10 +142,11 @@ fn copy_from_image(
     let staging = staging.canonicalize()?;
 
     let member = target.trim_matches('/');
-    let extracted =
-        command.with_scratch_container(config, &["--entrypoint=/none", &config.image], |name| {
-            extract(command, name, member, &staging).map_err(Failure::generic)
-        });
+    let extracted = command.with_scratch_container(
+        config,
+        &["--entrypoint=/none", config.image_to_run()],
+        |name| extract(command, name, member, &staging).map_err(Failure::generic),
+    );
     extracted.map_err(|failure| io::Error::other(failure.reason.unwrap_or_default()))?;
 
     // A symbolic link in the image must not lead to the host's files.

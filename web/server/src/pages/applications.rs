@@ -24,7 +24,7 @@ pub(super) fn tone(state: &str) -> Severity {
         "healthy" | "running" => Severity::Good,
         "starting" | "stopping" => Severity::Busy,
         "degraded" => Severity::Warning,
-        "down" | "failed" => Severity::Bad,
+        "down" | "failed" | "restarting" => Severity::Bad,
         _ => Severity::Off,
     }
 }

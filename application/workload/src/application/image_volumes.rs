@@ -1,0 +1,52 @@
+//! Keeps a service with the data in its image's volumes, which is on the disk of the node where it has run.
+//!
+//! Those volumes are known only once the nodes have the image, so the constraint is not part of the definition: the
+//! deployment maintains it.
+
+use cib_xml::{Doc, Node};
+
+use super::Service;
+
+fn constraint_id(service: &str) -> String {
+    format!("{service}.image-volumes")
+}
+
+/// The key of the node in [`History::data`](super::history::History::data).
+pub(crate) fn data_key(service: &str) -> String {
+    format!("the image volumes of {service}")
+}
+
+/// Whether the data in its image's volumes must decide where a service runs. It does not if the file says where the
+/// service may run, or has put its data on storage that other nodes can use.
+pub(crate) fn decide_placement_of(service: &Service) -> bool {
+    service.replicas() == 1
+        && !service.is_job()
+        && service.nodes().is_empty()
+        && service.data_sources().is_empty()
+}
+
+/// The node that has a service's image volumes, if the service must stay there.
+pub fn node_of<'a>(cib: &'a Doc, service: &str) -> Option<&'a str> {
+    let constraint =
+        cib_model::section(cib.root(), "constraints")?.find_id(&constraint_id(service))?;
+    constraint.descendants().find_map(|test| test.attr("value"))
+}
+
+pub(crate) fn pin(cib: &mut Doc, service: &str, node: &str) {
+    if node_of(cib, service).is_some() {
+        return;
+    }
+    let Some(section) = cib_model::section(cib.root(), "constraints").map(Node::id) else { return };
+
+    let id = constraint_id(service);
+    let location = cib.append_with(section, "rsc_location", &[("id", &id), ("rsc", service)]);
+    let rule =
+        cib.append_with(location, "rule", &[("id", &format!("{id}.rule")), ("score", "-INFINITY")]);
+    let test_id = format!("{id}.node");
+    let test = [("id", &*test_id), ("attribute", "#uname"), ("operation", "ne"), ("value", node)];
+    cib.append_with(rule, "expression", &test);
+}
+
+pub(crate) fn release(cib: &mut Doc, service: &str) {
+    super::delete(cib, &constraint_id(service));
+}

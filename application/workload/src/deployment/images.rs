@@ -1,0 +1,137 @@
+//! What a deployment makes of the nodes' reports about images, and which images it leaves unused.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_model::container::{APPLICATION, BUNDLE};
+use cib_xml::Doc;
+use crm_procedures::edit::{self, set_in_resource};
+use crm_procedures::observation::Observation;
+use crm_procedures::update::image::Image;
+use serde::{Deserialize, Serialize};
+
+use crate::application::history::{self, History};
+use crate::application::{Definition, LOCAL_IMAGE, Service, image_volumes};
+
+/// The same service, tied to the build with this id. An image from a registry has none: its name has a digest.
+pub(super) fn with_build(service: &Service, image_id: Option<&str>) -> Service {
+    let value = image_id.map(|id| format!("{}={id}", service.image()));
+    if service.parameter(LOCAL_IMAGE) == value || service.parameter(APPLICATION).is_none() {
+        return service.clone();
+    }
+
+    let mut cib = cib_store::empty_cib();
+    service.put(&mut cib, &[]);
+    let change = edit::resource(&cib, &service.id).map(|bundle| {
+        set_in_resource(
+            bundle,
+            "instance_attributes",
+            LOCAL_IMAGE,
+            value.as_deref().unwrap_or_default(),
+        )
+    });
+    let changed = change.and_then(|change| edit::after(&cib, &change).ok());
+    changed.and_then(|cib| Service::of(&cib, &service.id, &[])).unwrap_or_else(|| service.clone())
+}
+
+/// The digest of a service's image, or the id of its build.
+fn identity(service: &Service) -> Option<String> {
+    let image = service.image();
+    match image.split_once('@') {
+        Some((_, digest)) => Some(digest.to_owned()),
+        None => service.parameter(LOCAL_IMAGE),
+    }
+}
+
+/// The requests to remove those images of the `earlier` services that no revision or resource in `cib` has.
+pub(super) fn obsolete(earlier: &[Service], cib: &Doc, nodes: &BTreeSet<String>) -> Vec<Image> {
+    let mut used = BTreeSet::new();
+    for (application, _) in history::blocks(cib) {
+        for revision in History::read(cib, application).revisions {
+            used.extend(revision.definition.services.iter().filter_map(identity));
+        }
+    }
+    // Other containers may name an image without its digest.
+    let resources = cib_model::section(cib.root(), "resources").into_iter();
+    for (_, value) in resources.flat_map(|all| all.descendants()).flat_map(|one| one.attrs()) {
+        used.insert(value.split_once('@').map_or(value, |(_, digest)| digest).to_owned());
+    }
+
+    let mut requests = Vec::new();
+    for service in earlier {
+        let name = service.image();
+        let is_named = name.split_once('@').is_some_and(|(tagged, _)| used.contains(tagged));
+        if is_named || identity(service).is_none_or(|identity| used.contains(&identity)) {
+            continue;
+        }
+
+        let mut params = vec![("CRM_meta_obsolete".to_owned(), "true".to_owned())];
+        if let Some(build) = service.parameter(LOCAL_IMAGE) {
+            params
+                .extend([(LOCAL_IMAGE.to_owned(), build), (BUNDLE.to_owned(), service.id.clone())]);
+        }
+        let nodes = nodes.iter().cloned().collect();
+        let request = Image { name, runtime: service.runtime(), nodes, params, ..Image::default() };
+        if !requests.contains(&request) {
+            requests.push(request);
+        }
+    }
+    requests
+}
+
+/// For each service whose image was examined: whether it must stay with the data in its image's volumes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Pins(BTreeMap<String, bool>);
+
+impl Pins {
+    /// Takes the paths of the volumes on which a service mounts nothing. Returns a warning.
+    pub(super) fn note(&mut self, service: &Service, paths: &BTreeSet<String>) -> Option<String> {
+        let id = &service.id;
+        let must_stay = !paths.is_empty() && image_volumes::decide_placement_of(service);
+        self.0.insert(id.clone(), must_stay);
+        if paths.is_empty() || service.is_job() || service.nodes().len() == 1 {
+            return None;
+        }
+
+        let paths = Vec::from_iter(paths.iter().map(String::as_str)).join(" and ");
+        let consequence =
+            if must_stay { "so it cannot fail over" } else { "and does not move with it" };
+        Some(format!(
+            "the data of {id} in its image's volume {paths} is kept on the disk of its node, {consequence}; mount a \
+             volume with storage that moves there, or a tmpfs if the data may be lost"
+        ))
+    }
+
+    /// Before the services change: a new one returns to the data of its predecessor.
+    pub(super) fn prepare(&self, cib: &mut Doc, history: &History, seen: &Observation<'_>) {
+        for (id, must_stay) in &self.0 {
+            let known = history.data.get(&image_volumes::data_key(id));
+            match known.filter(|node| seen.online.contains(*node)) {
+                _ if !must_stay => image_volumes::release(cib, id),
+                Some(node) => image_volumes::pin(cib, id, node),
+                None => {}
+            }
+        }
+    }
+
+    /// Reverses [`Pins::prepare`].
+    pub(super) fn restore(&self, cib: &mut Doc, history: &History, previous: &Definition) {
+        for id in self.0.keys().filter(|id| previous.get(id).is_some()) {
+            if let Some(node) = history.data.get(&image_volumes::data_key(id)) {
+                image_volumes::pin(cib, id, node);
+            }
+        }
+    }
+
+    /// Once the services are healthy: each stays where it runs.
+    pub(super) fn commit(&self, cib: &mut Doc, history: &mut History, seen: &Observation<'_>) {
+        for (id, must_stay) in &self.0 {
+            let key = image_volumes::data_key(id);
+            if !must_stay {
+                history.data.remove(&key);
+            } else if let Some(instance) = seen.instances_of(id).next() {
+                image_volumes::pin(cib, id, &instance.node);
+                history.data.insert(key, instance.node.clone());
+            }
+        }
+    }
+}

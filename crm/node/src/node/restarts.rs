@@ -1,0 +1,112 @@
+//! Connects [`crate::restarts`] to the executors, the node attributes and the history.
+
+use cib_model::RecordedNode;
+use cib_model::container::{STAYS_ATTRIBUTE, bundle_of};
+use crm_attributes::{Change, Update};
+use crm_controller::Level;
+use crm_executor::{Operation, code};
+use crm_procedures::edit::resource;
+use crm_procedures::restarts::{ATTRIBUTE, Tally};
+use membership_base::Instant;
+
+use super::Node;
+use crate::Message;
+use crate::host_waits::Place;
+use crate::restarts::{Effect, Situation, is_of_service};
+
+impl Node {
+    /// Tells the start of a service's container what only the cluster knows.
+    pub(super) fn brief_start(&self, operation: &mut Operation) {
+        if operation.action != "start" || !is_of_service(operation) {
+            return;
+        }
+
+        let attribute = format!("{ATTRIBUTE}{}", operation.resource);
+        let own = self.attributes.all().filter(|(name, ..)| *name == attribute);
+        let tallies = own.filter_map(|(.., value)| Tally::parse(value));
+        let failures = tallies.map(|tally| tally.failures).fold(0, u32::saturating_add);
+        if failures > 0 {
+            operation.params.push(("CRM_meta_recent_failures".to_owned(), failures.to_string()));
+        }
+
+        if self.is_on_trial(&operation.resource) {
+            operation.params.push(("CRM_meta_on_trial".to_owned(), "true".to_owned()));
+        }
+    }
+
+    pub(super) fn is_on_trial(&self, container: &str) -> bool {
+        bundle_of(container).is_some_and(|id| self.images.on_trial.contains(id))
+    }
+
+    pub(super) fn restart_effect(&mut self, now: Instant, place: Place, effect: Effect) {
+        match effect {
+            Effect::Publish(tally) => {
+                let change = tally.map_or(Change::Delete, |tally| Change::Set(tally.to_string()));
+                self.publish_for(&place, ATTRIBUTE, change);
+            }
+            Effect::Stay(true) if self.shares_its_node(&place.resource) => {
+                self.publish_for(&place, STAYS_ATTRIBUTE, Change::Set("true".to_owned()))
+            }
+            Effect::Stay(_) => self.publish_for(&place, STAYS_ATTRIBUTE, Change::Delete),
+            Effect::Due => {
+                let situation = self.situation_of(&place);
+                if self.restarts.decide(now, &place, situation) {
+                    self.allow_restart(place);
+                }
+            }
+        }
+    }
+
+    fn publish_for(&mut self, place: &Place, prefix: &str, change: Change) {
+        let update = Update::new(&place.node, &format!("{prefix}{}", place.resource), change);
+        self.send(Message::Attributes(crm_attributes::Message::Update(vec![update])));
+    }
+
+    /// Whether a container's bundle is colocated with another one.
+    fn shares_its_node(&self, container: &str) -> bool {
+        let is_bundle =
+            |id: &str| resource(self.cib(), id).is_some_and(|found| found.name() == "bundle");
+        let constraints = cib_model::section(self.cib().root(), "constraints").into_iter();
+        let mut colocations = constraints.flat_map(|all| all.children_named("rsc_colocation"));
+
+        colocations.any(|colocation| {
+            let sides = ["rsc", "with-rsc"].map(|side| colocation.attr(side).unwrap_or_default());
+            let is_positive = colocation.attr("score").is_some_and(|score| !score.starts_with('-'));
+            is_positive
+                && bundle_of(container).is_some_and(|own| sides.contains(&own))
+                && sides.into_iter().all(is_bundle)
+        })
+    }
+
+    fn allow_restart(&mut self, Place { node, resource }: Place) {
+        let text = match self.forget(Some(node.clone()), Some(resource.clone())) {
+            Ok(()) => format!("{resource} may start on {node} again: clearing its failures there"),
+            Err(reason) => format!("cannot clean up {resource}: {reason}"),
+        };
+        self.log(Level::Notice, text);
+    }
+
+    fn situation_of(&self, place: &Place) -> Situation {
+        if !self.can_clean_up() {
+            return Situation::Unsettled;
+        }
+        if !self.has_failure(place) {
+            return Situation::Cleared;
+        }
+
+        // On the node of the failure, the last operation is the stop.
+        let last_id = format!("{}_last_0", place.resource);
+        let has_started = |state: RecordedNode<'_>| {
+            let history = state.history();
+            let last =
+                history.get(&place.resource).and_then(|record| record.operations.get(&last_id));
+            last.is_some_and(|last| {
+                last.operation != "stop"
+                    && last.result.as_ref().is_some_and(|result| result.code == code::OK)
+            })
+        };
+        let mut nodes =
+            RecordedNode::all(self.cib().root()).filter(|state| !state.is_expected_down());
+        if nodes.any(has_started) { Situation::RunsElsewhere } else { Situation::Down }
+    }
+}

@@ -1,0 +1,96 @@
+//! Keeps the data in the volumes that a service's image declares, and on which nothing is mounted.
+//!
+//! The runtime would give each new container empty ones. Compose passes them on, so each replica gets named volumes of
+//! the runtime instead. Nothing deletes those.
+
+use std::collections::BTreeMap;
+
+use cib_model::container::option_values;
+
+use super::command::Command;
+use super::config::Config;
+use crate::ocf::Failure;
+
+/// The paths in the container that would get an anonymous volume. The image must be on the host.
+pub(super) fn unmounted(command: &Command, config: &Config) -> Result<Vec<String>, Failure> {
+    let format = "{{json .Config.Volumes}}";
+    let json = command.call_successfully(&[
+        "image",
+        "inspect",
+        "--format",
+        format,
+        config.image_to_run(),
+    ])?;
+    let declared: Option<BTreeMap<String, serde_json::Value>> = serde_json::from_str(&json)
+        .map_err(|error| {
+            Failure::generic(format!("Cannot read the volumes of {}: {error}", config.image))
+        })?;
+
+    let mounted = targets(&config.run_opts);
+    let mut paths: Vec<String> =
+        declared.unwrap_or_default().keys().map(|path| normal(path)).collect();
+    paths.retain(|path| !mounted.contains(path));
+    paths.dedup();
+    Ok(paths)
+}
+
+/// Mounts a named volume wherever the container would get an anonymous one.
+pub(super) fn mount(command: &Command, config: &mut Config) -> Result<(), Failure> {
+    let declared = unmounted(command, config)?;
+    config.run_opts.extend(declared.iter().map(|path| format!("--volume={path}")));
+
+    for option in &mut config.run_opts {
+        if let Some(path) = option.strip_prefix("--volume=").filter(|path| !path.contains(':')) {
+            *option = format!("--volume={}:{path}", volume_name(&config.name, &normal(path)));
+        }
+    }
+    Ok(())
+}
+
+/// The digest keeps `/a_b` and `/a/b` apart.
+fn volume_name(container: &str, path: &str) -> String {
+    let readable = path.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    let digest = cib_xml::digest::md5_hex(path.as_bytes());
+    format!("{container}{readable:.100}-{digest:.6}")
+}
+
+fn normal(path: &str) -> String {
+    let parts: Vec<&str> = path.split('/').filter(|part| !["", "."].contains(part)).collect();
+    format!("/{}", parts.join("/"))
+}
+
+/// The paths in the container on which these arguments of `run` mount something.
+fn targets(options: &[String]) -> Vec<String> {
+    let mut found = Vec::new();
+    for volume in [option_values(options, "-v"), option_values(options, "--volume")].concat() {
+        found.push(volume.split(':').nth(1).unwrap_or(volume));
+    }
+    for tmpfs in option_values(options, "--tmpfs") {
+        found.extend(tmpfs.split(':').next());
+    }
+    for mount in option_values(options, "--mount") {
+        let fields = mount.split(',').filter_map(|field| field.split_once('='));
+        let targets = fields.filter(|(name, _)| ["target", "dst", "destination"].contains(name));
+        found.extend(targets.map(|(_, path)| path));
+    }
+    found.into_iter().map(normal).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_of_mount_covers_its_target() {
+        let options =
+            "--volume=/srv/a:/a/:ro -v /b --tmpfs=/c:size=1m --mount type=tmpfs,dst=/d -e X=/e";
+        let options: Vec<String> = options.split(' ').map(str::to_owned).collect();
+        assert_eq!(targets(&options), ["/b", "/a", "/c", "/d"]);
+    }
+
+    #[test]
+    fn similar_paths_get_different_volumes() {
+        assert!(volume_name("db-podman-0", "/a/b").starts_with("db-podman-0_a_b-"));
+        assert_ne!(volume_name("db-podman-0", "/a/b"), volume_name("db-podman-0", "/a_b"));
+    }
+}
