@@ -4,6 +4,7 @@
 mod applications;
 mod compose;
 mod daily_work;
+mod differential;
 mod logs;
 mod neighbours;
 mod recovery;

@@ -17,7 +17,7 @@ use crate::{conda, deny, packages};
 pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 9] = [
+const SCRIPTS: [&str; 10] = [
     ".ci/run",
     "cli/systole/package/selinux.sh",
     "tests/fixtures/record.sh",
@@ -25,6 +25,7 @@ const SCRIPTS: [&str; 9] = [
     "tests/lab/guests/drbd.sh",
     "tests/lab/guests/emulated.sh",
     "tests/lab/guests/fallback.sh",
+    "tests/lab/tests/container/role.sh",
     "tests/oracle/agents/alert",
     "tests/oracle/agents/resource",
 ];
