@@ -1,7 +1,7 @@
 //! Checks that three real replicas lose no acknowledged change, in every order of a bounded number of events.
 //!
 //! A [`cib_store::Store`] cannot be cloned, so a state is its history, which each transition replays.
-//! `MODEL=large` selects larger bounds. `manual/src/internals-cib.md` states what this covers.
+//! `MODEL=large` selects larger bounds. `manual/src/developers/internals-cib.md` states what this covers.
 
 #![allow(
     clippy::disallowed_macros,

@@ -17,15 +17,22 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// The pages of the manual.
-fn book() -> Vec<PathBuf> {
-    let entries = fs::read_dir(root().join("manual/src")).unwrap().map(|e| e.unwrap().path());
+/// The directories of the manual and of the developers' book.
+const BOOKS: [&str; 2] = ["manual/src", "manual/src/developers"];
+
+fn pages_of(book: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(root().join(book)).unwrap().map(|e| e.unwrap().path());
     entries.filter(|path| path.extension().is_some_and(|end| end == "md")).collect()
 }
 
+fn pages_of_books() -> Vec<PathBuf> {
+    BOOKS.into_iter().flat_map(pages_of).collect()
+}
+
+/// The pages that describe the present product.
 fn pages() -> Vec<PathBuf> {
-    let others = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| root().join(name));
-    others.into_iter().chain(book()).collect()
+    let others = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"];
+    others.iter().map(|name| root().join(name)).chain(pages_of_books()).collect()
 }
 
 /// The parts of a page that can be wrong.
@@ -179,31 +186,62 @@ fn the_commands_in_the_documentation_are_correct() {
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
+/// Why a link on this page leads nowhere.
+fn broken(page: &Path, link: &str) -> Option<&'static str> {
+    let (file, heading) = link.split_once('#').unwrap_or((link, ""));
+    let target = if file.is_empty() { page.to_owned() } else { page.with_file_name(file) };
+    let Ok(target) = target.canonicalize() else {
+        return Some("there is no such file");
+    };
+
+    // Only what is below the manual's directory is published with the books.
+    let manual = root().join(BOOKS[0]);
+    if page.starts_with(&manual) && !target.starts_with(manual.canonicalize().unwrap()) {
+        return Some("the file is in neither book");
+    }
+    if !heading.is_empty() && !read(&target).headings.iter().any(|known| known == heading) {
+        return Some("there is no such heading");
+    }
+    None
+}
+
 #[test]
 fn the_links_in_the_documentation_lead_to_pages_and_headings() {
-    let book = book();
-    for path in pages() {
-        for link in read(&path).links {
-            let place = format!("{}: {link}", path.display());
-            let (file, heading) = link.split_once('#').unwrap_or((&link, ""));
-            let target = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
-            assert!(target.exists(), "{place}: there is no such file");
-            // Only what is below its directory becomes a part of the book.
-            assert!(!book.contains(&path) || !file.starts_with(".."), "{place}: not in the manual");
-            let is_there =
-                heading.is_empty() || read(&target).headings.iter().any(|h| h == heading);
-            assert!(is_there, "{place}: there is no such heading");
+    let others = ["CHANGELOG.md", "tests/oracle/README.md", "tests/surface/README.md"];
+    let mut found = Vec::new();
+    for page in pages().into_iter().chain(others.map(|name| root().join(name))) {
+        for link in read(&page).links {
+            if let Some(why) = broken(&page, &link) {
+                found.push(format!("{}: {link}: {why}", page.display()));
+            }
         }
+    }
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[test]
+fn redirects_lead_from_what_has_moved_to_pages_and_headings() {
+    let settings = fs::read_to_string(root().join("manual/book.toml")).unwrap();
+    let (_, redirects) = settings.split_once("[output.html.redirect]\n").unwrap();
+    let contents = root().join(BOOKS[0]).join("SUMMARY.md");
+
+    for line in redirects.lines() {
+        let sources = line.replace('"', "").replace(".html", ".md");
+        let (from, to) = sources.trim_start_matches('/').split_once(" = ").unwrap();
+        assert!(broken(&contents, from).is_some(), "{line}: the old place still exists");
+        assert_eq!(broken(&contents, to), None, "{line}");
     }
 }
 
 #[test]
-fn the_manual_has_all_of_its_pages_in_its_contents() {
-    let contents = root().join("manual/src/SUMMARY.md");
-    let listed = read(&contents).links;
-    for page in book().iter().filter(|page| **page != contents) {
-        let name = page.file_name().unwrap().to_string_lossy();
-        assert!(listed.iter().any(|link| *link == name), "{name} is not in SUMMARY.md");
+fn each_book_has_all_of_its_pages_in_its_contents() {
+    for book in BOOKS {
+        let contents = root().join(book).join("SUMMARY.md");
+        let listed = read(&contents).links;
+        for page in pages_of(book).iter().filter(|page| **page != contents) {
+            let name = page.file_name().unwrap().to_string_lossy();
+            assert!(listed.iter().any(|link| *link == name), "{name} is not in {book}/SUMMARY.md");
+        }
     }
 }
 

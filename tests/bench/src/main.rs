@@ -2,7 +2,7 @@
 //!
 //! Each measures Systole and, as the baseline, Debian's Pacemaker and Corosync in the same run.
 //! [`testbed::Testbed`] is a cluster of either stack on simulated hosts. The method and the current
-//! results are in `manual/src/performance.md`.
+//! results are in `manual/src/developers/performance.md`.
 
 mod batch;
 mod config;

@@ -1,7 +1,7 @@
 //! Checks invariant 4 for three real members, in every order of a bounded number of events.
 //!
 //! Between two events the cluster runs deterministically (`cluster.rs`, `servers.rs`). `events.rs` has the choices
-//! and the assumptions. `manual/src/internals-database.md` states what this covers.
+//! and the assumptions. `manual/src/developers/internals-database.md` states what this covers.
 
 mod bounds;
 mod cluster;

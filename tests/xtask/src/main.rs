@@ -46,7 +46,7 @@ usage: cargo xtask COMMAND
   libraries               makes Corosync's client libraries
   package                 makes the .deb and .rpm packages
   package source          makes a source tarball with vendored crates, and its RPM spec
-  manual                  makes web pages of the operator's manual, with mdBook";
+  manual                  makes web pages of the manual and the developers' book, with mdBook";
 
 /// The build profile for tests.
 const PROFILE: &str = "ci";
@@ -203,11 +203,15 @@ fn chaos(arguments: &[String]) -> anyhow::Result<()> {
     run(chaos.args(arguments).env("SYSTOLE_BIN", built(PROFILE).join("systole")))
 }
 
-/// Renders the operator's manual as HTML.
+/// Renders the operator's manual and the developers' book as HTML.
 fn manual() -> anyhow::Result<()> {
-    let status = in_repository("mdbook").args(["build", "manual"]).status();
-    let status = status.context("cannot run mdbook; 'cargo install mdbook' installs it")?;
-    ensure!(status.success(), "mdbook failed ({status})");
+    // The manual comes first, because mdBook empties its directory, which contains the other book.
+    for book in ["manual", "manual/src/developers"] {
+        let status = in_repository("mdbook").args(["build", book]).status();
+        let status = status.context("cannot run mdbook; 'cargo install mdbook' installs it")?;
+        ensure!(status.success(), "mdbook failed for {book} ({status})");
+    }
     println!("The manual begins with target/manual/index.html");
+    println!("The developers' book begins with target/manual/developers/index.html");
     Ok(())
 }
