@@ -184,6 +184,10 @@ impl Constrained {
         }
         match found.matches {
             DigestMatch::Match => return false,
+            // `force_restart` would require the monitor here even if the resource leaves, so it could follow the stop.
+            _ if interval > 0 && self.config.production_mode => {
+                self.reschedule(rsc, name, interval, node)
+            }
             DigestMatch::Restart => self.force_restart(rsc, name, interval, node),
             _ if interval > 0 => self.reschedule(rsc, name, interval, node),
             _ if op.restart_digest().is_some() => {
