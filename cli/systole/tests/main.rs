@@ -10,6 +10,7 @@ mod json;
 mod manual;
 mod oversized;
 mod pacemaker_agents;
+mod pages;
 mod plans;
 mod readers;
 mod stored;

@@ -15,7 +15,7 @@ use std::process::Command;
 const SYSTOLE: &str = env!("CARGO_BIN_EXE_systole");
 
 /// A directory with the tools under their names.
-fn tools() -> tempfile::TempDir {
+pub(crate) fn tools() -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let names = Command::new(SYSTOLE).arg("--tool-names").output().unwrap().stdout;
     for name in String::from_utf8(names).unwrap().lines().chain(["systole"]) {
@@ -25,7 +25,7 @@ fn tools() -> tempfile::TempDir {
 }
 
 /// A command's output, and its exit status if it fails.
-fn run(command: &str, directory: &Path, tools: &Path) -> String {
+pub(crate) fn run(command: &str, directory: &Path, tools: &Path) -> String {
     let done = Command::new("sh")
         .args(["-c", &format!("exec 2>&1; {command}")])
         .env_clear()
