@@ -268,7 +268,7 @@ fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
     assert_eq!(cluster.owners(&watch), ["node1"]);
 
     // The host can also be the witness of another cluster, on port 5403.
-    run(&commands(include_str!("../../../manual/src/two-nodes.md"), 2));
+    run(&commands(include_str!("../../../manual/src/witness.md"), 0));
     let listens = "grep -q ':151B ' /proc/net/tcp /proc/net/tcp6";
     cluster.wait("the witness listens", || cluster.sh("node1", listens).is_ok());
     run("systemctl disable --now systole-witness && rm /etc/default/systole-witness");
