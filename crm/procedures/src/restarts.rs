@@ -3,6 +3,11 @@
 
 use std::fmt;
 
+use cib_model::container::bundle_of;
+use cib_xml::Doc;
+
+use crate::edit::resource;
+
 /// With a container's id, the name of the transient node attribute.
 pub const ATTRIBUTE: &str = "#restarts-";
 
@@ -31,4 +36,19 @@ impl fmt::Display for Tally {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}/{}", self.failures, self.crashes)
     }
+}
+
+/// Whether a container's bundle is colocated with another one.
+pub fn shares_its_node(cib: &Doc, container: &str) -> bool {
+    let is_bundle = |id: &str| resource(cib, id).is_some_and(|found| found.name() == "bundle");
+    let constraints = cib_model::section(cib.root(), "constraints").into_iter();
+    let mut colocations = constraints.flat_map(|all| all.children_named("rsc_colocation"));
+
+    colocations.any(|colocation| {
+        let sides = ["rsc", "with-rsc"].map(|side| colocation.attr(side).unwrap_or_default());
+        let is_positive = colocation.attr("score").is_some_and(|score| !score.starts_with('-'));
+        is_positive
+            && bundle_of(container).is_some_and(|own| sides.contains(&own))
+            && sides.into_iter().all(is_bundle)
+    })
 }

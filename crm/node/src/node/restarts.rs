@@ -5,8 +5,7 @@ use cib_model::container::{STAYS_ATTRIBUTE, bundle_of};
 use crm_attributes::{Change, Update};
 use crm_controller::Level;
 use crm_executor::{Operation, code};
-use crm_procedures::edit::resource;
-use crm_procedures::restarts::{ATTRIBUTE, Tally};
+use crm_procedures::restarts::{ATTRIBUTE, Tally, shares_its_node};
 use membership_base::Instant;
 
 use super::Node;
@@ -44,7 +43,7 @@ impl Node {
                 let change = tally.map_or(Change::Delete, |tally| Change::Set(tally.to_string()));
                 self.publish_for(&place, ATTRIBUTE, change);
             }
-            Effect::Stay(true) if self.shares_its_node(&place.resource) => {
+            Effect::Stay(true) if shares_its_node(self.cib(), &place.resource) => {
                 self.publish_for(&place, STAYS_ATTRIBUTE, Change::Set("true".to_owned()))
             }
             Effect::Stay(_) => self.publish_for(&place, STAYS_ATTRIBUTE, Change::Delete),
@@ -60,22 +59,6 @@ impl Node {
     fn publish_for(&mut self, place: &Place, prefix: &str, change: Change) {
         let update = Update::new(&place.node, &format!("{prefix}{}", place.resource), change);
         self.send(Message::Attributes(crm_attributes::Message::Update(vec![update])));
-    }
-
-    /// Whether a container's bundle is colocated with another one.
-    fn shares_its_node(&self, container: &str) -> bool {
-        let is_bundle =
-            |id: &str| resource(self.cib(), id).is_some_and(|found| found.name() == "bundle");
-        let constraints = cib_model::section(self.cib().root(), "constraints").into_iter();
-        let mut colocations = constraints.flat_map(|all| all.children_named("rsc_colocation"));
-
-        colocations.any(|colocation| {
-            let sides = ["rsc", "with-rsc"].map(|side| colocation.attr(side).unwrap_or_default());
-            let is_positive = colocation.attr("score").is_some_and(|score| !score.starts_with('-'));
-            is_positive
-                && bundle_of(container).is_some_and(|own| sides.contains(&own))
-                && sides.into_iter().all(is_bundle)
-        })
     }
 
     fn allow_restart(&mut self, Place { node, resource }: Place) {
