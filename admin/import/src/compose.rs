@@ -23,6 +23,7 @@ mod payload;
 mod pitfalls;
 mod placement;
 mod ports;
+mod replicated;
 mod resources;
 mod service;
 mod sharing;

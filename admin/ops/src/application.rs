@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use application_workload::Deployment;
-use application_workload::application::history::History;
 use application_workload::application::{self, Definition};
 use application_workload::deployment::Order;
 use cib_model::container::{COMPLETION, JOB};
@@ -57,6 +56,8 @@ pub struct Source {
     pub data: BTreeMap<String, String>,
     /// The directories on shared storage. The agent does not create those, because a node may lack the storage.
     pub shared_directories: BTreeSet<String>,
+    /// The replicated volumes. The definition is complete only if they exist.
+    pub volumes: Vec<crate::volume::New>,
 }
 
 /// The names of the applications.
@@ -142,7 +143,7 @@ pub fn data_left_behind(before: &Doc, after: &Doc, source: &Source) -> Vec<Strin
     let [previous, mut wanted] =
         [before, after].map(|cib| Definition::of(cib, &source.name, &source.services));
     wanted.services.retain(|service| source.services.contains(&service.id));
-    preview::data_left_behind(History::read(before, &source.name), &previous, &wanted)
+    preview::data_left_behind(before, &source.name, &previous, &wanted)
 }
 
 /// Gives the services of a plan that are down a new try, as a restart policy that has given up on them would not.

@@ -1,7 +1,7 @@
 //! Databases: a promotable clone of `ocf:systole:postgresql` with its addresses.
 
 mod adopt;
-mod check;
+pub(crate) mod check;
 mod choices;
 mod create;
 mod follow;

@@ -41,6 +41,7 @@ pub mod outage;
 pub mod procedure;
 mod procedure_list;
 pub mod property;
+mod random;
 pub mod readiness;
 pub mod reboot;
 pub mod relations;
@@ -58,6 +59,7 @@ pub mod update;
 #[cfg(test)]
 mod verdict_tests;
 pub mod verify;
+pub mod volume;
 pub mod watchdog;
 
 use std::sync::Arc;

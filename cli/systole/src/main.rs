@@ -76,7 +76,7 @@ fn main() -> ExitCode {
 }
 
 fn resource_agent(name: &str, words: &[String]) -> i32 {
-    resource_agents_agents::run(name, words, &[database_postgresql::AGENT])
+    resource_agents_agents::run(name, words, &[database_postgresql::AGENT, volume_drbd::AGENT])
 }
 
 /// Machine checks that need system calls or daemon code.

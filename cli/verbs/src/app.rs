@@ -9,6 +9,7 @@ use std::time::Duration;
 use admin_import::{Format, ImportState, Purpose};
 use admin_ops::application::{self, Plan, Settings, Target};
 use admin_ops::transaction::Transaction;
+use admin_ops::volume;
 use admin_ops::{ErrorKind, change, update};
 use anyhow::Context;
 use cib_xml::Doc;
@@ -222,9 +223,23 @@ fn deploy(
         }
     };
 
-    let before = session.cib()?;
-    let found = ImportState::in_cluster(&before, session.info()?);
-    let mut found = admin_import::read(found, &file, Some(Format::Compose), &reading)?;
+    let read = |session: &mut Session| -> anyhow::Result<(Doc, ImportState)> {
+        let cib = session.cib()?;
+        let found = ImportState::in_cluster(&cib, session.info()?);
+        Ok((cib, admin_import::read(found, &file, Some(Format::Compose), &reading)?))
+    };
+    let (mut before, mut found) = read(session)?;
+
+    let volumes =
+        found.application.as_ref().map(|source| source.volumes.clone()).unwrap_or_default();
+    let changes = volume::shortfalls(&before, &volumes);
+    if !changes.is_empty() {
+        if let Some(status) = provide_volumes(session, &volumes, changes, options)? {
+            return Ok(status);
+        }
+        (before, found) = read(session)?;
+    }
+
     let imported = found.finish(Some(&before))?;
     for note in &found.notes {
         session.warn(note);
@@ -233,6 +248,35 @@ fn deploy(
     let source = found.application.take().context("the file defines no application")?;
     let plan = Plan::deployment(&before, &imported, source, settings)?;
     carry_out(session, &before, &plan, options)
+}
+
+/// Returns an exit status if the deployment ends here.
+fn provide_volumes(
+    session: &mut Session,
+    volumes: &[volume::New],
+    changes: Vec<String>,
+    options: &Options,
+) -> anyhow::Result<Option<i32>> {
+    let preview = Preview {
+        changes,
+        warnings: vec!["the services' changes are planned once the volumes exist".to_owned()],
+        outcome: Outcome::Outstanding,
+        ..Preview::default()
+    };
+    if options.dry_run {
+        preview.tell(session.json);
+        return Ok(Some(CHANGES_PENDING));
+    }
+    if !options.yes && !is_confirmed(session, &preview)? {
+        return Ok(Some(DECLINED));
+    }
+
+    let json = session.json;
+    let policy = session.consent(Duration::ZERO);
+    volume::provide(session, volumes, policy, &mut |step| {
+        progress!(json, "{}", single_line(step))
+    })?;
+    Ok(None)
 }
 
 fn carry_out(

@@ -30,9 +30,11 @@ pub(crate) fn described(parent: Command) -> Command {
                 force.help("Accept the outage of a service, and override holds and limits")
             }
             ("cluster", "stop") => force.help("Skip the checks of whether this node may leave"),
-            ("ticket", _) | ("procedure", "follow") | ("stonith", "history" | "confirm") => {
-                force.hide(true)
-            }
+            ("volume", "create") => force.help("Do without fencing, and override holds and limits"),
+            ("ticket", _)
+            | ("volume", "resize")
+            | ("procedure", "follow")
+            | ("stonith", "history" | "confirm") => force.hide(true),
             (_, name) if UNUSED.split(' ').any(|unused| unused == name) => force.hide(true),
             _ => return described(command),
         };

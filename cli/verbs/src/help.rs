@@ -5,7 +5,10 @@ use clap::Command;
 /// A heading, and its verbs in order.
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Ask the cluster", &["status", "explain", "incident", "check"]),
-    ("Run services", &["resource", "constraint", "database", "app", "node", "procedure", "update"]),
+    (
+        "Run services",
+        &["resource", "constraint", "database", "volume", "app", "node", "procedure", "update"],
+    ),
     (
         "Change the configuration",
         &["apply", "edit", "confirm", "history", "config", "property", "cib"],

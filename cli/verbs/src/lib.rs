@@ -87,6 +87,7 @@ mod ticket;
 mod tool_tables;
 mod update;
 mod verify;
+mod volume;
 mod watchdog;
 mod web;
 
@@ -286,6 +287,9 @@ enum Noun {
     /// Create and operate replicated PostgreSQL databases
     #[command(subcommand)]
     Database(database::Verb),
+    /// Create and operate file systems that are replicated between two nodes
+    #[command(subcommand)]
+    Volume(volume::Verb),
     /// Manage location, order and colocation constraints
     #[command(subcommand)]
     Constraint(constraint::Verb),
@@ -554,6 +558,7 @@ fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
         Noun::Resource(verb) => resource::run(session, verb),
         Noun::App(verb) => app::run(session, verb).map(|_| ()),
         Noun::Database(verb) => database::run(session, verb).map(|_| ()),
+        Noun::Volume(verb) => volume::run(session, verb),
         Noun::Constraint(verb) => constraint::run(session, verb),
         Noun::Stonith(verb) => stonith::run(session, verb),
         Noun::Node(verb) => node::run(session, verb),

@@ -48,6 +48,9 @@ pub(crate) struct Create {
     /// Create the resource without starting it
     #[arg(long)]
     disabled: bool,
+    /// Run the resource, or its group, where this volume is mounted; may be repeated
+    #[arg(long, conflicts_with_all = ["clone", "promotable", "bundle"])]
+    volume: Vec<String>,
 }
 
 #[derive(Subcommand)]
@@ -576,7 +579,18 @@ fn make(session: &mut Session, create: &Create) -> anyhow::Result<()> {
         _ => Place::Alone,
     };
     let new = place.primitive(&create.id, &create.agent, &create.words, create.disabled)?;
-    session.change_as(&|cib| resource::create(cib, &new, place))
+    session.change_as(&|cib| {
+        let creation = resource::create(cib, &new, place)?;
+        if create.volume.is_empty() {
+            return Ok(creation);
+        }
+
+        let user = create.group.as_ref().unwrap_or(&create.id);
+        Ok(crm_procedures::edit::all([
+            creation,
+            admin_ops::volume::use_all(cib, user, &create.volume)?,
+        ]))
+    })
 }
 
 fn ban(

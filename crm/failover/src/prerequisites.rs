@@ -99,7 +99,12 @@ pub(crate) fn may_provide(
         }
         (("heartbeat", "Filesystem"), Requirement::Interface(_)) => false,
         // Block devices provide nothing else before they are mounted.
-        (("heartbeat", "LVM" | "LVM-activate" | "iscsi") | ("linbit", "drbd"), _) => {
+        (
+            ("heartbeat", "LVM" | "LVM-activate" | "iscsi")
+            | ("linbit", "drbd")
+            | ("systole", "volume"),
+            _,
+        ) => {
             matches!(requirement, Requirement::Path(_) | Requirement::Valid { .. })
         }
         _ => true,

@@ -172,7 +172,7 @@ impl Checker {
         }
 
         let mut ready = service.nodes_where(|member| member.has_caught_up);
-        ready.extend(service.primary());
+        ready.extend(service.primary().filter(|node| !service.has(node, |own| own.lacks_data)));
         ready.retain(|node| !stopped.contains(node));
         if has_reports && service.servers_among(&ready) < needed {
             let reason = format!(

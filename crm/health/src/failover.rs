@@ -118,6 +118,9 @@ pub fn takeover<'a>(
     service: &'a Service,
 ) -> Result<Takeover<'a>, Obstacle> {
     let of_data = |kind, reason| Obstacle { kind, need: Need::Data, reason };
+    if service.lack_of_copies.is_some() {
+        return Err(of_data(Kind::Defect, format!("{} lacks a second current copy", service.id)));
+    }
     if let Some(node) = service.nodes_where(|member| member.report == Freshness::Stale).first() {
         let reason = format!("the report from {node} is stale, or its clock is wrong");
         return Err(of_data(Kind::Doubt, reason));

@@ -19,7 +19,10 @@ pub(crate) fn summaries(workloads: Workloads, facts: &Facts, view: &Overview) ->
 pub(crate) fn read(facts: &Facts, view: &Overview, id: &str) -> Replicated {
     let mut reports = facts.reports.get(id).cloned().unwrap_or_default();
     reports.retain(|node, _| !is_gone(facts, view, node));
-    Replicated { id: id.to_owned(), reports, ..definition(view, id) }
+
+    let mut service = Replicated { id: id.to_owned(), reports, ..definition(view, id) };
+    service.running.retain(|node| !is_gone(facts, view, node));
+    service
 }
 
 /// The last report of a lost node remains for a while, and must not count.
@@ -37,8 +40,10 @@ fn definition(view: &Overview, id: &str) -> Replicated {
     let leading =
         instances.iter().max_by_key(|(_, rsc)| (rsc.role == Role::Promoted, !rsc.nodes.is_empty()));
     let Some((ix, rsc)) = leading else { return Replicated::default() };
+    let hosts = instances.iter().flat_map(|(_, rsc)| &rsc.nodes);
     Replicated {
         instances: instances.len(),
+        running: hosts.map(|node| view.nodes[*node].name.to_string()).collect(),
         parameters: parameters(view, *ix, rsc.nodes.first().copied()),
         ..Replicated::default()
     }

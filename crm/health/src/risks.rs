@@ -16,7 +16,13 @@ pub fn problems(cluster: &ClusterState, known: &[Problem]) -> Vec<Problem> {
     let explains = |problem: &&Problem| {
         matches!(
             problem.code,
-            Code::NoFailover | Code::NoSuccessor | Code::ServiceDown | Code::DatabaseUnchecked
+            Code::NoFailover
+                | Code::NoSuccessor
+                | Code::ServiceDown
+                | Code::DatabaseUnchecked
+                | Code::SplitBrain
+                | Code::VolumeDegraded
+                | Code::VolumeDiskFailed
         )
     };
     let explained: BTreeSet<&str> = known

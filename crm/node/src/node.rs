@@ -24,6 +24,7 @@ mod removal;
 mod restarts;
 mod saved_attributes;
 mod self_fence;
+mod tasks;
 mod timeouts;
 mod unconfirmed;
 mod update;
@@ -150,6 +151,7 @@ pub struct Node {
     host_waits: HostWaits,
     restarts: Restarts,
     images: images::Images,
+    tasks: tasks::Tasks,
     /// See [`Node::end_inherited_waits`].
     may_inherit_waits: bool,
     /// See [`Node::with_readiness_checks`].
@@ -234,6 +236,7 @@ impl Node {
             host_waits: HostWaits::default(),
             restarts: Restarts::default(),
             images: images::Images::default(),
+            tasks: tasks::Tasks::default(),
             may_inherit_waits: true,
             readiness: None,
             emergency: false,
@@ -517,7 +520,8 @@ impl Node {
     pub fn pending_operations(&self) -> impl Iterator<Item = &crm_executor::Operation> {
         self.executor
             .pending()
-            .filter(|operation| !images::is_own(operation) && !host_waits::is_check(operation))
+            .filter(|operation| !images::is_own(operation) && !tasks::is_own(operation))
+            .filter(|operation| !host_waits::is_check(operation))
     }
 
     /// Number of queued and in-flight alert agent calls.

@@ -7,6 +7,7 @@ use crm_api::secret::Place;
 
 use crate::kinds::Work;
 use crate::record;
+use crate::task::Task;
 use crate::update::image::Image;
 use crate::workload::Workloads;
 
@@ -32,6 +33,12 @@ pub fn requests(workloads: Workloads, cib: &Doc) -> Requests {
         requests.on_trial.extend(work.kind().on_trial().map(str::to_owned));
     }
     requests
+}
+
+/// The tasks that the procedures ask of a node.
+pub fn tasks(workloads: Workloads, cib: &Doc, node: &str) -> Vec<Task> {
+    let all = in_progress(workloads, cib).flat_map(|work| work.kind().tasks());
+    all.filter(|task| task.node == node).collect()
 }
 
 /// The secrets that records refer to. The resources may no longer, or not yet.

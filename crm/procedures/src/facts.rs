@@ -9,6 +9,7 @@ use crm_api::{CibProblems, Info, Membership};
 use crm_history::Absence;
 
 use crate::replicated::Reports;
+use crate::task;
 
 /// The results of the pulls of container images, by node and key.
 pub type Pulls = BTreeMap<(String, String), String>;
@@ -47,6 +48,7 @@ pub struct Facts {
     pub idle_settings: usize,
     /// Only the DC knows these.
     pub pulls: Pulls,
+    pub tasks: task::Results,
 }
 
 impl Facts {
@@ -69,6 +71,7 @@ impl Facts {
             own_procedures: Vec::new(),
             idle_settings: 0,
             pulls: Pulls::new(),
+            tasks: task::Results::new(),
         }
     }
 

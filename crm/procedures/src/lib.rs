@@ -37,6 +37,7 @@ pub mod replicated;
 pub mod restarts;
 pub mod step;
 pub mod takeover;
+pub mod task;
 pub mod update;
 pub mod workload;
 

@@ -1,6 +1,6 @@
 //! What the cluster knows about a replicated service. Only its workload can read the reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::Attrs;
 
@@ -13,6 +13,8 @@ pub struct Replicated {
     pub id: String,
     /// The configured number of instances, as far as ACLs reveal the nodes.
     pub instances: usize,
+    /// The nodes on which an instance is active, without lost ones.
+    pub running: BTreeSet<String>,
     /// With templates and rules applied.
     pub parameters: Attrs,
     /// Without those of lost nodes.

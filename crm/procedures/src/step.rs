@@ -14,6 +14,7 @@ use crate::claims::Claims;
 use crate::edit::NOTHING;
 use crate::guard::Disruption;
 use crate::observation::Observation;
+use crate::task::Task;
 use crate::update::image::Image;
 
 const RESEND_AFTER: Duration = Duration::from_secs(10);
@@ -64,6 +65,11 @@ pub trait Kind {
 
     /// The pulls that it waits for: by key, each with its timeout in milliseconds.
     fn pulls(&self) -> Vec<(String, (Image, u32))> {
+        Vec::new()
+    }
+
+    /// The tasks that it waits for.
+    fn tasks(&self) -> Vec<Task> {
         Vec::new()
     }
 

@@ -13,6 +13,7 @@ use crm_service::Service;
 
 use crate::kinds::{self, RawWork, Reader, Work};
 use crate::replicated::Replicated;
+use crate::task::Observer;
 
 /// A kind of service with its own commands and state. One that only needs an agent is not a workload.
 pub trait Workload: Sync {
@@ -60,6 +61,11 @@ pub trait Replication {
 
     /// Each server reports its state in the private node attribute with this prefix and the id of its service.
     fn report_prefix(&self) -> &'static str;
+
+    /// How the nodes get those reports, unless the servers send them. `None` also if there is no service.
+    fn observer(&self, _cib: &Doc) -> Option<Observer> {
+        None
+    }
 
     /// `now_s` is in seconds since the epoch.
     fn summarize(&self, cib: &Doc, service: &Replicated, now_s: i64) -> Service;

@@ -31,6 +31,10 @@ pub struct Service {
     pub lost_with_primary: Option<String>,
     /// The problems of the replication from a running primary, such as lag.
     pub problems: Vec<Problem>,
+    /// Why its data has too few copies, with or without a primary. Nothing that needs it is ready to fail over.
+    pub lack_of_copies: Option<Problem>,
+    /// The code of the problem for a missing report, if it is not [`Code::DatabaseUnchecked`].
+    pub code_if_unchecked: Option<Code>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,6 +70,8 @@ pub struct Member {
     pub lag_bytes: Option<u64>,
     /// It is the leader, and runs as the primary.
     pub is_primary: bool,
+    /// It is the primary, but serves from another member's copy.
+    pub lacks_data: bool,
     pub writes: Writes,
     /// The kinds of the problem that its agent reports, if they are more serious than an ordinary one.
     pub alarms: Vec<Code>,
@@ -93,6 +99,8 @@ pub enum Writes {
     /// The commit waits for copies.
     Waiting,
     Committed,
+    /// Its state could not be read.
+    Unknown,
 }
 
 impl Service {

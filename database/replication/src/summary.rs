@@ -146,7 +146,7 @@ fn alarms(report: &Report, writes: Writes) -> Vec<Code> {
     match writes {
         Writes::Refused => codes.push(Code::PrimaryRefusesConnections),
         Writes::Stalled => codes.push(Code::WritesBlocked),
-        Writes::NotPrimary | Writes::Waiting | Writes::Committed => {}
+        Writes::NotPrimary | Writes::Waiting | Writes::Committed | Writes::Unknown => {}
     }
     if report.details.is_archive_failing {
         codes.push(Code::ArchiveFailing);

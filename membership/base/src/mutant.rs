@@ -74,6 +74,8 @@ mutants! {
     NoUndo = "procedure-not-undone",
     /// The guard of a plain command ignores the state of the replication.
     BlindGuard = "guard-ignores-replication",
+    /// A secondary of a volume counts as current on its own word.
+    TrustedCopy = "stale-copy-trusted",
     /// The health takes a stopped resource for one that is being probed.
     HiddenOutage = "outage-not-reported",
     /// A failover is promised from a node that cannot be fenced.

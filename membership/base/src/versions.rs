@@ -40,6 +40,8 @@ features! {
     WATCHDOG_SURVEY since 14;
     /// Fallback: an order to run a command in a container is refused.
     CONTAINER_COMMANDS since 14;
+    /// Fallback: an order to create or change a volume is refused.
+    VOLUMES since 14;
 }
 
 /// An inclusive range of supported protocol versions.

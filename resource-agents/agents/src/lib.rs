@@ -1,5 +1,5 @@
 //! The native OCF agents: vip, container, process, dummy, stateful. The public modules are shared with the
-//! agent `postgresql`, which is in `database/postgresql`.
+//! agents `postgresql` and `volume`, which are in `database/postgresql` and `volume/drbd`.
 //!
 //! Each call of an agent is a separate process with the interface of the OCF Resource Agent API
 //! 1.1: the action is the first argument, parameters are `OCF_RESKEY_*` variables, the result is
@@ -46,7 +46,8 @@ use ocf::{Context, Failure};
 pub const PROVIDER: &str = "systole";
 
 /// The agents of the provider, which are installed as `resource.d/systole/NAME`.
-const NAMES: [&str; 6] = ["vip", "container", "dummy", "postgresql", "process", "stateful"];
+const NAMES: [&str; 7] =
+    ["vip", "container", "dummy", "postgresql", "process", "stateful", "volume"];
 
 /// One agent.
 pub struct Agent {

@@ -34,6 +34,7 @@ const PURE: [&str; 35] = [
     "crm-settings",
     "database-replication",
     "database-workload",
+    "volume-workload",
     "membership-api",
     "membership-base",
     "membership-conf",
@@ -226,6 +227,7 @@ fn agents_and_tools_do_not_link_the_daemon() {
             || name.starts_with("cli-")
             || name.starts_with("web-")
             || name.starts_with("database-")
+            || name.starts_with("volume-")
             || name.starts_with("fence-agents-")
             || name.starts_with("resource-agents-");
         name == "cli-systole" || !outside || !DRIVERS.contains(&used)

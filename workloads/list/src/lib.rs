@@ -4,8 +4,11 @@
 
 use crm_procedures::Workloads;
 
-pub const ALL: Workloads =
-    Workloads(&[&application_workload::Applications, &database_workload::Postgresql]);
+pub const ALL: Workloads = Workloads(&[
+    &application_workload::Applications,
+    &database_workload::Postgresql,
+    &volume_workload::Volumes,
+]);
 
 #[cfg(test)]
 mod tests {

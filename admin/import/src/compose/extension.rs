@@ -21,7 +21,8 @@ const OF_SERVICE: [&str; 9] = [
     "health_port",
     "health_path",
 ];
-const OF_VOLUME: [&str; 5] = ["storage", "shared", "node", "per_node", "path"];
+const OF_VOLUME: [&str; 7] =
+    ["replicated", "group", "storage", "shared", "node", "per_node", "path"];
 
 #[derive(Debug, Default)]
 pub(super) struct OfService {
@@ -55,6 +56,17 @@ pub(super) enum Home {
     Node(String),
     /// Each node has its own, as for a cache.
     PerNode,
+    /// On a replicated volume, which the deployment creates.
+    Replicated(Replicated),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Replicated {
+    pub(super) bytes: u64,
+    /// The LVM volume group.
+    pub(super) group: Option<String>,
+    /// The key and the directory of a named volume. Any other mount is its own directory.
+    pub(super) named: Option<(String, String)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -192,9 +204,15 @@ pub(super) fn of_volume(project: &Project<'_>, volume: &YamlNode) -> anyhow::Res
     homes.extend(settings.text("storage", "the id of a Filesystem resource")?.map(Home::Storage));
     homes.extend(settings.flag("shared")?.then_some(Home::Shared));
     homes.extend(settings.flag("per_node")?.then_some(Home::PerNode));
+
+    let group = settings.text("group", "the name of an LVM volume group")?;
+    match settings.parsed("replicated", "20G", |text| admin_ops::volume::size::parse(text).ok())? {
+        Some(bytes) => homes.push(Home::Replicated(Replicated { bytes, group, named: None })),
+        None => ensure!(group.is_none(), "line {line}: {KEY}.group needs {KEY}.replicated"),
+    }
     if homes.len() > 1 {
         bail!(
-            "line {line}: data can be in one place only; choose among storage, shared, node and per_node"
+            "line {line}: data can be in one place only; choose among replicated, storage, shared, node and per_node"
         );
     }
 

@@ -18,7 +18,7 @@ use super::networks::external_name;
 use super::options::text;
 use super::service::{Service, as_options};
 use super::sharing::Use;
-use super::{Engine, Project, Purpose, files, others};
+use super::{Engine, Project, Purpose, files, others, replicated};
 use crate::yaml::YamlNode;
 
 /// Paths that describe a host or lead to its services. Every node has its own.
@@ -242,7 +242,7 @@ fn named_volume(
         declared.is_some() || project.purpose == Purpose::Import,
         "the file does not define the volume {name}; add it under volumes"
     );
-    let extension =
+    let mut extension =
         declared.map(|part| extension::of_volume(project, part)).transpose()?.unwrap_or_default();
     let usual_name = format!("{}_{name}", project.name);
     let runtime_name = declared.and_then(|part| text(part, "name")).unwrap_or(&usual_name);
@@ -314,6 +314,9 @@ fn named_volume(
         ));
     }
     service.notes.extend(earlier_data(runtime_name, name, &path));
+    if let Some(Home::Replicated(replicated)) = &mut extension.home {
+        replicated.named = Some((name.to_owned(), path.trim_end_matches('/').to_owned()));
+    }
 
     let path = path + subpath.unwrap_or_default().trim_end_matches('/');
     Ok(host_data(path, is_seeded.then(|| mount.target.clone()), extension.home))
@@ -471,7 +474,20 @@ fn add(
             "{path} is on the storage {id}; name that in x-systole.storage, or choose another x-systole.path"
         );
     }
-    let home = home.or(detected);
+
+    let home = match home {
+        Some(Home::Replicated(wanted)) => {
+            match replicated::require(project, service, &path, &wanted, source)? {
+                Some(name) => Some(Home::Storage(name)),
+                None if detected.is_some() => {
+                    bail!("{path} is on other storage; choose another x-systole.path")
+                }
+                // The file is read again once the volume exists.
+                None => Some(Home::Replicated(wanted)),
+            }
+        }
+        other => other.or(detected),
+    };
     let is_chosen = home.is_some();
     let home = home.or_else(|| {
         node_with(project, service, &path, source, nodes.of_peers.clone()).map(Home::Node)
@@ -490,7 +506,7 @@ fn add(
                 source.shared_directories.insert(path.clone());
             }
         }
-        Some(Home::PerNode) => {}
+        Some(Home::PerNode | Home::Replicated(_)) => {}
         Some(Home::Node(node)) => {
             ensure!(
                 service.is_single(),
@@ -552,6 +568,8 @@ fn use_storage(
     }
 
     service.storage.insert(clone.unwrap_or(id).to_owned());
+    // By this the services of volumes that move together are known to stay together.
+    service.storage.insert(clone.unwrap_or(admin_ops::volume::leader(project.cib, id)).to_owned());
     Ok(())
 }
 
@@ -597,8 +615,8 @@ fn pinned(service: &Service, mount: &Mount, path: &str, node: &str) -> String {
         ""
     };
     format!(
-        "line {}: {} cannot fail over, because {path} is on the disk of {node}; {for_files}name storage that moves in \
-         x-systole.storage",
+        "line {}: {} cannot fail over, because {path} is on the disk of {node}; {for_files}give it a size in \
+         x-systole.replicated, or name storage that moves in x-systole.storage",
         mount.line, service.name
     )
 }

@@ -259,11 +259,15 @@ fn data_mounts(service: &Service) -> BTreeMap<String, String> {
 
 /// Describes the services that would no longer find their data.
 pub(super) fn data_left_behind(
-    mut history: History,
+    cib: &Doc,
+    application: &str,
     previous: &Definition,
     wanted: &Definition,
 ) -> Vec<String> {
+    let mut history = History::read(cib, application);
     history.remember(previous);
+    history.data.retain(|path, _| !crate::volume::holds(cib, path));
+
     let mut found = Vec::new();
     for service in &wanted.services {
         found.extend(changed_paths(service, previous, wanted));

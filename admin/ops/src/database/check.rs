@@ -54,7 +54,7 @@ pub(super) fn survey(
 }
 
 /// The nodes that could not be fenced, each with the reason.
-pub(super) fn fencing(
+pub(crate) fn fencing(
     cluster: &mut Cluster,
     cib: &Doc,
     nodes: &[String],

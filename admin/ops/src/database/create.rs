@@ -1,11 +1,8 @@
 //! Creating and deleting a database with its addresses and constraints.
 
-use std::fs::File;
-use std::io::Read;
 use std::time::Duration;
 
 use admin_base::checks::Agents;
-use anyhow::Context;
 use cib_xml::{Doc, Node};
 use crm_api::Request;
 use crm_api::secret::{Change, MARK, Place, Secret};
@@ -127,7 +124,10 @@ pub fn create(
 
     let mut secrets = Vec::new();
     if get(&params, "password").is_none() {
-        secrets.push(("password", Secret::new(random_password()?).map_err(anyhow::Error::msg)?));
+        secrets.push((
+            "password",
+            Secret::new(crate::random::password()?).map_err(anyhow::Error::msg)?,
+        ));
     }
     secrets.extend(new.follow_password.clone().map(|secret| ("follow_password", secret)));
     for (name, _) in &secrets {
@@ -238,14 +238,6 @@ fn hba(lines: &[String]) -> anyhow::Result<String> {
         }
     }
     Ok(lines.join("; "))
-}
-
-fn random_password() -> anyhow::Result<String> {
-    let mut bytes = [0; 24];
-    File::open("/dev/urandom")
-        .and_then(|mut source| source.read_exact(&mut bytes))
-        .context("cannot generate a password")?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// The configuration with the database.

@@ -166,6 +166,13 @@ fn summary(problems: &[Problem], status: &Status) -> String {
         );
     };
 
+    let degraded = [
+        Code::InstancesMissing,
+        Code::AgentProblem,
+        Code::StandbyLagging,
+        Code::VolumeDegraded,
+        Code::VolumeDiskFailed,
+    ];
     let phrases: [(&[Code], &str); 7] = [
         (&[Code::ServiceDown], "not running"),
         (&[Code::NotPromoted], "running without a primary"),
@@ -173,7 +180,7 @@ fn summary(problems: &[Problem], status: &Status) -> String {
         (&[Code::PrimaryRefusesConnections], "refusing connections"),
         (&[Code::WritesBlocked], "not accepting writes"),
         (&[Code::ArchiveFailing], "not archiving completely"),
-        (&[Code::InstancesMissing, Code::AgentProblem, Code::StandbyLagging], "degraded"),
+        (&degraded, "degraded"),
     ];
     if problems.iter().any(|problem| problem.code == Code::NoQuorum) {
         return "This partition has no quorum, so it cannot start resources.".to_owned();

@@ -315,6 +315,11 @@ impl Node {
                 self.effects.push_back(Effect::KeepStarted { resource, with });
             }
             E::Kill { run } => self.effects.push_back(Effect::KillAgent { run }),
+            E::Report(report) | E::Unchanged(report) | E::Retired(report)
+                if super::tasks::is_own(&report.operation) =>
+            {
+                self.task_ended(&report)
+            }
             // `AllStopped` occurs only during an emergency stop, which handles it itself.
             E::AllStopped { .. } | E::Unchanged(_) => {}
             E::Tolerated(report) => {

@@ -101,7 +101,7 @@ impl Node {
                 return Some((id, Finding::Unreachable(reason.to_owned())));
             }
         } else if let Some((id, workload)) = self.setup.workloads.reported_in(&update.name) {
-            return Some((id, self.reported_finding(workload, id, &update.node, value)));
+            return Some((id, self.reported_finding(workload, id, &update.node, value)?));
         }
 
         let mut workloads = self.setup.workloads.replicating();
@@ -115,13 +115,13 @@ impl Node {
         id: &str,
         node: &str,
         report: &str,
-    ) -> Finding {
+    ) -> Option<Finding> {
         // Whether a server commits depends on the record and its own report, and not on the parameters.
         let reports = [(node.to_owned(), report.to_owned())].into();
         let service = Replicated { id: id.to_owned(), reports, ..Replicated::default() };
         let service = workload.summarize(self.cib(), &service, 0);
 
-        match service.members.get(node).map(|member| member.writes).unwrap_or_default() {
+        Some(match service.members.get(node).map(|member| member.writes).unwrap_or_default() {
             Writes::NotPrimary => {
                 Finding::NotPrimary("its server stopped accepting writes".to_owned())
             }
@@ -129,7 +129,8 @@ impl Node {
             Writes::Refused => Finding::Refuses("its server refuses connections".to_owned()),
             Writes::Waiting => Finding::Waits("its commits are waiting".to_owned()),
             Writes::Committed => Finding::Commits,
-        }
+            Writes::Unknown => return None,
+        })
     }
 
     pub(super) fn witness_fence(

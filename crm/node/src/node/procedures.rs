@@ -47,6 +47,7 @@ impl Node {
     pub(super) fn note_procedures(&mut self, now: Instant) {
         self.note_update(now);
         self.note_images(now);
+        self.note_tasks(now);
         if record::blocks(self.cib()).next().is_some() {
             self.procedures.tick_at.get_or_insert(now);
         } else {
@@ -70,6 +71,7 @@ impl Node {
         }
         self.procedures.tick_at = Some(now + TICK);
         self.pull_images(now);
+        self.begin_tasks(now);
 
         if !self.drives_procedures() {
             // The timers outlast the election after each change of the membership, so that a flapping node
@@ -128,6 +130,7 @@ impl Node {
             fence_readiness: self.fencer.readiness(),
             cib_problems: self.cib_problems(),
             pulls: self.pull_results(),
+            tasks: self.task_results(),
             ..Facts::new(self.info(now), cib, self.local_time(now))
         }
     }

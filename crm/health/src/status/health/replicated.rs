@@ -50,6 +50,10 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         let contains = |top: &&Resource| top.leaves().iter().any(|leaf| leaf.id == service.id);
         let Some(clone) = status.resources.iter().find(contains) else { continue };
 
+        if clone.is_wanted() {
+            found.extend(service.lack_of_copies.clone());
+        }
+
         // These states are intended, or already problems of the clone.
         if service.mode == Mode::Following
             || !clone.is_wanted()
@@ -74,11 +78,10 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
 
 fn unchecked(cluster: &ClusterState, service: &Service, clone: &Resource) -> Vec<Problem> {
     let id = &service.id;
+    let code = service.code_if_unchecked.unwrap_or(Code::DatabaseUnchecked);
     if service.leader.is_none() && cluster.is_restricted() {
         let cause = format!("The replication state of {id} is not visible to this user");
-        return vec![
-            Problem::new(Code::DatabaseUnchecked, cause, "Grant read access to /cib").of(id),
-        ];
+        return vec![Problem::new(code, cause, "Grant read access to /cib").of(id)];
     }
 
     let mut found = Vec::new();
@@ -87,7 +90,7 @@ fn unchecked(cluster: &ClusterState, service: &Service, clone: &Resource) -> Vec
         if !service.has(node, |member| member.report == Freshness::Current) {
             let cause = format!("There is no current report of {id} from {node}");
             let remedy = "Check the agent's log there, and that the nodes' clocks agree";
-            found.push(Problem::new(Code::DatabaseUnchecked, cause, remedy).of(id).on(node));
+            found.push(Problem::new(code, cause, remedy).of(id).on(node));
         }
     }
     found
@@ -105,6 +108,7 @@ fn replication(cluster: &ClusterState, service: &Service) -> Vec<Problem> {
     // Maintenance is a problem of its own.
     let is_managed = service.mode == Mode::Managed && !cluster.view.in_maintenance;
     if is_managed
+        && service.lack_of_copies.is_none()
         && service.promotable_instances() > 1
         && let Err(reason) = failover::successors(cluster, service)
     {

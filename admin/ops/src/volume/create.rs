@@ -1,0 +1,222 @@
+//! Turns a request for a volume into the order for its procedure.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use cib_xml::Doc;
+use crm_api::secret::Secret;
+use crm_procedures::edit::outermost;
+use crm_procedures::kinds::Work;
+use volume_workload::definition::{self, FileSystem, check_name};
+use volume_workload::job::Backing;
+use volume_workload::procedures::{Candidate, Create, Order};
+use volume_workload::size;
+
+use super::{ProgressFn, address_of, find, keep_secret, leader, resize};
+use crate::database::check::fencing;
+use crate::disruption::DisruptionPolicy;
+use crate::procedure::{self, Follower};
+use crate::{Cluster, ErrorKind, facts, random, resource};
+
+/// How long the command follows a copy of existing data, which reports no progress.
+const COPY_TIME: Duration = Duration::from_secs(86_400);
+
+/// A volume to create.
+#[derive(Clone, Debug, Default)]
+pub struct New {
+    pub name: String,
+    /// `None` for all of a device.
+    pub bytes: Option<u64>,
+    /// By default, the first two that can hold a copy.
+    pub nodes: Vec<String>,
+    pub backing: Backing,
+    /// The devices of single nodes, instead of `backing`.
+    pub devices: BTreeMap<String, String>,
+    /// The addresses of single nodes, instead of those in the cluster's first link.
+    pub addresses: BTreeMap<String, IpAddr>,
+    pub file_system: FileSystem,
+    /// By default, one in `/srv`.
+    pub directory: Option<String>,
+    /// The node that has data in that directory, which is to be copied.
+    pub from: Option<String>,
+    /// The resources that are to use it. They are stopped while data is copied.
+    pub users: Vec<String>,
+    /// A volume that it must be mounted together with.
+    pub with: Option<String>,
+    pub wipes: bool,
+}
+
+/// Creates a volume, and describes the result. A forced policy also does without fencing.
+///
+/// # Errors
+/// If it is refused, or fails and is undone.
+pub fn create(
+    cluster: &mut Cluster,
+    new: &New,
+    policy: DisruptionPolicy,
+    on_step: ProgressFn<'_>,
+) -> anyhow::Result<String> {
+    cluster.ensure_live()?;
+    check_name(&new.name).map_err(|reason| ErrorKind::Usage.error(reason))?;
+    let cib = cluster.cib()?;
+    if cib.root().find_id(&new.name).is_some() || definition::exists(&cib, &new.name) {
+        return Err(
+            ErrorKind::Exists.error(format!("'{}' already exists: choose another name", new.name))
+        );
+    }
+
+    let order = order(cluster, &cib, new)?;
+    if !policy.is_forced() {
+        let nodes = Vec::from_iter(order.candidates.iter().map(|candidate| candidate.node.clone()));
+        let problems = fencing(cluster, &cib, &nodes)?;
+        if !problems.is_empty() {
+            return Err(ErrorKind::Refused
+                .error(format!("a volume needs fencing, but {}", problems.join("; "))));
+        }
+    }
+
+    // Another creation of this name would otherwise get a new secret halfway.
+    let work = Work::new(Create::new(order, random::number()?));
+    let objections = procedure::objections(cluster, &work, policy)?;
+    if !objections.is_empty() {
+        return Err(crate::disruption::refusal(&objections));
+    }
+    let secret = Secret::new(random::password()?).map_err(anyhow::Error::msg)?;
+    keep_secret(cluster, &new.name, Some(secret))?;
+
+    let follower = Follower { timeout: COPY_TIME, ..Follower::to_the_end(on_step) };
+    Ok(procedure::run(cluster, work, policy, follower)?.summary)
+}
+
+fn order(cluster: &mut Cluster, cib: &Doc, new: &New) -> anyhow::Result<Order> {
+    let mut candidates = Vec::new();
+    for node in nodes(cluster, cib, new)? {
+        let address = match new.addresses.get(&node) {
+            Some(address) => *address,
+            None => address_of(cluster, &node)?,
+        };
+        let backing =
+            new.devices.get(&node).cloned().map_or_else(|| new.backing.clone(), Backing::Device);
+        if new.bytes.is_none() && !matches!(backing, Backing::Device(_)) {
+            return Err(ErrorKind::Usage.error(format!("give --size, or a --device for {node}")));
+        }
+        candidates.push(Candidate { node, address, backing });
+    }
+
+    let mut users = Vec::new();
+    for user in &new.users {
+        resource::find(cib, user)?;
+        users.push(outermost(cib, user).to_owned());
+    }
+    users.sort();
+    users.dedup();
+
+    let directory = new.directory.as_deref().map(|directory| directory.trim_end_matches('/'));
+    Ok(Order {
+        name: new.name.clone(),
+        bytes: new.bytes,
+        file_system: new.file_system,
+        directory: directory.map_or_else(|| format!("/srv/{}", new.name), str::to_owned),
+        candidates,
+        has_data: new.from.is_some(),
+        users,
+        with: new.with.as_deref().map(|other| leader(cib, other).to_owned()),
+        wipes: new.wipes,
+    })
+}
+
+/// The candidates, the preferred one first.
+fn nodes(cluster: &mut Cluster, cib: &Doc, new: &New) -> anyhow::Result<Vec<String>> {
+    let state = facts::state(cluster)?;
+    let mut first = new.from.clone();
+
+    let mut nodes = if !new.nodes.is_empty() {
+        new.nodes.clone()
+    } else if let Some(other) = &new.with {
+        let host = state.instances_of(other).find_map(|mount| state.host(mount));
+        first = first.or(host.map(|node| node.name.to_string()));
+        find(cib, other)?.disks.map(|disk| disk.node).into()
+    } else if new.devices.len() > 1 {
+        new.devices.keys().cloned().collect()
+    } else {
+        first.get_or_insert_with(|| state.info.name.clone());
+        let usable = state.view.nodes.iter().filter(|node| state.is_online(node) && !node.standby);
+        usable.map(|node| node.name.to_string()).collect()
+    };
+
+    let listed = nodes.join(", ");
+    if (!new.nodes.is_empty() || new.devices.len() > 1) && nodes.len() != 2 {
+        return Err(
+            ErrorKind::Usage.error(format!("a volume has two copies, but the nodes are {listed}"))
+        );
+    }
+    // Otherwise the order to erase would hit devices that the operator has not looked at.
+    if new.wipes && nodes.len() > 2 {
+        return Err(ErrorKind::Usage.error("--wipe needs --nodes"));
+    }
+    let mut named = new.from.iter().chain(new.devices.keys()).chain(new.addresses.keys());
+    if let Some(node) = named.find(|node| !nodes.contains(node)) {
+        return Err(ErrorKind::Usage
+            .error(format!("{node} is not among the nodes for the volume: {listed}")));
+    }
+
+    nodes.sort_by_key(|node| Some(node) != first.as_ref());
+    Ok(nodes)
+}
+
+/// Describes what [`provide`] would do, one line for each volume.
+pub fn shortfalls(cib: &Doc, wanted: &[New]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for New { name, bytes, directory, from, users, .. } in wanted {
+        let size = size::show(bytes.unwrap_or_default());
+        let directory = directory.as_deref().unwrap_or_default();
+        match (find(cib, name), from) {
+            (Ok(volume), _) if Some(volume.bytes) >= *bytes => {}
+            (Ok(_), _) => lines.push(format!("grow the volume {name} to {size}")),
+            (Err(_), None) => {
+                lines.push(format!("create the volume {name} with {size}, at {directory}"))
+            }
+            (Err(_), Some(node)) => {
+                let stops = if users.is_empty() {
+                    String::new()
+                } else {
+                    format!(", which stops {}", users.join(", "))
+                };
+                lines.push(format!("create the volume {name} with {size}, and copy {directory} on {node} to it{stops}"));
+            }
+        }
+    }
+    lines
+}
+
+/// Creates or grows the volumes of one application, so that they are all mounted on one node.
+///
+/// # Errors
+/// If one cannot be created or grown. Those before it stay.
+pub fn provide(
+    cluster: &mut Cluster,
+    wanted: &[New],
+    policy: DisruptionPolicy,
+    on_step: ProgressFn<'_>,
+) -> anyhow::Result<()> {
+    let cib = cluster.cib()?;
+    let mut ordered = Vec::from_iter(wanted);
+    // The first one decides the nodes of all.
+    ordered.sort_by_key(|new| (!definition::exists(&cib, &new.name), new.from.is_none()));
+
+    for new in &ordered {
+        let result = match (find(&cib, &new.name), new.bytes) {
+            (Ok(volume), Some(bytes)) if bytes > volume.bytes => {
+                resize(cluster, &new.name, bytes, on_step)?
+            }
+            (Ok(_), _) => continue,
+            (Err(_), _) => {
+                let with = Some(ordered[0].name.clone()).filter(|first| *first != new.name);
+                create(cluster, &New { with, ..(*new).clone() }, policy, on_step)?
+            }
+        };
+        on_step(&result);
+    }
+    Ok(())
+}

@@ -1,0 +1,58 @@
+//! Calls of built-in agents that a workload needs from a node, outside any transition.
+
+use std::collections::BTreeMap;
+
+/// A node publishes a result in the private node attribute with this prefix and the task's key.
+pub const ATTRIBUTE: &str = "#task-";
+
+/// The outputs of the tasks that have ended, by node and key. An error is the reason for the agent's failure.
+pub type Results = BTreeMap<(String, String), Result<String, String>>;
+
+/// A call of a built-in agent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Call {
+    pub agent: &'static str,
+    pub action: &'static str,
+    pub parameters: Vec<(String, String)>,
+    pub timeout_s: u64,
+}
+
+/// What a procedure asks of one node.
+///
+/// The node makes the call once it has quorum, and again after a restart of its daemon. So the call must be
+/// idempotent, and must check for itself that it destroys nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Task {
+    pub node: String,
+    /// Identifies the result. No other task may ever have the same.
+    pub key: String,
+    /// The tasks with the same queue run one after another.
+    pub queue: String,
+    pub call: Call,
+}
+
+/// The recurring call with which every node reports on a workload's services. Its output is a JSON object with the
+/// report for each service's id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Observer {
+    pub call: Call,
+    pub interval_ms: u64,
+    /// The reports that stand if the call fails.
+    pub on_failure: BTreeMap<String, String>,
+}
+
+impl Observer {
+    pub fn reports(&self, output: Option<&str>) -> BTreeMap<String, String> {
+        let parsed = output.and_then(|output| serde_json::from_str(output).ok());
+        parsed.unwrap_or_else(|| self.on_failure.clone())
+    }
+}
+
+/// The value of the attribute with a result.
+pub fn encode(result: &Result<String, String>) -> String {
+    serde_json::to_string(result).expect("it consists of strings")
+}
+
+pub fn decode(value: &str) -> Option<Result<String, String>> {
+    serde_json::from_str(value).ok()
+}

@@ -1,0 +1,134 @@
+//! The commands behind each [`Act`].
+
+use std::fs::File;
+use std::path::Path;
+
+use common_fs::durable;
+use volume_workload::definition::FileSystem;
+use volume_workload::job::Act;
+
+use crate::host;
+use crate::programs::{run, run_in};
+
+/// Where DRBD notes the size of each minor's disk.
+const DRBD_STATE: &str = "/var/lib/drbd";
+const XFS_BLOCK: u64 = 4096;
+
+pub(crate) fn perform(act: Act<'_>) -> Result<(), String> {
+    match act {
+        Act::CreateLogical { group, name, bytes, tag } => {
+            let size = format!("{bytes}b");
+            lvm(&["lvcreate", "--yes", "--name", name, "--size", &size, "--addtag", tag, group])
+        }
+        Act::ActivateLogical { device } => lvm(&["lvchange", "--activate=y", device]),
+        Act::ExtendLogical { device, bytes } => {
+            lvm(&["lvextend", "--size", &format!("{bytes}b"), device])
+        }
+        Act::RemoveLogical { device } => lvm(&["lvremove", "--yes", device]),
+
+        // Without --force, wipefs leaves the partition table in a partition.
+        Act::Wipe { device } => {
+            run("wipefs", &["--all", "--force", device]).and_then(|_| sync(device))
+        }
+        Act::CreateMetadata { minor, device } => {
+            let peers: &[&str] = if host::is_drbd_9() { &["1"] } else { &[] };
+            drbdmeta(minor, device, &[&["create-md"], peers].concat())
+        }
+        Act::Mark { minor, device, mark } => {
+            drbdmeta(minor, device, &["write-dev-uuid", &format!("{mark:X}")])
+        }
+        Act::TrackMetadata { name, minor } => {
+            run("drbdadm", &["check-resize", name])?;
+            sync(&format!("{DRBD_STATE}/drbd-minor-{minor}.lkbd"))?;
+            sync(DRBD_STATE)
+        }
+        Act::DeclareInSync { name } => {
+            drbdadm(&["new-current-uuid", "--clear-bitmap", &format!("{name}/0")])
+        }
+        // The new space holds nothing yet, so it needs no sync.
+        Act::GrowDrbd { name } => drbdadm(&["resize", "--assume-clean", name]),
+
+        Act::MakeFileSystem { device, kind, bytes } => make_file_system(device, kind, bytes),
+        Act::GrowFileSystem { device, directory, kind, bytes } => {
+            match kind {
+                FileSystem::Ext4 => run("resize2fs", &[device, &format!("{}K", bytes / 1024)]),
+                FileSystem::Xfs => {
+                    run("xfs_growfs", &["-D", &(bytes / XFS_BLOCK).to_string(), directory])
+                }
+            }?;
+            sync_file_system(directory)
+        }
+        Act::CopyDirectory { from, to } => copy_directory(from, to),
+        Act::Rename { from, to } => durable::rename(Path::new(from), Path::new(to))
+            .map_err(|error| format!("cannot rename {from} to {to}: {error}")),
+        Act::MakeDirectory { path } => durable::create_directories(Path::new(path), 0o755)
+            .map_err(|error| format!("cannot create {path}: {error}")),
+        Act::RemoveDirectory { path } => {
+            std::fs::remove_dir(path).map_err(|error| format!("cannot remove {path}: {error}"))?;
+            sync(&format!("{}/", path.rsplit_once('/').unwrap_or_default().0))
+        }
+    }
+}
+
+fn lvm(arguments: &[&str]) -> Result<(), String> {
+    run("lvm", arguments).map(drop)
+}
+
+fn drbdadm(arguments: &[&str]) -> Result<(), String> {
+    run("drbdadm", arguments).map(drop)
+}
+
+/// `drbdadm create-md` would need the configuration file, and would report the use to DRBD's makers.
+fn drbdmeta(minor: u32, device: &str, command: &[&str]) -> Result<(), String> {
+    let format = if host::is_drbd_9() { "v09" } else { "v08" };
+    run(
+        "drbdmeta",
+        &[&["--force", &minor.to_string(), format, device, "internal"], command].concat(),
+    )?;
+    sync(device)
+}
+
+fn sync(path: &str) -> Result<(), String> {
+    File::open(path)
+        .and_then(|file| file.sync_all())
+        .map_err(|error| format!("cannot sync {path}: {error}"))
+}
+
+fn sync_file_system(path: &str) -> Result<(), String> {
+    let failed = |error: std::io::Error| format!("cannot sync {path}: {error}");
+    nix::unistd::syncfs(File::open(path).map_err(failed)?).map_err(|error| failed(error.into()))
+}
+
+/// Without a discard, which could take minutes, and would hold up a demotion meanwhile.
+fn make_file_system(device: &str, kind: FileSystem, bytes: u64) -> Result<(), String> {
+    match kind {
+        FileSystem::Ext4 => {
+            run("mkfs.ext4", &["-q", "-E", "nodiscard", device, &format!("{}k", bytes / 1024)])
+        }
+        FileSystem::Xfs => run(
+            "mkfs.xfs",
+            &[
+                "-q",
+                "-K",
+                "-b",
+                &format!("size={XFS_BLOCK}"),
+                "-d",
+                &format!("size={bytes}"),
+                device,
+            ],
+        ),
+    }?;
+    sync(device)
+}
+
+/// The copy works in `to`. So the `Filesystem` agent finds and ends it when it has to unmount, and nothing is ever
+/// written to the directory below the mount.
+fn copy_directory(from: &str, to: &str) -> Result<(), String> {
+    std::env::set_current_dir(to).map_err(|error| format!("cannot enter {to}: {error}"))?;
+    run_in(
+        Path::new("."),
+        "cp",
+        &["--archive", "--remove-destination", &format!("{from}/."), "."],
+    )?;
+    sync_file_system(".")
+}

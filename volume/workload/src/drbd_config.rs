@@ -1,0 +1,104 @@
+//! DRBD's configuration file for a volume.
+
+use std::fmt::Write;
+use std::net::IpAddr;
+
+use crate::definition::{Definition, Disk, clone_id, drbd_id};
+
+/// The handler creates a file here for each split brain. `ha_cluster_exporter` has the same convention.
+pub const SPLIT_BRAINS: &str = "/run/drbd/splitbrain";
+
+/// After its timeout, the fence handler lets writes continue although the peer may be neither outdated nor fenced.
+/// The peer could then take over without them, so the timeout is one that is never reached.
+const FENCE_TIMEOUT_S: u64 = 999_999_999;
+
+pub fn path(name: &str) -> String {
+    format!("/etc/drbd.d/systole-{name}.res")
+}
+
+pub fn split_brain_marker(name: &str) -> String {
+    format!("{SPLIT_BRAINS}/drbd-split-brain-detected-{name}-0")
+}
+
+/// Every setting that safety depends on is stated, because the host's `common` section could change its default.
+///
+/// With the default `ping-timeout` of 0.5 s, a busy host loses the link. The 3 s here are part of each failover.
+///
+/// The constraint is removed by `unfence-peer`, on the node that has placed it. With `after-resync-target`, the other
+/// node could remove it just after the link has failed again.
+///
+/// # Errors
+/// If the secret cannot be written in the file.
+pub fn text(volume: &Definition, secret: &str, is_drbd_9: bool) -> Result<String, String> {
+    if !(16..64).contains(&secret.len()) || !secret.chars().all(|c| c.is_ascii_alphanumeric()) {
+        return Err("the secret must consist of 16 to 63 letters and digits".to_owned());
+    }
+
+    let Definition { name, minor, .. } = volume;
+    let clone = clone_id(&drbd_id(name));
+    let suffix = if is_drbd_9 { "9.sh" } else { "sh" };
+    let marker = split_brain_marker(name);
+    let (disk_fencing, net_fencing) = match is_drbd_9 {
+        true => ("", "\n        fencing resource-and-stonith;"),
+        false => ("\n        fencing resource-and-stonith;", ""),
+    };
+
+    let mut text = format!(
+        r#"# Written by Systole, which overwrites any change. See 'systole volume status {name}'.
+resource "{name}" {{
+    device minor {minor};
+    meta-disk internal;
+    disk {{
+        on-io-error detach;
+        disk-flushes yes;
+        md-flushes yes;{disk_fencing}
+    }}
+    net {{
+        protocol C;
+        allow-two-primaries no;
+        ping-timeout 30;
+        connect-int 7;
+        after-sb-0pri disconnect;
+        after-sb-1pri disconnect;
+        after-sb-2pri disconnect;
+        cram-hmac-alg sha256;
+        shared-secret "{secret}";{net_fencing}
+    }}
+    handlers {{
+        fence-peer "/usr/lib/drbd/crm-fence-peer.{suffix} --master-id {clone} --timeout {FENCE_TIMEOUT_S} --dc-timeout {FENCE_TIMEOUT_S}";
+        unfence-peer "/usr/lib/drbd/crm-unfence-peer.{suffix} --master-id {clone}";
+        split-brain "mkdir -p {SPLIT_BRAINS}; touch {marker}";
+    }}
+"#
+    );
+    for Disk { node, address, device, .. } in &volume.disks {
+        let address = match address {
+            IpAddr::V4(address) => address.to_string(),
+            IpAddr::V6(address) => format!("ipv6 [{address}]"),
+        };
+        let port = volume.port;
+        let _ =
+            writeln!(text, "    on \"{node}\" {{ disk \"{device}\"; address {address}:{port}; }}");
+    }
+    Ok(text + "}\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::definition::tests::example;
+
+    #[test]
+    fn both_kinds_of_address_are_written() {
+        let text = text(&example(), "0123456789abcdef", false).unwrap();
+        assert!(text.contains(r#"on "alpha" { disk "/dev/vg/data"; address 10.0.0.1:7788; }"#));
+        assert!(text.contains("address ipv6 [fd00::2]:7788; }\n}\n"));
+    }
+
+    #[test]
+    fn a_secret_cannot_add_settings() {
+        for secret in ["", "lrm://", "0123456789abcdef\"; protocol A; #"] {
+            assert!(text(&example(), secret, false).is_err());
+        }
+    }
+}

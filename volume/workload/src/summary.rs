@@ -1,0 +1,207 @@
+//! A DRBD resource as a replicated service.
+
+use cib_xml::Doc;
+use crm_procedures::replicated::Replicated;
+use crm_service::{Code, Freshness, Member, Problem, Service, Writes};
+
+use crate::copies::{Condition, Copies};
+use crate::definition::Definition;
+use crate::report::{DiskState, Link, State};
+use crate::resources;
+
+pub(crate) fn summarize(cib: &Doc, replicated: &Replicated) -> Service {
+    let copies = Copies::read(cib, replicated);
+    let name = resources::volume_name(cib, &replicated.id);
+    let subject = Subject { name, definition: Definition::of(cib, name).ok(), copies: &copies };
+
+    let mut service = Service {
+        id: replicated.id.clone(),
+        noun: "volume",
+        see_also: subject.see_also(),
+        instances: replicated.instances,
+        needed: 1,
+        leader: copies.primary().map(|(node, _)| node.to_owned()),
+        lack_of_copies: subject.lack_of_copies().map(|problem| problem.of(&replicated.id)),
+        problems: Vec::from_iter(
+            subject.blocked_writes().map(|problem| problem.of(&replicated.id)),
+        ),
+        code_if_unchecked: Some(Code::ResourceUnchecked),
+        ..Service::default()
+    };
+
+    for (node, state) in &copies.states {
+        service.members.insert(node.clone(), member(&copies, node, state));
+    }
+    for node in &copies.unknown {
+        let member =
+            Member { report: Freshness::Stale, writes: Writes::Unknown, ..Member::default() };
+        service.members.insert(node.clone(), member);
+    }
+    service
+}
+
+fn member(copies: &Copies, node: &str, state: &State) -> Member {
+    let is_current = copies.is_current(node);
+    let is_current_secondary = is_current && !state.is_primary;
+    Member {
+        report: Freshness::Current,
+        serves: state.is_primary || is_current,
+        is_readable: is_current_secondary,
+        has_caught_up: is_current_secondary,
+        has_all_commits: is_current_secondary,
+        is_primary: state.is_primary,
+        lacks_data: state.is_primary && !is_current,
+        writes: writes(state),
+        ..Member::default()
+    }
+}
+
+fn writes(state: &State) -> Writes {
+    if !state.is_primary {
+        Writes::NotPrimary
+    } else if state.disk != DiskState::UpToDate && state.peer_disk != DiskState::UpToDate {
+        Writes::Stalled
+    } else if state.is_suspended {
+        Writes::Waiting
+    } else {
+        Writes::Committed
+    }
+}
+
+struct Subject<'a> {
+    name: &'a str,
+    /// `None` if DRBD was configured by hand.
+    definition: Option<Definition>,
+    copies: &'a Copies,
+}
+
+impl Subject<'_> {
+    fn see_also(&self) -> String {
+        format!("See 'systole volume status {}'", self.name)
+    }
+
+    fn blocked_writes(&self) -> Option<Problem> {
+        let (node, state) = self.copies.primary()?;
+        let name = self.name;
+        let (cause, remedy) = match writes(state) {
+            Writes::Stalled => {
+                (format!("The volume {name} on {node} reaches no current copy"), self.see_also())
+            }
+            Writes::Waiting => (
+                format!(
+                    "Writes to the volume {name} wait until the peer of {node} is fenced or marked as outdated"
+                ),
+                format!(
+                    "If that lasts, see 'systole stonith history', and crm-fence-peer.sh in the log of {node}"
+                ),
+            ),
+            _ => return None,
+        };
+        Some(Problem::new(Code::WritesBlocked, cause, remedy).on(node))
+    }
+
+    fn lack_of_copies(&self) -> Option<Problem> {
+        let Subject { name, copies, .. } = self;
+        // Nothing is known, or nothing runs. Both are problems of the resource.
+        if copies.states.is_empty() || !copies.unknown.is_empty() {
+            return None;
+        }
+
+        let nodes: Vec<&str> = match &self.definition {
+            Some(definition) => definition.nodes().to_vec(),
+            None => copies.states.keys().map(String::as_str).collect(),
+        };
+        let (current, others): (Vec<&str>, Vec<&str>) =
+            nodes.iter().partition(|node| copies.is_current(node));
+        let is_primary_current = copies.primary().is_none_or(|(node, _)| copies.is_current(node));
+        if current.len() >= 2 && is_primary_current && !copies.has_split_brain() {
+            return None;
+        }
+
+        let problem = if copies.has_split_brain() {
+            let cause = format!(
+                "Both copies of the volume {name} have changed (split brain). Both are kept"
+            );
+            Problem::new(Code::SplitBrain, cause, self.remedy_for_split_brain(&others))
+        } else {
+            self.degradation(&current, &others)
+        };
+        Some(others.into_iter().fold(problem, Problem::on))
+    }
+
+    fn degradation(&self, current: &[&str], others: &[&str]) -> Problem {
+        let Subject { name, copies, .. } = self;
+        let describe = |node: &&str| format!("the copy on {node} is {}", copies.condition(node));
+        let mut reasons: Vec<String> = others.iter().map(describe).collect();
+        if reasons.is_empty() {
+            reasons.push("DRBD runs on no other node".to_owned());
+        }
+
+        let count = match current {
+            [] => "no copy that is known to be current".to_owned(),
+            nodes => format!("a current copy only on {}", nodes.join(" and ")),
+        };
+        let cause = format!("The volume {name} has {count}: {}", reasons.join(", and "));
+
+        let with = |wanted: Condition| others.iter().find(|node| copies.condition(node) == wanted);
+        if let Some(node) = with(Condition::DiskFailed) {
+            let remedy = self.remedy_for_lost_disk(node);
+            return Problem::new(Code::VolumeDiskFailed, cause, remedy);
+        }
+
+        let is_syncing = copies.states.values().any(|state| state.is_syncing);
+        let is_connected = copies.states.values().all(|state| state.link == Link::Connected);
+        let remedy = if is_syncing {
+            format!("Wait for the sync; see 'systole volume status {name}'")
+        } else if let Some(node) = with(Condition::Stopped) {
+            format!(
+                "Bring {node} online. If it or its disk is lost: {}",
+                self.remedy_for_lost_disk(node)
+            )
+        } else if copies.states.len() > 1 && !is_connected {
+            self.remedy_for_link()
+        } else {
+            self.see_also()
+        };
+        Problem::new(Code::VolumeDegraded, cause, remedy)
+    }
+
+    fn remedy_for_link(&self) -> String {
+        let mut states = self.copies.states.iter();
+        match (states.find(|(_, state)| state.link == Link::StandAlone), &self.definition) {
+            (Some((node, _)), _) => {
+                format!(
+                    "DRBD on {node} has stopped connecting: see the kernel's log there, and run 'drbdadm adjust'"
+                )
+            }
+            (None, Some(Definition { disks: [one, other], port, .. })) => {
+                format!(
+                    "Check that {} and {} reach each other on TCP port {port}",
+                    one.address, other.address
+                )
+            }
+            (None, None) => "Check the replication link".to_owned(),
+        }
+    }
+
+    fn remedy_for_lost_disk(&self, node: &str) -> String {
+        match self.definition {
+            Some(_) => format!("Run 'systole volume replace {} {node}'", self.name),
+            None => format!("Replace the disk on {node}, and attach it with drbdadm"),
+        }
+    }
+
+    fn remedy_for_split_brain(&self, others: &[&str]) -> String {
+        match (&self.definition, others) {
+            (Some(_), [node]) => format!(
+                "Save what you need from the copy on {node}, and then run 'systole volume replace {} {node}'",
+                self.name
+            ),
+            (Some(_), _) => format!(
+                "Choose the copy to give up, and run 'systole volume replace {} NODE --accept-data-loss'",
+                self.name
+            ),
+            (None, _) => "Choose the copy to give up, as DRBD's guide describes".to_owned(),
+        }
+    }
+}
