@@ -43,8 +43,9 @@ fn all_entries_round_trip() {
 #[test]
 #[ignore = "needs the conformance suites"]
 fn a_text_that_was_not_edited_changes_nothing() {
-    let directory =
+    let beside =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/conformance/scheduler/xml");
+    let directory = std::env::var_os("SCHEDULER_INPUTS").map_or(beside, Into::into);
     let files = fs::read_dir(directory).expect("the conformance suites are beside the repository");
     let (mut entries, mut as_xml) = (0, 0);
     for file in files {

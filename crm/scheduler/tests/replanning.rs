@@ -210,7 +210,8 @@ fn rule_files() {
 #[ignore = "needs the conformance suites"]
 fn conformance_cases() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let cases = root.join("../../../shared/conformance/scheduler/xml");
+    let beside = root.join("../../../shared/conformance/scheduler/xml");
+    let cases = std::env::var_os("SCHEDULER_INPUTS").map_or(beside, Into::into);
     let list = std::fs::read_to_string(root.join("tests/replanning/inherited.txt")).unwrap();
     check_all(&cases, 600, Accepted::Listed(&list), |xml| Doc::parse(xml).unwrap());
 }

@@ -1,6 +1,6 @@
-//! Conformance suites of an independent implementation, from the directory `shared/conformance` next to the
-//! repository, with a ratchet: cases that have passed once must keep passing. Cases that do not apply to
-//! Systole are listed with the reason in `daemons-omitted.txt`.
+//! The conformance suites that `tests/conformance/README.md` describes, with a ratchet: cases that have
+//! passed once must keep passing. Cases that do not apply to Systole are listed with the reason in
+//! `daemons-omitted.txt`.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
@@ -12,28 +12,66 @@ use serde_json::Value;
 
 use crate::{PROFILE, built, root};
 
+pub(crate) const SCHEDULER: &str = "scheduler";
+/// The suites of the other tools, which no source tree provides.
+pub(crate) const TOOLS: [&str; 2] = ["cli", "upgrade"];
 /// The suites that run tools on files. Each suite has a list in `tests/conformance`.
-pub(crate) const OFFLINE: [&str; 3] = ["scheduler", "cli", "upgrade"];
+pub(crate) const OFFLINE: [&str; 3] = [SCHEDULER, TOOLS[0], TOOLS[1]];
 /// The data-only suite: `tests-daemons` runs its cases, as root.
 pub(crate) const DAEMONS: &str = "daemons";
+
+/// The variable that names a Pacemaker source tree.
+const SOURCE_VARIABLE: &str = "PACEMAKER_SOURCE";
+const README: &str = "tests/conformance/README.md";
 
 pub(crate) struct Suite {
     name: &'static str,
     directory: PathBuf,
+    /// The directory is in a Pacemaker source tree, which has further cases and no runner for us.
+    is_upstream: bool,
 }
 
 /// The suites with these names, or the reason why they cannot run.
 pub(crate) fn suites(root: &Path, names: &[&'static str]) -> Result<Vec<Suite>, String> {
-    let base = root.parent().unwrap_or(root).join("shared/conformance");
-    let all: Vec<Suite> =
-        names.iter().map(|name| Suite { name, directory: base.join(name) }).collect();
-    match all.iter().find(|suite| !suite.file().exists()) {
-        Some(suite) => Err(format!(
-            "the conformance suites are not beside the repository (there is no {})",
-            suite.file().display()
-        )),
-        None => Ok(all),
+    let source = source_tree(root);
+    names.iter().map(|name| locate(root, name, source.as_deref())).collect()
+}
+
+fn source_tree(root: &Path) -> Option<PathBuf> {
+    let path = std::env::var_os(SOURCE_VARIABLE).filter(|path| !path.is_empty())?;
+    Some(root.join(path))
+}
+
+fn locate(root: &Path, name: &'static str, source: Option<&Path>) -> Result<Suite, String> {
+    // A tree that was named but lacks the cases must fail the run, and not skip it.
+    if name == SCHEDULER
+        && let Some(source) = source
+    {
+        return Ok(Suite { name, directory: source.join("cts/scheduler"), is_upstream: true });
     }
+
+    let directory = root.parent().unwrap_or(root).join("shared/conformance").join(name);
+    let suite = Suite { name, directory, is_upstream: false };
+    if suite.file().exists() {
+        return Ok(suite);
+    }
+    let remedy = match name {
+        SCHEDULER => format!("set {SOURCE_VARIABLE} as {README} describes"),
+        _ => format!("see {README}"),
+    };
+    Err(format!("there is no {}; {remedy}", suite.file().display()))
+}
+
+/// Tells the unit tests that read the scheduler's cases where they are, if a source tree is named.
+pub(crate) fn provide_inputs(tests: &mut Command) -> anyhow::Result<()> {
+    let root = root();
+    let Some(source) = source_tree(&root) else { return Ok(()) };
+    let suite = locate(&root, SCHEDULER, Some(&source)).map_err(anyhow::Error::msg)?;
+
+    let links = built(PROFILE).join("conformance-inputs");
+    suite.link_inputs(&root, &links)?;
+    tests.env("SCHEDULER_INPUTS", links);
+    Ok(())
 }
 
 /// Runs the suites in parallel with this `systole`. Fails if a listed case does not pass.
@@ -88,6 +126,32 @@ impl Suite {
         self.directory.join(if self.name == DAEMONS { "cases.json" } else { "run.py" })
     }
 
+    /// The input file of each listed case in a source tree.
+    fn inputs(&self, root: &Path) -> anyhow::Result<Vec<PathBuf>> {
+        let input = |case| self.directory.join(format!("xml/{case}.xml"));
+        let inputs: Vec<PathBuf> = self.listed(root)?.iter().map(input).collect();
+        if let Some(missing) = inputs.iter().find(|input| !input.exists()) {
+            bail!(
+                "there is no {}: {SOURCE_VARIABLE} must name a Pacemaker source tree at the commit in \
+                 {README}",
+                missing.display()
+            );
+        }
+        Ok(inputs)
+    }
+
+    /// Makes `links` a directory with only the listed cases.
+    fn link_inputs(&self, root: &Path, links: &Path) -> anyhow::Result<()> {
+        if links.exists() {
+            std::fs::remove_dir_all(links)?;
+        }
+        std::fs::create_dir_all(links)?;
+        for input in self.inputs(root)? {
+            symlink(&input, links.join(input.file_name().unwrap_or_default()))?;
+        }
+        Ok(())
+    }
+
     /// Names of the cases that pass.
     fn run(&self, root: &Path, systole: &Path) -> anyhow::Result<BTreeSet<String>> {
         let out = systole.with_file_name(format!("conformance-{}.json", self.name));
@@ -100,9 +164,17 @@ impl Suite {
         let tools = systole.with_file_name("conformance-bin");
         links(&tools, systole)?;
         let mut command = Command::new("python3");
+        if self.is_upstream {
+            let inputs = self.inputs(root)?;
+            command.arg(root.join("tests/conformance/scheduler.py"));
+            command.arg(tools.join("crm_simulate")).arg(&self.directory);
+            command.args(inputs.iter().filter_map(|input| input.file_stem()));
+            return results(command, &out);
+        }
+
         command.arg(self.directory.join("run.py"));
         match self.name {
-            "scheduler" => command.arg(tools.join("crm_simulate")).arg("--failures-only"),
+            SCHEDULER => command.arg(tools.join("crm_simulate")).arg("--failures-only"),
             _ => command.arg("--bindir").arg(tools),
         };
         if self.name == "cli" {
@@ -199,14 +271,20 @@ fn links(directory: &Path, systole: &Path) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
+
+    fn named(name: &'static str) -> Suite {
+        Suite { name, directory: PathBuf::new(), is_upstream: false }
+    }
 
     /// A repository with its suites next to it, and a binary that lists no tools.
     fn suite(runner: &str, list: &str) -> (tempfile::TempDir, Suite, PathBuf, PathBuf) {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path().join("repository");
         let target = directory.path().join("target");
-        let suite = Suite { name: "upgrade", directory: directory.path().join("suite") };
+        let suite = Suite { directory: directory.path().join("suite"), ..named("upgrade") };
         for directory in [&suite.directory, &root.join("tests/conformance"), &target] {
             std::fs::create_dir_all(directory).unwrap();
         }
@@ -226,8 +304,7 @@ sys.exit(1)
     fn every_list_matches_the_count_in_its_first_line() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         for name in OFFLINE.into_iter().chain([DAEMONS]) {
-            let suite = Suite { name, directory: PathBuf::new() };
-            assert!(!suite.listed(&root).unwrap().is_empty(), "{name}");
+            assert!(!named(name).listed(&root).unwrap().is_empty(), "{name}");
         }
         assert!(listed("# 2 cases\na\n").is_err());
         assert!(listed("a\nb\n").is_err());
@@ -238,7 +315,7 @@ sys.exit(1)
     #[test]
     fn omitted_cases_have_a_reason_and_are_not_listed() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        let listed = Suite { name: DAEMONS, directory: PathBuf::new() }.listed(&root).unwrap();
+        let listed = named(DAEMONS).listed(&root).unwrap();
         let text = std::fs::read_to_string(root.join("tests/conformance/daemons-omitted.txt"));
         for line in text.unwrap().lines().filter(|line| !line.starts_with('#')) {
             let (case, reason) = line.split_once(": ").unwrap();
@@ -250,8 +327,89 @@ sys.exit(1)
     fn missing_suites_are_reported_with_their_path() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path().join("repository");
-        let reason = suites(&root, &OFFLINE).err().unwrap();
+        let reason = locate(&root, SCHEDULER, None).err().unwrap();
         assert!(reason.contains("shared/conformance/scheduler/run.py"), "{reason}");
+        assert!(reason.contains(SOURCE_VARIABLE), "{reason}");
+    }
+
+    /// A `crm_simulate` with the same results for every input, except that it needs a time for `dated`.
+    const SIMULATOR: &str = r#"#!/bin/sh
+case "$*" in
+--tool-names) echo crm_simulate ;;
+*--save-graph*)
+    echo '<g batch-limit="4"><synapse id="0"><rsc_op id="7" on="a"/></synapse><synapse/></g>' >exp
+    printf 'stop\nstart\n' >dot
+    printf 'b: 2\na: 1\n' ;;
+*dated.xml*) echo "Setting effective cluster time: $5" ;;
+*) printf 'Stop\nStart\n' ;;
+esac
+"#;
+
+    /// Results that mean the same as those of [`SIMULATOR`].
+    const EQUIVALENT: [(&str, &str); 5] = [
+        ("xml", "<cib/>"),
+        ("exp", "<g><synapse/><synapse id='1'><rsc_op on='a' id='3'/></synapse></g>"),
+        ("dot", "start\nstop\n"),
+        ("scores", "a:  1\nb:  2\n"),
+        ("summary", "Stop\n\nStart\n"),
+    ];
+
+    /// A repository that lists these cases, and beside it a source tree in which each of them has
+    /// the given content for one kind of file.
+    fn upstream(directory: &Path, cases: &[(&str, &str, &str)]) -> (Suite, PathBuf) {
+        let repository = directory.join("repository");
+        let suite = locate(&repository, SCHEDULER, Some(&directory.join("pacemaker"))).unwrap();
+        for (name, changed, content) in cases {
+            for (kind, content) in EQUIVALENT.into_iter().chain([(*changed, *content)]) {
+                let files = suite.directory.join(kind);
+                std::fs::create_dir_all(&files).unwrap();
+                std::fs::write(files.join(format!("{name}.{kind}")), content).unwrap();
+            }
+        }
+
+        let runner = "tests/conformance/scheduler.py";
+        let names = cases.iter().map(|(name, ..)| (*name).to_owned()).collect();
+        std::fs::create_dir_all(repository.join("tests/conformance")).unwrap();
+        std::fs::write(suite.list(&repository), written(&names)).unwrap();
+        symlink(root().join(runner), repository.join(runner)).unwrap();
+        (suite, repository)
+    }
+
+    #[test]
+    fn cases_in_a_source_tree_fail_only_if_their_meaning_differs() {
+        let directory = tempfile::tempdir().unwrap();
+        let cases = [
+            ("same", "stderr", ""),
+            ("dated", "summary", "Setting effective cluster time: 2026-01-01\n"),
+            ("other-dot", "dot", "start\n"),
+            ("other-graph", "exp", "<g><synapse/><synapse><rsc_op on='b'/></synapse></g>"),
+            ("other-order", "summary", "Start\nStop\n"),
+            ("other-score", "scores", "a: 1\nb: 3\n"),
+            ("other-warning", "stderr", "deprecated\n"),
+        ];
+        let (suite, repository) = upstream(directory.path(), &cases);
+        let systole = directory.path().join("systole");
+        std::fs::write(&systole, SIMULATOR).unwrap();
+        std::fs::set_permissions(&systole, std::fs::Permissions::from_mode(0o755)).unwrap();
+
+        let passing = suite.run(&repository, &systole).unwrap();
+        assert_eq!(Vec::from_iter(passing), ["dated", "same"]);
+    }
+
+    #[test]
+    fn a_source_tree_provides_exactly_the_listed_inputs() {
+        let directory = tempfile::tempdir().unwrap();
+        let (suite, repository) = upstream(directory.path(), &[("listed", "stderr", "")]);
+        std::fs::write(suite.directory.join("xml/unlisted.xml"), "").unwrap();
+
+        let links = directory.path().join("links");
+        suite.link_inputs(&repository, &links).unwrap();
+        assert!(links.join("listed.xml").exists());
+        assert!(!links.join("unlisted.xml").exists());
+
+        std::fs::remove_file(suite.directory.join("xml/listed.xml")).unwrap();
+        let error = suite.link_inputs(&repository, &links).unwrap_err().to_string();
+        assert!(error.contains("listed.xml") && error.contains(README), "{error}");
     }
 
     #[test]

@@ -249,7 +249,9 @@ fn on_debian_13() -> anyhow::Result<()> {
 }
 
 fn components() -> anyhow::Result<()> {
-    run(&mut nextest::tests("full", "all()", Ignored::Only, &built(RELEASE)))
+    let mut tests = nextest::tests("full", "all()", Ignored::Only, &built(RELEASE));
+    conformance::provide_inputs(&mut tests)?;
+    run(&mut tests)
 }
 
 fn suites(names: &[&'static str]) -> anyhow::Result<()> {

@@ -31,7 +31,8 @@ const SCRIPTS: [&str; 10] = [
 ];
 
 /// The Python scripts that are linted.
-const PYTHON_SCRIPTS: [&str; 1] = ["tests/lab/src/shop_images.py"];
+const PYTHON_SCRIPTS: [&str; 2] =
+    ["tests/conformance/scheduler.py", "tests/lab/src/shop_images.py"];
 
 /// The end-to-end tests of the gate. The others only run with `--full`.
 const SMOKE: [&str; 10] = [
@@ -63,13 +64,15 @@ pub(crate) enum Missing {
 }
 
 pub(crate) fn test(missing: Missing) -> anyhow::Result<()> {
-    let suites = conformance::suites(&root(), &conformance::OFFLINE);
+    let scheduler = conformance::suites(&root(), &[conformance::SCHEDULER]);
+    let tools = conformance::suites(&root(), &conformance::TOOLS);
     let as_root = match missing {
         Missing::SkipRoot => Err("left out by 'quick'".to_owned()),
         _ => packages::can_install(),
     };
     if missing == Missing::Fail
-        && let Some(reason) = suites.as_ref().err().or(as_root.as_ref().err())
+        && let Some(reason) =
+            scheduler.as_ref().err().or(tools.as_ref().err()).or(as_root.as_ref().err())
     {
         bail!("not every step can run: {reason}");
     }
@@ -88,9 +91,13 @@ pub(crate) fn test(missing: Missing) -> anyhow::Result<()> {
     }
     steps.run("unit tests", unit_tests);
     steps.run("simulator", || run(simulator().args(["--list", SEEDS])));
-    match suites {
-        Ok(suites) => _ = steps.run("conformance", || conformance(&suites)),
-        Err(reason) => steps.skip("conformance", &reason),
+    match scheduler {
+        Ok(suites) => _ = steps.run("scheduler cases", || scheduler_cases(&suites)),
+        Err(reason) => steps.skip("scheduler cases", &reason),
+    }
+    match tools {
+        Ok(suites) => _ = steps.run("tool cases", || check_suites(&suites)),
+        Err(reason) => steps.skip("tool cases", &reason),
     }
     match as_root {
         Ok(()) => {
@@ -132,9 +139,16 @@ pub(crate) fn simulator() -> Command {
     in_repository(built(PROFILE).join("tests-sim"))
 }
 
-fn conformance(suites: &[Suite]) -> anyhow::Result<()> {
-    conformance::check(suites, &built(PROFILE).join("systole"))?;
-    run(&mut nextest::unit_tests(NEEDS_SUITES, Ignored::Only))
+fn check_suites(suites: &[Suite]) -> anyhow::Result<()> {
+    conformance::check(suites, &built(PROFILE).join("systole"))
+}
+
+fn scheduler_cases(suites: &[Suite]) -> anyhow::Result<()> {
+    check_suites(suites)?;
+
+    let mut tests = nextest::unit_tests(NEEDS_SUITES, Ignored::Only);
+    conformance::provide_inputs(&mut tests)?;
+    run(&mut tests)
 }
 
 fn smoke_tests() -> anyhow::Result<()> {
