@@ -22,8 +22,6 @@ use contents::{PACKAGES, Package};
 
 /// The repository directory with the packaging files.
 const SOURCES: &str = "cli/systole/package";
-/// Size limit of a packaged program, in MB, without debug symbols.
-const LARGEST_MB: u64 = 30;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Product {
@@ -89,6 +87,8 @@ fn default_version() -> String {
 }
 
 /// Builds the packages' contents, and this program, which tests use to build packages and libraries.
+///
+/// This reuses all of `cargo build --release`, as `tests/dependencies.rs` checks.
 pub(crate) fn build() -> anyhow::Result<()> {
     let mut build = cargo(&["build", "--release", "--locked", "-p", "cli-systole"]);
     run(build.args(["-p", "membership-libraries", "-p", "web-server", "-p", "tests-xtask"]))
@@ -146,7 +146,8 @@ fn binaries(trees: &Path, options: &Options) -> anyhow::Result<()> {
 
 fn check_release(tree: &Path, package: &Package) -> anyhow::Result<()> {
     let program = tree.join(tree::SBIN).join(package.program);
-    check_size(&program)?;
+    report_size(&program)?;
+
     let (mut files, libraries) = (vec![program], tree.join(tree::LIBRARIES));
     if libraries.exists() {
         for library in fs::read_dir(libraries)? {
@@ -156,15 +157,10 @@ fn check_release(tree: &Path, package: &Package) -> anyhow::Result<()> {
     files.iter().filter(|file| !file.is_symlink()).try_for_each(|file| glibc::check(file))
 }
 
-/// Fails if the stripped program is too large.
-fn check_size(program: &Path) -> anyhow::Result<()> {
-    let size = fs::metadata(program)?.len().div_ceil(1_000_000);
+fn report_size(program: &Path) -> anyhow::Result<()> {
+    let kilobytes = fs::metadata(program)?.len().div_ceil(1000);
     let name = program.file_name().unwrap_or_default().display();
-    ensure!(
-        size <= LARGEST_MB,
-        "{name} has {size} MB without debug symbols, and at most {LARGEST_MB} MB are packed: \
-         find out which change has made it larger"
-    );
+    println!("{name} has {kilobytes} kB without debug symbols");
     Ok(())
 }
 

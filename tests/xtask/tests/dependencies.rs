@@ -301,6 +301,33 @@ fn tests_features_has_the_external_dependencies_of_all_crates() {
     assert_eq!(all.difference(&features).collect::<Vec<_>>(), [""; 0], "add it to tests/features");
 }
 
+/// The dependency tree of `systole` with each crate's features, when it is built along with `others`.
+fn program_tree(others: &[&str]) -> Vec<String> {
+    let mut tree = Command::new(env!("CARGO"));
+    tree.args(["tree", "--offline", "--edges", "normal,build", "--prefix", "none"]);
+    tree.args(["--format", "{p} {f}", "-p", "cli-systole"]);
+    for package in others {
+        tree.args(["-p", package]);
+    }
+    let output = tree.output().expect("cargo runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
+    let text = String::from_utf8_lossy(&output.stdout);
+    let program = text.split("\n\n").find(|tree| tree.starts_with("cli-systole "));
+    program.expect("each package has a tree").lines().map(str::to_owned).collect()
+}
+
+/// A crate with other features is compiled again, and so is everything that depends on it.
+#[test]
+fn packaging_reuses_the_release_build() {
+    let alone = program_tree(&[]);
+    let packaged = program_tree(&["membership-libraries", "web-server", "tests-xtask"]);
+    for (alone, packaged) in alone.iter().zip(&packaged) {
+        assert_eq!(alone, packaged, "enable the missing features in cli/systole/Cargo.toml");
+    }
+    assert_eq!(alone.len(), packaged.len());
+}
+
 /// A crate that enabled the feature would put the mutants into every build of the whole workspace.
 #[test]
 fn only_an_explicit_feature_of_the_simulator_enables_mutants() {
