@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 35] = [
+const PURE: [&str; 36] = [
     "application-workload",
     "cib-model",
     "cib-schema",
