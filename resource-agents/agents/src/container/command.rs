@@ -1,7 +1,8 @@
 //! Access to the runtime through its command.
 
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Command as Process, Output, Stdio};
+use std::process::{Child, Command as Process, Output, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -20,6 +21,9 @@ use super::runtime::{
 };
 use crate::ocf::{ExitCode, Failure};
 use crate::overload;
+
+/// The most characters that a message quotes from a line of output.
+const LINE_MAX: usize = 300;
 
 /// The runtime's command, known to exist.
 pub(super) struct Command {
@@ -292,12 +296,12 @@ impl Command {
         server: Option<i32>,
     ) -> Result<Verdict, Failure> {
         let broken = |error| Failure::generic(format!("Cannot run {}: {error}", self.name()));
-        process.stdin(Stdio::null()).stdout(Stdio::null());
+        process.stdin(Stdio::null()).stdout(Stdio::piped());
         let child = process.stderr(Stdio::piped()).spawn().map_err(broken)?;
-        let (pid, (sender, receiver)) = (Pid::from_raw(child.id().cast_signed()), mpsc::channel());
-        std::thread::spawn(move || {
-            sender.send(common_fs::bounded::wait_with_output(child)).is_ok()
-        });
+        let pid = Pid::from_raw(child.id().cast_signed());
+
+        let (sender, receiver) = mpsc::channel();
+        std::thread::spawn(move || sender.send(wait_with_tail(child)).is_ok());
         let Some(output) = overload::receive(&receiver, timeout, server) else {
             // It may have just exited.
             let _ = kill(pid, Signal::SIGKILL);
@@ -308,8 +312,56 @@ impl Command {
             return Ok(Ok(()));
         }
         let code = output.status.code().map_or("a signal".to_owned(), |code| code.to_string());
-        Ok(Err(format!("exited with {code}: {}", error_line(&output))))
+        Ok(Err(format!("exited with {code}: {}", last_lines(&output))))
     }
+}
+
+/// Keeps the end of what is written to it.
+#[derive(Default)]
+struct Tail(Vec<u8>);
+
+impl Write for Tail {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        const KEPT_BYTES: usize = 4096;
+
+        self.0.extend_from_slice(bytes);
+        self.0.drain(..self.0.len().saturating_sub(KEPT_BYTES));
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Collects a program's error output, and the end of its standard output: a check may print a download of any size.
+fn wait_with_tail(mut child: Child) -> io::Result<Output> {
+    let stdout = child.stdout.take();
+    let reader = std::thread::spawn(move || -> io::Result<Tail> {
+        let mut tail = Tail::default();
+        if let Some(mut stdout) = stdout {
+            io::copy(&mut stdout, &mut tail)?;
+        }
+        Ok(tail)
+    });
+
+    let output = common_fs::bounded::wait_with_output(child)?;
+    let tail = reader.join().map_err(|_| io::Error::other("the reader panicked"))??;
+    Ok(Output { stdout: tail.0, ..output })
+}
+
+/// The last line of each stream. Many checks, such as `pg_isready`, give their reason on standard output.
+fn last_lines(output: &Output) -> String {
+    let text = String::from_utf8_lossy(&output.stdout);
+    let Some(line) = text.lines().map(str::trim).rfind(|line| !line.is_empty()) else {
+        return error_line(output);
+    };
+
+    let line: String = line.chars().filter(|c| !c.is_control()).take(LINE_MAX).collect();
+    if output.stderr.trim_ascii().is_empty() {
+        return line;
+    }
+    format!("{}; {line}", error_line(output))
 }
 
 fn missing(what: &str) -> Failure {
@@ -341,7 +393,7 @@ fn error_line(output: &Output) -> String {
     };
     let text = String::from_utf8_lossy(&output.stderr);
     let line = text.lines().rev().find(is_message).unwrap_or("no message");
-    line.chars().take(300).collect()
+    line.chars().take(LINE_MAX).collect()
 }
 
 impl Runtime for Command {

@@ -1,4 +1,6 @@
-use super::split;
+use std::time::Duration;
+
+use super::{Command, split};
 
 #[track_caller]
 fn check(text: &str, expected: &[&str]) {
@@ -18,4 +20,19 @@ fn unfinished_quotes_are_refused() {
     assert_eq!(split("'a"), None);
     assert_eq!(split("a \"b"), None);
     assert_eq!(split("a\\"), None);
+}
+
+#[test]
+fn a_failed_check_is_reported_with_both_streams() {
+    let shell = Command::find("/bin/sh").unwrap();
+    let verdict = |script: &str| {
+        let mut process = shell.process();
+        process.args(["-c", script]);
+        shell.call_within(Duration::from_secs(120), process, None).unwrap()
+    };
+
+    assert_eq!(verdict("seq 9999; echo; exit 2").unwrap_err(), "exited with 2: 9999");
+    assert_eq!(verdict("echo out; echo err >&2; exit 1").unwrap_err(), "exited with 1: err; out");
+    assert_eq!(verdict("exit 1").unwrap_err(), "exited with 1: no message");
+    assert_eq!(verdict("head -c 70000000 /dev/zero"), Ok(()));
 }
