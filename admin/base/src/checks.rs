@@ -4,6 +4,7 @@
 //! Only what the change adds is checked, so existing problems can be fixed incrementally.
 
 mod bundles;
+mod container_names;
 mod mistakes;
 mod orders;
 pub(crate) mod params;
@@ -97,6 +98,7 @@ pub fn problems_without_mistakes(before: &Doc, after: &Doc, agents: &dyn Agents)
     found.extend(crate::takeover::abandoned(before, after));
     found.extend(added(&values::unusable(before), values::unusable(after)));
     found.extend(added(&passed_secrets::unusable(before), passed_secrets::unusable(after)));
+    found.extend(added(&container_names::conflicts(before), container_names::conflicts(after)));
     let loops = orders::loops(after);
     if !loops.is_empty() {
         found.extend(added(&orders::loops(before), loops));

@@ -26,7 +26,7 @@ pub(crate) const RECORDED_ACTIONS: [&str; 10] = [
 ];
 
 /// The primitive, and its template if it has one.
-fn sources<'a>(doc: &'a Doc, primitive: Node<'a>) -> Vec<Node<'a>> {
+pub(super) fn sources<'a>(doc: &'a Doc, primitive: Node<'a>) -> Vec<Node<'a>> {
     let template = primitive.attr("template").and_then(|id| {
         let resources = cib_model::section(doc.root(), "resources");
         let mut named = doc.elements_with_id(id).filter(|n| n.attr("id") == Some(id));
