@@ -184,7 +184,9 @@ pub(super) fn read(
 fn variables_of(directory: &Path, notes: &mut Vec<String>) -> anyhow::Result<Variables> {
     let outer = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let (mut variables, mut own) = (Variables::new(outer.collect()), Values::new());
+    let mut variables = Variables::new(outer.collect());
+    let mut own = Values::new();
+
     let path = directory.join(".env");
     // Python's virtual environments are directories that often have this name.
     if !path.is_dir() && !path.try_exists().is_ok_and(|exists| !exists) {
@@ -275,7 +277,9 @@ fn read_with(
     let mut services = services(&project, listed, notes)?;
     service::link(&project, &mut services, notes)?;
     storage::place(&project, &mut services, &mut source)?;
-    services.iter_mut().for_each(names::publish_exposed);
+    for service in &mut services {
+        names::publish_exposed(service);
+    }
     ports::separate(&project, &mut services, notes);
     let mut links = sharing::links(&project, &services, notes)?;
     links.extend(names::connect(&mut services, &project.others));

@@ -156,7 +156,9 @@ impl YamlNode {
     /// Marks the node and its descendants as used without reading them.
     pub(super) fn accept(&self) {
         self.is_used.set(true);
-        self.inner().for_each(YamlNode::accept);
+        for node in self.inner() {
+            node.accept();
+        }
     }
 
     pub(super) fn accept_if_unread(&self) {
@@ -202,7 +204,11 @@ impl YamlNode {
                     keys.pop();
                 }
             }
-            _ => self.inner().for_each(|item| item.collect_unused(keys, all)),
+            _ => {
+                for item in self.inner() {
+                    item.collect_unused(keys, all);
+                }
+            }
         }
     }
 
@@ -261,8 +267,16 @@ impl YamlNode {
     fn change_all(&mut self, change: &impl Fn(&mut YamlNode)) {
         change(self);
         match &mut self.value {
-            Value::List(items) => items.iter_mut().for_each(|item| item.change_all(change)),
-            Value::Map(entries) => entries.iter_mut().for_each(|(_, part)| part.change_all(change)),
+            Value::List(items) => {
+                for item in items {
+                    item.change_all(change);
+                }
+            }
+            Value::Map(entries) => {
+                for (_, part) in entries {
+                    part.change_all(change);
+                }
+            }
             Value::Nothing | Value::Text(_) => {}
         }
     }
@@ -382,11 +396,20 @@ impl YamlNode {
         with: &mut impl FnMut(&Line, &str) -> anyhow::Result<String>,
     ) -> anyhow::Result<()> {
         match &mut self.value {
-            Value::Nothing => Ok(()),
-            Value::Text(text) => with(&self.line, text).map(|new| *text = new),
-            Value::List(items) => items.iter_mut().try_for_each(|item| item.replace(with)),
-            Value::Map(entries) => entries.iter_mut().try_for_each(|(_, part)| part.replace(with)),
+            Value::Nothing => {}
+            Value::Text(text) => *text = with(&self.line, text)?,
+            Value::List(items) => {
+                for item in items {
+                    item.replace(with)?;
+                }
+            }
+            Value::Map(entries) => {
+                for (_, part) in entries {
+                    part.replace(with)?;
+                }
+            }
         }
+        Ok(())
     }
 }
 
@@ -475,7 +498,9 @@ impl OpenCollection {
             let Value::Map(more) = map.value else {
                 bail!("line {line}: only maps can be merged with '<<'")
             };
-            more.into_iter().for_each(|(key, part)| insert(key, part, false));
+            for (key, part) in more {
+                insert(key, part, false);
+            }
         }
         Ok(())
     }
@@ -483,7 +508,8 @@ impl OpenCollection {
 
 /// Reads the first document of a file.
 pub(super) fn read(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
-    let (mut text, mut budget) = (with_ordinary_spaces(text, notes), REPARSE_BYTES_MAX);
+    let mut text = with_ordinary_spaces(text, notes);
+    let mut budget = REPARSE_BYTES_MAX;
     let known = notes.len();
     loop {
         let error = match parse(&text, notes) {
@@ -491,8 +517,9 @@ pub(super) fn read(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNo
             Err(error) => error,
         };
         notes.truncate(known);
-        let (at, left) = (outdented(&text, &error), budget.checked_sub(text.len()));
-        let (Some(at), Some(left)) = (at, left) else { return Err(error) };
+
+        let Some(at) = outdented(&text, &error) else { return Err(error) };
+        let Some(left) = budget.checked_sub(text.len()) else { return Err(error) };
         budget = left;
         text.insert(at, ' ');
     }
@@ -500,9 +527,12 @@ pub(super) fn read(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNo
 
 /// Replaces non-breaking spaces where YAML needs ordinary ones: in indentation, and after `-` and a key.
 fn with_ordinary_spaces(text: &str, notes: &mut Vec<String>) -> String {
-    let (mut out, mut lines) = (String::with_capacity(text.len()), Vec::new());
+    let mut out = String::with_capacity(text.len());
+    let mut lines = Vec::new();
     for (number, line) in (1..).zip(text.split_inclusive('\n')) {
-        let (mut in_indent, mut in_key, mut previous) = (true, true, ' ');
+        let mut in_indent = true;
+        let mut in_key = true;
+        let mut previous = ' ';
         for c in line.chars() {
             let is_wrong = is_unusual_space(c) && (in_indent || (in_key && previous == ':'));
             if is_wrong && lines.last() != Some(&number) {
@@ -572,9 +602,11 @@ fn plain(text: &str, line: usize, notes: &mut Vec<String>) -> Value {
 }
 
 fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
-    let (mut open, mut anchors) =
-        (Vec::<OpenCollection>::new(), BTreeMap::<usize, (YamlNode, Size)>::new());
-    let (mut total, mut root) = (Size::default(), None::<YamlNode>);
+    let mut open: Vec<OpenCollection> = Vec::new();
+    let mut anchors: BTreeMap<usize, (YamlNode, Size)> = BTreeMap::new();
+    let mut total = Size::default();
+    let mut root: Option<YamlNode> = None;
+
     for event in Parser::new_from_str(text) {
         let (event, span) = event.context("the file is not valid YAML")?;
         let line = span.start.line();
@@ -655,7 +687,9 @@ mod tests {
     fn lists_unused_nodes() {
         let root = read("a: {b: 1, c: 2, x-d: 3}\ne: [4, {f: 5}]\ng: text\nh: 6\n").unwrap();
         root.get("a").unwrap().get("b").unwrap().text();
-        root.get("e").unwrap().items().iter().for_each(|item| _ = item.text());
+        for item in root.get("e").unwrap().items() {
+            item.text();
+        }
         root.get("g").unwrap().entries();
         assert_eq!(root.get("h").unwrap().flag(), None);
         let unused = root.unused().into_iter().map(|(line, keys)| (line.number, keys));

@@ -90,7 +90,8 @@ impl Service {
         let must_equal = !text.contains("!=");
         let (key, value) =
             text.split_once(if must_equal { "==" } else { "!=" }).unwrap_or_default();
-        let (key, value) = (key.trim(), value.trim());
+        let key = key.trim();
+        let value = value.trim();
         let condition = |attribute: &str| Condition {
             attribute: attribute.to_owned(),
             must_equal,

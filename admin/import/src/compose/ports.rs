@@ -24,7 +24,7 @@ pub(super) fn separate(project: &Project<'_>, services: &mut [Service], notes: &
         rivals.retain(|rival| can_meet(project, service, rival));
         let is_reported =
             rivals.iter().any(|rival| rival.is_foreign || avoided.contains(&rival.id));
-        if let Some(port) = port.filter(|_| is_reported) {
+        if is_reported && let Some(port) = port {
             notes.push(describe(project, service, &port, &rivals));
         }
         services[at].avoids = avoided;

@@ -38,11 +38,12 @@ impl Service {
 
             // Clients can use a database only once its address has followed the promotion.
             let is_database = admin_ops::database::all(project.cib).contains(&id.as_str());
-            if let Some(address) = find(project, &address_id(&id)).filter(|_| is_database) {
+            if is_database && let Some(address) = find(project, &address_id(&id)) {
                 let is_shadowed = project.declared("services", &id).is_some();
                 let can_have_entry = !self.joins.iter().any(|(option, _)| *option == "network");
-                if let Some(ip) =
-                    parameter(address, "ip").filter(|_| can_have_entry && !is_shadowed)
+                if can_have_entry
+                    && !is_shadowed
+                    && let Some(ip) = parameter(address, "ip")
                 {
                     self.options.push(format!("--add-host={id}:{ip}"));
                 }
