@@ -626,6 +626,23 @@ fn a_host_that_is_not_ready_needs_no_cleanup() {
 }
 
 #[test]
+fn a_start_that_is_retried_needs_no_cleanup() {
+    let remedy = |cib| {
+        let mut facts = facts(cib);
+        facts.view.nodes[1].attrs.push(("#restarts-web".into(), "1/0".into()));
+        Status::of(&facts).health.problems.remove(0).remedy
+    };
+    let after = |failures: &[&str]| {
+        let events = failures.iter().map(|text| Event::Result(OpResult::parse(text).unwrap()));
+        settled(cluster(3, WEB), &Vec::from_iter(events), &[])
+    };
+
+    assert!(remedy(failed_everywhere()).contains("keeps trying"));
+    let refused = remedy(after(&["web_start_0@n2=1", "web_start_0@n1=6"]));
+    assert!(refused.contains("resource cleanup web"), "{refused}");
+}
+
+#[test]
 fn a_removed_node_that_was_left_off_is_forgotten() {
     let left_off = |target: &str| {
         let mut facts = facts(settled(cluster(3, WEB), &[Event::NodeFail("n3")], &[]));

@@ -115,7 +115,7 @@ impl Health {
         }
         problems.extend(status.attention.iter().map(|text| problem(Code::Other, text)));
         problems.extend(status.nodes.iter().filter_map(nodes::out_of_service));
-        failures::add(status, &failures::Waits::new(), &mut problems);
+        failures::add(status, &failures::Waits::default(), &mut problems);
         Health::rate(problems, status)
     }
 

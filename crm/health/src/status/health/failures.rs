@@ -1,15 +1,22 @@
 //! Failed operations. Those that explain an outage become part of it, and only the others are problems of their own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::{base_name, exit_status_text, not_ready, parse_op_key};
+use cib_model::{base_name, exit, exit_status_text, not_ready, parse_op_key};
+use crm_procedures::restarts;
 
 use super::{Code, NAMES_MAX, Problem, list, sentence};
 use crate::state::ClusterState;
 use crate::status::{Note, Resource, ResourceState, Status};
 
-/// What a host lacks for a primitive that waits for it, by primitive and node. Such a failure needs no cleanup.
-pub(super) type Waits<'a> = BTreeMap<(&'a str, &'a str), &'a str>;
+/// The failures that need no cleanup, by primitive and node.
+#[derive(Default)]
+pub(super) struct Waits<'a> {
+    /// What a host lacks for a primitive that waits for it.
+    lacks: BTreeMap<(&'a str, &'a str), &'a str>,
+    /// The containers of applications whose failed starts are retried after a pause.
+    retries: BTreeSet<(&'a str, &'a str)>,
+}
 
 /// One fault of a primitive: the same operation has failed in the same way on these nodes.
 struct Fault<'a> {
@@ -17,6 +24,7 @@ struct Fault<'a> {
     reason: &'a str,
     /// What the hosts lack, if the cluster is waiting for them.
     lack: Option<&'a str>,
+    is_retried: bool,
     nodes: Vec<&'a str>,
     latest_s: Option<i64>,
 }
@@ -38,14 +46,25 @@ impl Fault<'_> {
             "Provide the missing {lack} on {nodes}; the cluster keeps checking, and needs no cleanup"
         ))
     }
+
+    /// The remedy if the cluster tries again by itself.
+    fn investigation(&self, id: &str) -> Option<String> {
+        self.is_retried.then(|| {
+            format!(
+                "See 'systole resource logs {id}'; the cluster keeps trying, and needs no cleanup"
+            )
+        })
+    }
 }
 
 pub(super) fn waits(cluster: &ClusterState) -> Waits<'_> {
-    let mut found = Waits::new();
+    let mut found = Waits::default();
     for node in cluster.view.nodes.iter().filter(|node| node.online) {
         for (name, lack) in &node.attrs {
             if let Some(id) = name.strip_prefix(not_ready::ATTRIBUTE) {
-                found.insert((base_name(id), &node.name), lack);
+                found.lacks.insert((base_name(id), &node.name), lack);
+            } else if let Some(id) = name.strip_prefix(restarts::ATTRIBUTE) {
+                found.retries.insert((base_name(id), &node.name));
             }
         }
     }
@@ -82,12 +101,19 @@ pub(super) fn add(status: &Status, waits: &Waits<'_>, problems: &mut Vec<Problem
 }
 
 fn faults<'a>(status: &'a Status, waits: &Waits<'a>) -> Faults<'a> {
+    // A start that is refused as "not configured" keeps the primitive off all nodes, whatever they retry.
+    let fatal = status.failures.iter().filter(|failure| failure.code == exit::NOT_CONFIGURED);
+    let given_up: BTreeSet<&str> =
+        fatal.filter_map(|failure| Some(base_name(parse_op_key(&failure.operation)?.0))).collect();
+
     let mut found = Faults::new();
     for failure in &status.failures {
         let Some((id, action, _)) = parse_op_key(&failure.operation) else { continue };
         let id = base_name(id);
         let node = failure.node.as_str();
-        let lack = waits.get(&(id, node)).copied();
+        let lack = waits.lacks.get(&(id, node)).copied();
+        let is_retried =
+            action == "start" && waits.retries.contains(&(id, node)) && !given_up.contains(id);
         let reason = match failure.reason.as_str() {
             "" => exit_status_text(failure.code),
             reason => reason,
@@ -95,7 +121,8 @@ fn faults<'a>(status: &'a Status, waits: &Waits<'a>) -> Faults<'a> {
 
         let own = found.entry(id).or_default();
         let is_same = |known: &&mut Fault<'_>| {
-            (known.action, known.reason, known.lack) == (action, reason, lack)
+            (known.action, known.reason, known.lack, known.is_retried)
+                == (action, reason, lack, is_retried)
         };
         match own.iter_mut().find(is_same) {
             Some(known) => {
@@ -104,9 +131,14 @@ fn faults<'a>(status: &'a Status, waits: &Waits<'a>) -> Faults<'a> {
                 known.nodes.sort_unstable();
                 known.nodes.dedup();
             }
-            None => {
-                own.push(Fault { action, reason, lack, nodes: vec![node], latest_s: failure.at_s })
-            }
+            None => own.push(Fault {
+                action,
+                reason,
+                lack,
+                is_retried,
+                nodes: vec![node],
+                latest_s: failure.at_s,
+            }),
         }
     }
     found
@@ -155,7 +187,9 @@ fn explain(problem: &mut Problem, resource: &Resource, faults: &mut Faults<'_>) 
 
     if problem.code != Code::ResourceBlocked {
         let repair = || format!("Repair the cause, and run 'systole resource cleanup {id}'");
-        problem.remedy = sentence(&causes.iter().find_map(Fault::provision).unwrap_or_else(repair));
+        let provision = causes.iter().find_map(Fault::provision);
+        let investigation = causes.iter().find_map(|fault| fault.investigation(id));
+        problem.remedy = sentence(&provision.or(investigation).unwrap_or_else(repair));
     }
 }
 
@@ -163,7 +197,8 @@ fn by_itself(id: &str, fault: &Fault<'_>) -> Problem {
     let (code, remedy) = match fault.provision() {
         Some(remedy) => (Code::HostNotReady, remedy),
         None => {
-            (Code::OperationFailed, format!("To clear it, run 'systole resource cleanup {id}'"))
+            let cleanup = || format!("To clear it, run 'systole resource cleanup {id}'");
+            (Code::OperationFailed, fault.investigation(id).unwrap_or_else(cleanup))
         }
     };
     let mut problem = Problem::new(code, format!("{id}: {}", fault.text()), remedy).of(id);
