@@ -102,6 +102,27 @@ fn select(cib: &Doc, name: &str, services: &[String]) -> anyhow::Result<Vec<appl
     Ok(all)
 }
 
+/// As [`select`], for the verbs that start and stop services. It is an error to name a job.
+fn select_without_jobs(
+    cib: &Doc,
+    name: &str,
+    services: &[String],
+) -> anyhow::Result<Vec<application::Service>> {
+    let mut selected = select(cib, name, services)?;
+    if !services.is_empty()
+        && let Some(job) = selected.iter().find(|service| service.is_job())
+    {
+        let reason = format!(
+            "{} is a job, which runs only during a deployment, or with 'systole app run'",
+            job.id
+        );
+        return Err(ErrorKind::Usage.error(reason));
+    }
+
+    selected.retain(|service| !service.is_job());
+    Ok(selected)
+}
+
 /// A service's name in the Compose file.
 fn short_name<'a>(application: &str, id: &'a str) -> &'a str {
     id.strip_prefix(application).and_then(|rest| rest.strip_prefix('-')).unwrap_or(id)
@@ -245,7 +266,7 @@ pub fn run(
             let warnings = [kills(cluster, plan, began_ms), exits(cluster, plan)].concat();
             Ok(Deployed { summary: progress.summary, warnings })
         }
-        Err(error) => Err(with_last_lines(cluster, plan, began_ms, error)),
+        Err(error) => Err(with_evidence(cluster, plan, began_ms, error)),
     }
 }
 
@@ -316,30 +337,62 @@ fn exits(cluster: &mut Cluster, plan: &Plan) -> Vec<String> {
     services.iter().map(describe).collect()
 }
 
-fn with_last_lines(
+/// Adds what else has happened during a failed deployment to its error.
+fn with_evidence(
     cluster: &mut Cluster,
     plan: &Plan,
-    since_ms: u64,
+    began_ms: u64,
     error: anyhow::Error,
 ) -> anyhow::Error {
     /// The clocks of the nodes may differ.
     const MARGIN_MS: u64 = 2000;
 
     let reason = error.to_string();
+    let since_ms = began_ms.saturating_sub(MARGIN_MS);
+    let history = cluster.fencing_history().unwrap_or_default();
+
+    let mut evidence = Vec::new();
+    evidence.extend(fences(history.iter().map(|(record, _)| record), since_ms));
+    evidence.extend(last_lines(cluster, plan, since_ms, &reason));
+    if evidence.is_empty() {
+        return error;
+    }
+
+    let text = format!("{reason}\n{}", evidence.join("\n"));
+    edit::refusal(crate::error::exit_status(&error).unwrap_or(crm_api::exit::ERROR), text)
+}
+
+/// Names the nodes that have been fenced since then, as happens if a container cannot be stopped.
+fn fences<'a>(
+    history: impl Iterator<Item = &'a crm_fencer::Record>,
+    since_ms: u64,
+) -> Option<String> {
+    let mut nodes = BTreeSet::new();
+    for record in history {
+        let is_fenced = record.action != "on" && record.state == crm_fencer::State::Done;
+        if is_fenced && record.at_s >= since_ms / 1000 {
+            nodes.insert(record.target.as_str());
+        }
+    }
+
+    if nodes.is_empty() {
+        return None;
+    }
+    Some(format!("Fenced meanwhile: {}; see 'systole incident'", Vec::from_iter(nodes).join(", ")))
+}
+
+/// The output of the container that `reason` names.
+fn last_lines(cluster: &mut Cluster, plan: &Plan, since_ms: u64, reason: &str) -> Option<String> {
     let ids = plan.order.wanted.ids();
     // One id may be the beginning of another.
     let named = ids
         .iter()
         .filter_map(|id| Some((reason.find(id.as_str())?, std::cmp::Reverse(id.len()), id)))
         .min();
-    let excerpt = named.and_then(|(.., id)| logs::last_failure_of(cluster, id));
-    let Some(excerpt) = excerpt.filter(|excerpt| excerpt.at_ms + MARGIN_MS >= since_ms) else {
-        return error;
-    };
+    let (.., id) = named?;
 
-    let text =
-        format!("{reason}\nLast lines of {}:\n  {}", excerpt.source(), excerpt.lines.join("\n  "));
-    edit::refusal(crate::error::exit_status(&error).unwrap_or(crm_api::exit::ERROR), text)
+    let excerpt = logs::last_failure_of(cluster, id).filter(|excerpt| excerpt.at_ms >= since_ms)?;
+    Some(format!("Last lines of {}:\n  {}", excerpt.source(), excerpt.lines.join("\n  ")))
 }
 
 /// Restarts the services of an application, or the named ones, in the order of their dependencies. Replicas restart
@@ -355,11 +408,7 @@ pub fn restart(
     policy: DisruptionPolicy,
     on_step: &mut dyn FnMut(&str),
 ) -> anyhow::Result<Vec<String>> {
-    let mut selected = select(&cluster.cib()?, name, services)?;
-    if let Some(job) = selected.iter().find(|service| service.is_job() && !services.is_empty()) {
-        return Err(ErrorKind::Usage
-            .error(format!("{} is a job, which runs only during a deployment", job.id)));
-    }
+    let mut selected = select_without_jobs(&cluster.cib()?, name, services)?;
     selected.retain(|service| !services.is_empty() || !service.is_disabled());
     if selected.is_empty() {
         return Err(ErrorKind::Refused.error(format!(
@@ -422,4 +471,34 @@ pub fn logs(
     let ids: Vec<String> =
         select(&cluster.cib()?, name, services)?.into_iter().map(|service| service.id).collect();
     logs::of_all(cluster, name, &ids, node, count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_fences_during_the_deployment_are_named() {
+        let record = |(target, action, state, at_s): (&str, &str, &str, u64)| {
+            let json = serde_json::json!({
+                "id": {"owner": "n1", "incarnation": 1, "asked_by": "n1", "number": 1},
+                "target": target, "action": action, "incarnation": null, "client": "dc",
+                "state": state, "cause": null, "device": "bmc", "executor": null, "at_s": at_s
+            });
+            serde_json::from_value::<crm_fencer::Record>(json).unwrap()
+        };
+        let history = [
+            ("earlier", "reboot", "Done", 9),
+            ("unfenced", "on", "Done", 11),
+            ("awaited", "reboot", "Pending", 11),
+            ("n2", "reboot", "Done", 11),
+        ];
+        let history = history.map(record);
+
+        assert_eq!(
+            fences(history.iter(), 10_000).unwrap(),
+            "Fenced meanwhile: n2; see 'systole incident'"
+        );
+        assert_eq!(fences(history.iter(), 12_000), None);
+    }
 }

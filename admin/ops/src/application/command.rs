@@ -20,7 +20,8 @@ use crate::disruption::DisruptionPolicy;
 use crate::procedure::{self, Follower};
 use crate::{Cluster, ErrorKind, now_ms, procedure_list, status};
 
-/// Every member answers a query for output, so it is not repeated more often.
+/// How often the output is fetched. A reader hardly notices this delay, and a shorter one would load the cluster: each
+/// query goes to every member, for as long as the command runs.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 pub struct Command<'a> {

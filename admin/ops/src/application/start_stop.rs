@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use application_workload::application::Service;
 use cib_model::Role;
 
-use super::{nodes_running, revive, select};
+use super::{nodes_running, revive, select_without_jobs};
 use crate::transaction::Transaction;
-use crate::{Cluster, ErrorKind, edit, resource, settle};
+use crate::{Cluster, edit, resource, settle};
 
 /// Stops the services of an application, or the named ones, and returns their ids. They stay configured.
 ///
@@ -20,8 +19,9 @@ pub fn stop(
     services: &[String],
     timeout: Duration,
 ) -> anyhow::Result<Vec<String>> {
-    let ids = set_role(cluster, transaction, name, services, Some(Role::Stopped))?;
-    let cib = settle::settle(cluster, timeout, |_| {})?;
+    let ids = set_role(cluster, transaction, name, services, Some(Role::Stopped), timeout)?;
+
+    let cib = cluster.cib()?;
     if let Some(id) = ids.iter().find(|id| !nodes_running(&cib, id).is_empty()) {
         anyhow::bail!("{id} has not stopped; see 'systole explain {id}'");
     }
@@ -39,8 +39,7 @@ pub fn start(
     services: &[String],
     timeout: Duration,
 ) -> anyhow::Result<Vec<String>> {
-    let ids = set_role(cluster, transaction, name, services, None)?;
-    settle::settle(cluster, timeout, |_| {})?;
+    let ids = set_role(cluster, transaction, name, services, None, timeout)?;
 
     for service in revive::await_services(cluster, name, |service| ids.contains(&service.id))? {
         if matches!(service.state.as_str(), "down" | "stopped") {
@@ -50,27 +49,26 @@ pub fn start(
     Ok(ids)
 }
 
-/// Changes all services in one write, so that the constraints order their stops and starts.
+/// Changes all services in one write, so that the constraints order their stops and starts, and waits until the
+/// cluster is idle.
 fn set_role(
     cluster: &mut Cluster,
     transaction: &Transaction,
     name: &str,
     services: &[String],
     role: Option<Role>,
+    timeout: Duration,
 ) -> anyhow::Result<Vec<String>> {
     cluster.ensure_live()?;
     let cib = transaction.read(cluster)?;
-    let (jobs, others): (Vec<Service>, Vec<Service>) =
-        select(&cib, name, services)?.into_iter().partition(Service::is_job);
-    if let Some(job) = jobs.first().filter(|_| !services.is_empty()) {
-        let reason = format!("{} is a job; run it with 'systole app run'", job.id);
-        return Err(ErrorKind::Usage.error(reason));
-    }
+    let selected = select_without_jobs(&cib, name, services)?;
 
-    let ids: Vec<String> = others.into_iter().map(|service| service.id).collect();
+    let ids: Vec<String> = selected.into_iter().map(|service| service.id).collect();
     transaction.commit(cluster, cib, &mut |_, cib| {
         let edits = ids.iter().map(|id| resource::set_target_role(cib, id, role));
         Ok(edit::all(edits.collect::<anyhow::Result<Vec<_>>>()?))
     })?;
+
+    settle::settle(cluster, timeout, |_| {})?;
     Ok(ids)
 }
