@@ -37,14 +37,15 @@ pub struct Task {
 pub struct Observer {
     pub call: Call,
     pub interval_ms: u64,
-    /// The reports that stand if the call fails.
-    pub on_failure: BTreeMap<String, String>,
+    /// For each service, the report that says that its state is not known. It stands if the call fails, and from the
+    /// beginning of a start or stop of the service until a later call has ended.
+    pub unknown: BTreeMap<String, String>,
 }
 
 impl Observer {
     pub fn reports(&self, output: Option<&str>) -> BTreeMap<String, String> {
         let parsed = output.and_then(|output| serde_json::from_str(output).ok());
-        parsed.unwrap_or_else(|| self.on_failure.clone())
+        parsed.unwrap_or_else(|| self.unknown.clone())
     }
 }
 

@@ -202,6 +202,7 @@ fn hunts(options: &Options, mutant: Mutant) -> Vec<Job> {
     // Other runs have no procedures, and rarely the right quirk at the right time.
     let own_script = match mutant {
         Mutant::NoClaims | Mutant::NoUndo => Some("procedures"),
+        Mutant::TrustedCopy => Some("volumes"),
         Mutant::BlindGuard
         | Mutant::HiddenOutage
         | Mutant::ReadyWithoutFence

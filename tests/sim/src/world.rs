@@ -35,6 +35,7 @@ mod script;
 mod secrets;
 mod surroundings;
 mod updates;
+mod volumes;
 mod votes;
 mod watchdog;
 mod witness;
@@ -80,6 +81,7 @@ pub use script::{
 };
 use surroundings::Surroundings;
 pub use updates::rolling_update;
+pub use volumes::volumes;
 
 /// The parameters that fully determine a run.
 #[derive(Clone, Debug)]
@@ -226,6 +228,8 @@ struct World {
     ledger: Option<forgetting::Ledger>,
     teller: scenario::Teller,
     recorder: Option<recorder::Recorder>,
+    /// The running agents of a volume, in runs that have one.
+    volume_calls: Option<Vec<volumes::Call>>,
 }
 
 /// The wall-clock time at the beginning.
@@ -391,6 +395,7 @@ impl World {
             logs: logs::Logs::default(),
             teller: scenario::Teller::default(),
             recorder: None,
+            volume_calls: None,
             ledger: None,
             scenario,
         }

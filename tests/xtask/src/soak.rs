@@ -18,7 +18,7 @@ struct Search {
     command: fn(u64) -> String,
 }
 
-const SEARCHES: [Search; 10] = [
+const SEARCHES: [Search; 11] = [
     Search {
         name: "cluster",
         needs_root: false,
@@ -39,6 +39,14 @@ const SEARCHES: [Search; 10] = [
         needs_root: false,
         command: |seed| {
             let runs = format!("--script verdicts --nodes 2,3,5 --from {seed} --seeds 50");
+            format!("{} {runs} --record {}", program("tests-sim"), gate::SEEDS)
+        },
+    },
+    Search {
+        name: "volumes",
+        needs_root: false,
+        command: |seed| {
+            let runs = format!("--script volumes --nodes 2,3 --from {seed} --seeds 20");
             format!("{} {runs} --record {}", program("tests-sim"), gate::SEEDS)
         },
     },

@@ -86,10 +86,12 @@ impl Copies {
             }
         }
 
-        // A node has no report just after a start, or if it runs an earlier release.
+        // A node that runs an earlier release does not report. The peer's report is no substitute for one that is
+        // withheld, because it may be from before a restart.
         if let ([state], [silent]) =
             (&Vec::from_iter(copies.states.values())[..], &Vec::from_iter(&copies.unknown)[..])
             && state.link == Link::Connected
+            && !service.reports.contains_key(*silent)
         {
             let mirrored = ((*silent).clone(), as_seen_by_peer(state));
             copies.states.extend([mirrored]);

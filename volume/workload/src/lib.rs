@@ -86,8 +86,8 @@ impl Replication for Volumes {
             return None;
         }
 
-        let unreadable = Report::Unreadable("drbdsetup fails or hangs".to_owned()).encode();
-        let on_failure = names.keys().map(|id| ((*id).to_owned(), unreadable.clone())).collect();
+        let unreadable = Report::Unknown.encode();
+        let unknown = names.keys().map(|id| ((*id).to_owned(), unreadable.clone())).collect();
         let names = serde_json::to_string(&names).expect("it consists of strings");
         let call = Call {
             agent: AGENT,
@@ -95,7 +95,7 @@ impl Replication for Volumes {
             parameters: vec![(OBSERVED.to_owned(), names)],
             timeout_s: OBSERVE_TIMEOUT_S,
         };
-        Some(Observer { call, interval_ms: OBSERVE_EVERY_MS, on_failure })
+        Some(Observer { call, interval_ms: OBSERVE_EVERY_MS, unknown })
     }
 
     fn summarize(&self, cib: &Doc, service: &Replicated, _: i64) -> Service {

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "kebab-case")]
 pub enum Report {
     State(State),
-    /// With the reason.
-    Unreadable(String),
+    /// DRBD is starting or stopping, or `drbdsetup` fails.
+    Unknown,
 }
 
 /// The state of a resource. If it has several devices or peers, each field has the worst of their values.

@@ -185,8 +185,10 @@ impl Subject<'_> {
     }
 
     fn remedy_for_lost_disk(&self, node: &str) -> String {
+        let has_source = self.copies.states.keys().any(|other| self.copies.is_current(other));
+        let consent = if has_source { "" } else { " --accept-data-loss" };
         match self.definition {
-            Some(_) => format!("Run 'systole volume replace {} {node}'", self.name),
+            Some(_) => format!("Run 'systole volume replace {} {node}{consent}'", self.name),
             None => format!("Replace the disk on {node}, and attach it with drbdadm"),
         }
     }

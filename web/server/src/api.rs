@@ -36,6 +36,7 @@ mod tickets;
 mod transitions;
 pub(crate) mod updates;
 pub(crate) mod verification;
+mod volumes;
 
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
@@ -76,6 +77,8 @@ pub(crate) fn routes() -> Router<App> {
         .route("/fail-counts", get(relations::fail_counts))
         .route("/constraints", get(constraints::list).post(constraints::create))
         .route("/constraints/{id}", put(constraints::replace).delete(constraints::delete))
+        .route("/volumes", get(volumes::list))
+        .route("/volumes/{name}", get(volumes::show))
         .route("/databases", get(databases::list).post(databases::create))
         .route("/databases/{id}", get(databases::show).delete(databases::delete))
         .route("/databases/{id}/actions", post(databases::act))
@@ -169,6 +172,8 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         databases::create,
         databases::act,
         databases::delete,
+        volumes::list,
+        volumes::show,
         entries::list,
         entries::create,
         entries::update,

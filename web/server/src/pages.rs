@@ -30,6 +30,7 @@ mod severity;
 mod state;
 mod time;
 mod updates;
+mod volumes;
 
 use axum::Router;
 use axum::http::{HeaderName, HeaderValue, header};

@@ -1,5 +1,6 @@
 mod files;
 mod neighbours;
+mod replicated;
 
 use application_workload::application::Service;
 use cib_xml::Style;

@@ -309,6 +309,7 @@ impl Node {
                     self.executor.allow_retries(&operation, retries);
                 }
                 self.brief_start(&mut operation);
+                self.withhold_report(&operation);
                 self.effects.push_back(Effect::RunAgent { run, operation, keep });
             }
             E::Keep { resource, with } => {
@@ -335,6 +336,7 @@ impl Node {
                 if host_waits::is_check(&report.operation) {
                     return self.host_checked(now, &node, &report);
                 }
+                self.renew_report(now, &report.operation);
                 self.note_lack(now, &node, &mut report);
                 self.end_tolerated(&node, &report);
                 self.alert_result(now, node, &report);

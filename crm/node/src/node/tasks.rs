@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cib_model::base_name;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Agent, Input, Operation, Report, Status, code};
 use crm_procedures::demands;
@@ -23,7 +24,28 @@ pub(super) struct Tasks {
     /// Those that have begun, by key, with their encoded results once they have ended.
     begun: BTreeMap<String, Option<String>>,
     /// By the prefix of their reports.
-    observers: BTreeMap<&'static str, Observer>,
+    observers: BTreeMap<&'static str, Observing>,
+}
+
+struct Observing {
+    observer: Observer,
+    /// By service.
+    reports: BTreeMap<String, String>,
+    /// The services that are starting or stopping.
+    changing: BTreeSet<String>,
+}
+
+impl Observing {
+    fn published(&self, prefix: &'static str) -> Observed {
+        let mut values = self.reports.clone();
+        let withheld = self.observer.unknown.iter().filter(|(id, _)| self.changing.contains(*id));
+        values.extend(withheld.map(|(id, report)| (id.clone(), report.clone())));
+        Observed { prefix, private: true, values }
+    }
+}
+
+fn observer_resource(prefix: &str) -> String {
+    format!("{OBSERVER}{}", prefix.trim_matches(['#', '-']))
 }
 
 pub(super) fn is_own(operation: &Operation) -> bool {
@@ -82,25 +104,65 @@ impl Node {
     }
 
     fn set_observer(&mut self, now: Instant, prefix: &'static str, observer: Option<Observer>) {
-        if self.tasks.observers.get(prefix) == observer.as_ref() {
-            return;
+        let known = self.tasks.observers.get_mut(prefix);
+        match (known, observer) {
+            (None, None) => return,
+            (Some(known), Some(observer)) if known.observer == observer => return,
+            (Some(known), Some(observer)) => known.observer = observer,
+            (None, Some(observer)) => {
+                let observing =
+                    Observing { observer, reports: BTreeMap::new(), changing: BTreeSet::new() };
+                self.tasks.observers.insert(prefix, observing);
+            }
+            (Some(_), None) => {
+                self.tasks.observers.remove(prefix);
+                self.executor.handle(now, Input::Forget { resource: observer_resource(prefix) });
+                return self.observed(vec![Observed {
+                    prefix,
+                    private: true,
+                    values: BTreeMap::new(),
+                }]);
+            }
         }
+        self.observe_anew(now, prefix);
+    }
 
-        let resource = format!("{OBSERVER}{}", prefix.trim_matches(['#', '-']));
-        self.executor.handle(now, Input::Forget { resource: resource.clone() });
-        let Some(observer) = observer else {
-            self.tasks.observers.remove(prefix);
-            return self.observed(vec![Observed {
-                prefix,
-                private: true,
-                values: BTreeMap::new(),
-            }]);
-        };
-
-        let once = operation(&observer.call, resource, format!("{OBSERVER}{prefix}"));
+    /// The executor drops the result of a call that is still running.
+    fn observe_anew(&mut self, now: Instant, prefix: &'static str) {
+        let Some(Observing { observer, .. }) = self.tasks.observers.get(prefix) else { return };
+        let once =
+            operation(&observer.call, observer_resource(prefix), format!("{OBSERVER}{prefix}"));
         let recurring = Operation { interval_ms: observer.interval_ms, ..once };
         self.executor.handle(now, Input::Execute(recurring));
-        self.tasks.observers.insert(prefix, observer);
+    }
+
+    fn observing(&mut self, operation: &Operation) -> Option<(&'static str, &mut Observing)> {
+        let id = base_name(&operation.resource);
+        let mut all = self.tasks.observers.iter_mut();
+        all.find(|(_, own)| own.observer.unknown.contains_key(id))
+            .map(|(prefix, own)| (*prefix, own))
+    }
+
+    /// Call before an agent runs. A report from before a restart would otherwise stand for the restarted instance.
+    pub(super) fn withhold_report(&mut self, operation: &Operation) {
+        if matches!(operation.action.as_str(), "start" | "stop")
+            && let Some((prefix, observing)) = self.observing(operation)
+        {
+            observing.changing.insert(base_name(&operation.resource).to_owned());
+            let published = observing.published(prefix);
+            self.observed(vec![published]);
+        }
+    }
+
+    /// Call when an operation has ended.
+    pub(super) fn renew_report(&mut self, now: Instant, operation: &Operation) {
+        if matches!(operation.action.as_str(), "start" | "stop" | "promote" | "demote")
+            && let Some((prefix, observing)) = self.observing(operation)
+        {
+            observing.reports = observing.published(prefix).values;
+            observing.changing.remove(base_name(&operation.resource));
+            self.observe_anew(now, prefix);
+        }
     }
 
     /// Call regularly while there is a record.
@@ -130,11 +192,13 @@ impl Node {
         let result = result_of(report);
 
         if let Some(prefix) = tag.strip_prefix(OBSERVER) {
-            let Some((&prefix, observer)) = self.tasks.observers.get_key_value(prefix) else {
+            let mut all = self.tasks.observers.iter_mut();
+            let Some((prefix, observing)) = all.find(|(known, _)| **known == prefix) else {
                 return;
             };
-            let values = observer.reports(result.as_deref().ok());
-            return self.observed(vec![Observed { prefix, private: true, values }]);
+            observing.reports = observing.observer.reports(result.as_deref().ok());
+            let published = observing.published(prefix);
+            return self.observed(vec![published]);
         }
 
         if let Some(known) = tag.strip_prefix(TASK).and_then(|key| self.tasks.begun.get_mut(key)) {

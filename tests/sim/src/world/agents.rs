@@ -13,7 +13,7 @@ use super::host::Host;
 use super::orders::{self, Call};
 use super::remote_host::{FAR, FAR_ID};
 use super::resources::{self, CLONED, MACHINE, PROMOTED, has_parameter};
-use super::{What, World, ms, operator};
+use super::{What, World, ms, operator, volumes};
 
 /// A run of an agent.
 #[derive(Clone)]
@@ -70,6 +70,20 @@ impl World {
         }
         if self.run_recorder((id, incarnation), run, operation) {
             return;
+        }
+        if let Some(calls) = self.volume_calls.as_mut().filter(|_| volumes::is_own(operation)) {
+            let began_ms = self.now.as_millis();
+            let due_ms =
+                began_ms + self.rng.below(if operation.action == "job" { 2000 } else { 300 });
+            let operation = operation.clone();
+            return calls.push(volumes::Call {
+                node: id,
+                incarnation,
+                run,
+                operation,
+                began_ms,
+                due_ms,
+            });
         }
         if operation.agent.name == "postgresql" {
             self.describe_database_agent(id, incarnation, &operation.agent);

@@ -253,6 +253,13 @@ impl Replace {
             return Ok(Step::wait(STEP_S, &format!("the copy on {} did not stop", old.node)));
         }
 
+        // It has restarted, and now waits for the copy that has just been stopped.
+        if copies(seen, name).condition(survivor) == Condition::Unconfirmed
+            && let Err(failure) = self.ensure_source(seen, survivor)
+        {
+            return Ok(Step::Stalled { limit_s: 10, failure });
+        }
+
         // A report may be two seconds old. A promotion is DRBD's own proof that a copy is current.
         if !self.order.accepts_loss && !is_primary(seen, name, survivor) {
             return Ok(Step::wait(STEP_S, &format!("{survivor} was not promoted")));

@@ -1,4 +1,4 @@
-//! The cluster's problems, and the lag of standbys.
+//! The cluster's problems, the lag of standbys, and the copies of volumes.
 
 use admin_ops::status::ClusterState;
 use admin_ops::status::health::{Health, Problem};
@@ -22,6 +22,35 @@ pub(super) fn register(to: &mut Registry, cluster: &ClusterState, health: &Healt
     }
     let help = "The WAL that each connected standby has yet to replay";
     many(to, "systole_database_lag_bytes", help, lags);
+    register_volumes(to, cluster);
+}
+
+fn register_volumes(to: &mut Registry, cluster: &ClusterState) {
+    let mut states = Vec::new();
+    let mut missing = Vec::new();
+    let mut counts = Vec::new();
+
+    for volume in admin_ops::volume::all(cluster) {
+        let name = ("volume", volume.name.clone());
+        let current = volume.copies.iter().filter(|copy| copy.state == "current");
+        counts.push((vec![name.clone()], current.count() as f64));
+
+        for copy in &volume.copies {
+            let node = ("node", copy.node.clone());
+            states.push((vec![node.clone(), ("state", copy.state.to_owned()), name.clone()], 1.0));
+            missing.extend(
+                copy.out_of_sync_bytes.map(|bytes| (vec![node, name.clone()], bytes as f64)),
+            );
+        }
+    }
+    many(
+        to,
+        "systole_volume_current_copies",
+        "The copies that have every acknowledged write",
+        counts,
+    );
+    many(to, "systole_volume_copy", "The state of each copy; always 1", states);
+    many(to, "systole_volume_out_of_sync_bytes", "What a running sync has yet to copy", missing);
 }
 
 /// One series for each node of a problem, and at least one.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use admin_ops::Cluster;
 use admin_ops::status::{self, ClusterState, Resource, Status};
+use admin_ops::volume::{self, Volume};
 use cib_model::{Model, parse_op_key};
 use cib_xml::Doc;
 use crm_api::Membership;
@@ -15,6 +16,7 @@ use super::time::Timestamp;
 
 pub(super) struct State {
     pub(super) status: Status,
+    pub(super) volumes: Vec<Volume>,
     pub(super) view: Overview,
     pub(super) cib: Doc,
     pub(super) model: Arc<Model>,
@@ -30,9 +32,11 @@ impl State {
     pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<State> {
         let facts = admin_ops::facts::state(cluster)?;
         let status = Status::of(&facts);
+        let volumes = volume::all(&facts);
         let ClusterState { facts, view, model, .. } = facts;
         Ok(State {
             status,
+            volumes,
             view,
             model,
             cib: Arc::unwrap_or_clone(facts.cib),
