@@ -4,7 +4,7 @@
 //! - nothing is stopped before every eligible node has the images and has accepted the containers;
 //! - a service is changed only after those that it depends on are healthy and its jobs have completed;
 //! - no resource is deleted before the whole new definition is healthy, and no data ever is;
-//! - an undo runs no job;
+//! - an undo runs no job, and starts no service that the operator has disabled meanwhile;
 //! - the result is "healthy" only if every service is, including those that have not changed.
 
 mod images;
@@ -53,7 +53,7 @@ pub struct Deployment {
     bystanders: BTreeSet<String>,
     #[serde(default)]
     pins: Pins,
-    /// After the commit: the images to remove, by the keys of those requests.
+    /// After the commit or the undo: the images to remove, by the keys of those requests.
     #[serde(default)]
     obsolete: Vec<(String, Image)>,
 }
@@ -169,7 +169,7 @@ impl Deployment {
                 continue;
             };
             let reference = image.reference();
-            let build = Some(id).filter(|_| !reference.contains('@'));
+            let build = if reference.contains('@') { None } else { Some(id) };
             *service = images::with_build(&service.with_image(&reference), build);
 
             let volumes = image.unmounted_volumes(&key, &seen.facts.pulls);
@@ -221,8 +221,10 @@ impl Deployment {
             history.remember(previous);
             history.remember_new(wanted);
             self.pins.prepare(cib, &history, seen);
-            for task in self.tasks.iter().filter(|_| *purpose == Purpose::Deploy) {
-                exits::forget_earlier_definitions(cib, &task.service);
+            if *purpose == Purpose::Deploy {
+                for task in &self.tasks {
+                    exits::forget_earlier_definitions(cib, &task.service);
+                }
             }
             history.write(cib, application);
         });
@@ -243,15 +245,9 @@ impl Deployment {
         let Order { previous, wanted, policy, .. } = &self.order;
         let is_undo = self.phase == Phase::Undoing;
         let [goal, other] = if is_undo { [previous, wanted] } else { [wanted, previous] };
-        let context = Context {
-            seen,
-            age,
-            policy,
-            task,
-            service: goal.get(&task.service).filter(|_| task.goal != Goal::Release),
-            other: other.get(&task.service),
-            is_undo,
-        };
+        let service = if task.goal == Goal::Release { None } else { goal.get(&task.service) };
+        let context =
+            Context { seen, age, policy, task, service, other: other.get(&task.service), is_undo };
 
         match self.work.advance(&context)? {
             Outcome::Act(action) => Ok(Step::Act(action)),
@@ -268,9 +264,23 @@ impl Deployment {
         Duration::from_millis(self.order.policy.deadline_ms.into())
     }
 
+    /// The services that the tasks have enabled, and that someone else has disabled since.
+    fn disabled_meanwhile(&self, cib: &Doc) -> Vec<String> {
+        let begun = self.position + usize::from(self.work.has_enabled());
+        let started = self.tasks.iter().take(begun).filter(|task| task.goal == Goal::Run);
+        let services = started.filter_map(|task| Service::of(cib, &task.service, &[]));
+        services.filter(Service::is_disabled).map(|service| service.id).collect()
+    }
+
     /// Follows the services that the tasks have started, and in the end the others too. Returns a step if one of them
     /// has failed and gets more time, or is back.
     fn watch(&mut self, seen: &Observation<'_>) -> Result<Option<Step>, Failure> {
+        if let Some(id) = self.disabled_meanwhile(&seen.facts.cib).first() {
+            return Err(
+                Cause::Cancelled.because(format!("{id} was disabled during the {}", self.title()))
+            );
+        }
+
         let begun = self.position + usize::from(self.work.is_starting());
         let starts = |task: &&Task| task.goal == Goal::Run;
         // A service that is started alone has nothing to wait for.
@@ -355,6 +365,13 @@ impl Deployment {
         Ok(self.commit(seen))
     }
 
+    /// Asks the nodes to remove these images.
+    fn prune(&mut self, seen: &Observation<'_>, images: Vec<Image>) {
+        let (admin_epoch, epoch) = cib_store::Version::of(&seen.facts.cib).config();
+        let key = |index| image::key(&format!("old-{admin_epoch}.{epoch}"), index);
+        self.obsolete = (0..).map(key).zip(images).collect();
+    }
+
     /// A node that fails to remove an image only keeps it.
     fn await_pruning(&mut self, seen: &Observation<'_>, age: Age) -> Step {
         let is_pending = |(key, image): &(String, Image)| {
@@ -397,15 +414,14 @@ impl Deployment {
             obsolete = images::obsolete(&earlier, cib, &seen.online);
         });
 
-        let (admin_epoch, epoch) = cib_store::Version::of(&seen.facts.cib).config();
-        let key = |index| image::key(&format!("old-{admin_epoch}.{epoch}"), index);
-        self.obsolete = (0..).map(key).zip(obsolete).collect();
-        self.phase = Phase::Committed;
         let note = if *purpose == Purpose::Remove {
             "Deleting the resources"
         } else {
             "Recording the revision"
         };
+
+        self.prune(seen, obsolete);
+        self.phase = Phase::Committed;
         Action::new(note).edit(change).into()
     }
 
@@ -522,6 +538,13 @@ impl Kind for Deployment {
             Phase::Committed => Ok(Step::Done(format!("too late: {}", self.result(seen)))),
             Phase::Changing | Phase::Watching => {
                 self.order.previous = self.order.previous.staying_with_data_of(&self.order.wanted);
+                let disabled = self.disabled_meanwhile(&seen.facts.cib);
+                for service in &mut self.order.previous.services {
+                    if disabled.contains(&service.id) {
+                        *service = service.enabled(false);
+                    }
+                }
+
                 let begun = self.tasks.len().min(self.position + 1);
                 self.tasks = plan::reverse(&self.tasks[..begun], &self.order.previous);
                 self.position = 0;
@@ -551,6 +574,7 @@ impl Kind for Deployment {
                     Ok(Action::new(format!("Warning: {problem}")).into())
                 })
             }
+            Phase::Undone if !self.obsolete.is_empty() => Ok(self.await_pruning(seen, age)),
             Phase::Undone if !self.problems.is_empty() => Ok(Step::Done(format!(
                 "not everything could be undone: {}",
                 self.problems.join("; ")
@@ -580,13 +604,17 @@ impl Kind for Deployment {
     }
 
     fn stopping(&self) -> Option<&str> {
-        let task = self.tasks.get(self.position).filter(|_| self.work.is_stopping())?;
-        Some(&task.service)
+        if !self.work.is_stopping() {
+            return None;
+        }
+        Some(&self.tasks.get(self.position)?.service)
     }
 
     fn on_trial(&self) -> Option<&str> {
-        let task = self.tasks.get(self.position).filter(|_| self.phase == Phase::Changing)?;
-        Some(&task.service)
+        if self.phase != Phase::Changing {
+            return None;
+        }
+        Some(&self.tasks.get(self.position)?.service)
     }
 
     fn secrets(&self) -> Vec<Place> {
@@ -618,6 +646,8 @@ impl Deployment {
 
     fn finish_undo(&mut self, seen: &Observation<'_>) -> Step {
         let Order { application, previous, wanted, .. } = &self.order;
+        let mut obsolete = Vec::new();
+
         let change = edit(&seen.facts.cib, |cib| {
             // What still runs stays configured, and disabled, so that the operator sees it.
             let mut stopped = wanted.clone();
@@ -630,8 +660,10 @@ impl Deployment {
             let mut history = History::read(cib, application);
             history.remember(previous);
             history.write(cib, application);
+            obsolete = images::obsolete(&wanted.services, cib, &seen.online);
         });
 
+        self.prune(seen, obsolete);
         self.phase = Phase::Undone;
         Action::new("Restoring the constraints").edit(change).into()
     }

@@ -182,6 +182,11 @@ impl Work {
         self.stage == Stage::Starting
     }
 
+    /// Whether a task with [`Goal::Run`] has enabled its service, or found it enabled.
+    pub(super) fn has_enabled(&self) -> bool {
+        matches!(self.stage, Stage::Starting | Stage::Updating { .. })
+    }
+
     /// The services that have failed, and that the cluster is restarting.
     pub(super) fn awaited(&self) -> &BTreeSet<String> {
         self.recovery.awaited()
@@ -213,10 +218,14 @@ impl Work {
     ) -> Result<Option<String>, String> {
         let id = &service.id;
         let is_up = running(seen, id) > 0;
-        let failure = seen.failures_of(id).find(|one| !self.earlier_failures.contains(&one.id));
+        let has_recovered = is_up && tolerance == Tolerance::All;
+        let is_new = |id: &String| !self.earlier_failures.contains(id);
+        let failure =
+            if has_recovered { None } else { seen.failures_of(id).find(|one| is_new(&one.id)) };
 
-        let Some(failure) = failure.filter(|_| !is_up || tolerance != Tolerance::All) else {
-            if let Some(reason) = self.new_failure(seen, id).filter(|_| tolerance != Tolerance::All)
+        let Some(failure) = failure else {
+            if tolerance != Tolerance::All
+                && let Some(reason) = self.new_failure(seen, id)
             {
                 return Err(reason);
             }

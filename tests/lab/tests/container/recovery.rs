@@ -301,3 +301,36 @@ fn a_deployment_fails_if_a_container_is_unhealthy_or_another_service_is_down() {
     assert_says(&output, "shop-db is down");
     assert_eq!(shop.json("node1", "app list").unwrap()[0]["revision"], 2);
 }
+
+#[test]
+fn an_undo_removes_its_images_and_leaves_a_disabled_service_stopped() {
+    const FILE: &str = "services:
+  web: {image: 'REGISTRY/shop:1', restart: always, network_mode: none,
+        healthcheck: {test: [CMD, sh, -c, 'ls /www'], interval: 1s, retries: 3}}
+";
+    let shop = start(Runtime::Podman);
+    deploy(&shop, FILE);
+    let next = FILE.replace("shop:1", "shop:2");
+
+    let unhealthy = next.replace("ls /www", "echo accepts no $$((1 + 1)) clients; exit 1");
+    assert_says(&try_deploy(&shop, &unhealthy).unwrap_err(), "accepts no 2 clients");
+    for node in NODES {
+        let images = shop.follow(node, "podman images --quiet | sort -u");
+        assert_eq!(images.lines().count(), 1, "{node}: {images}");
+    }
+
+    write(&shop, &next);
+    shop.run("node1", "systole app deploy --yes --healthy-time 1h --deadline 2h --detach").unwrap();
+    shop.wait("the new version runs", || {
+        inside(&shop, "web", "cat /www/index.html").is_some_and(|page| page == "2")
+    });
+    shop.must("node1", "resource disable shop-web");
+    shop.wait_for(TIME_LIMIT, "the deployment has ended", || {
+        !shop.must("node1", "status").contains("Deployment of shop")
+    });
+    shop.settle();
+    assert_eq!(service(&shop, "web")["state"], "stopped");
+
+    shop.run("node1", "systole app start shop").unwrap();
+    assert_eq!(inside(&shop, "web", "cat /www/index.html").unwrap(), "1");
+}
