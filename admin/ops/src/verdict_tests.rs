@@ -1,5 +1,7 @@
 //! The verdicts of status, health, readiness and `check` on the same states.
 
+mod volumes;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -170,12 +170,15 @@ impl Create {
             (Phase::Connecting, Some(DiskState::Inconsistent | DiskState::UpToDate)) => {
                 self.enter(Phase::Declaring, Action::new("Initializing both copies"))
             }
+            (Phase::Connecting, _) if !runs => {
+                Ok(Step::wait(STEP_S, "DRBD did not start on both nodes"))
+            }
             (Phase::Connecting, _) => {
                 let [one, other] = volume.disks.each_ref().map(|disk| disk.address);
                 let port = volume.port;
                 let what = format!("DRBD did not connect {one} and {other} on TCP port {port}");
-                // A start takes seconds, and a connection less.
-                Ok(Step::wait(if runs { 120 } else { STEP_S }, &what))
+                // Once both run, DRBD tries to connect every few seconds.
+                Ok(Step::Stalled { limit_s: 60, failure: Cause::Timeout.because(what) })
             }
             (Phase::Declaring, _) => {
                 self.enter(Phase::Promoting, Action::new(format!("Promoting {first}")))
