@@ -7,7 +7,7 @@ use std::path::Path;
 
 use admin_ops::application::Source;
 use anyhow::{Context, bail, ensure};
-use application_workload::application::parameter;
+use application_workload::application::{image_volumes, parameter};
 use cib_model::container::VOLUMES;
 use cib_xml::Node;
 use resource_agents_agents::container_spec::Volume;
@@ -444,6 +444,7 @@ fn node_with(
 
     // New data joins the rest of the application's.
     let own = project.previous.get(&service.id).and_then(|earlier| only(earlier.nodes()));
+    let own = own.or(image_volumes::node_of(project.cib, &service.id).map(str::to_owned));
     let of_others = source.data.values().next().cloned();
     let of_files = if path.starts_with('/') && Path::new(path).exists() {
         project.local_node.clone()

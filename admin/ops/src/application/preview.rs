@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use application_workload::application::history::History;
-use application_workload::application::{Definition, HostPort, LOCAL_IMAGE, Service};
+use application_workload::application::{
+    Definition, HostPort, LOCAL_IMAGE, Service, image_volumes,
+};
 use application_workload::deployment::{Goal, Order, Task};
 use cib_model::container::{PAYLOAD, SECRET_PREFIX, VOLUMES};
 use cib_model::redaction;
@@ -272,6 +274,10 @@ pub(super) fn data_left_behind(
     for service in &wanted.services {
         found.extend(changed_paths(service, previous, wanted));
         found.extend(changed_node(service, &history));
+        if let Some(old) = previous.get(&service.id) {
+            found.extend(covered_image_volumes(service, old, &history));
+            found.extend(left_image_volumes(cib, service));
+        }
     }
     found
 }
@@ -300,6 +306,32 @@ fn changed_paths(new: &Service, previous: &Definition, wanted: &Definition) -> V
         ))
     };
     earlier.into_iter().filter_map(describe).collect()
+}
+
+fn covered_image_volumes(new: &Service, old: &Service, history: &History) -> Vec<String> {
+    let earlier = data_mounts(old);
+    let added = data_mounts(new).into_iter().filter(|(target, _)| !earlier.contains_key(target));
+    let describe = |(target, path): (String, String)| {
+        let node = image_volumes::node_with(history, &new.id, &target)?;
+        Some(format!(
+            "{} has its data for {target} in a volume of the runtime on {node}, but would use {path}",
+            new.id
+        ))
+    };
+    added.filter_map(describe).collect()
+}
+
+fn left_image_volumes(cib: &Doc, service: &Service) -> Option<String> {
+    let node = image_volumes::node_of(cib, &service.id)?;
+    let nodes = service.nodes();
+    let is_excluded = !nodes.is_empty() && !nodes.iter().any(|allowed| allowed == node);
+    is_excluded.then(|| {
+        format!(
+            "{} has the data of its image's volumes on {node}, but would run on {}",
+            service.id,
+            nodes.join(", ")
+        )
+    })
 }
 
 fn changed_node(service: &Service, history: &History) -> Option<String> {

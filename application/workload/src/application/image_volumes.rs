@@ -6,6 +6,7 @@
 use cib_xml::{Doc, Node};
 
 use super::Service;
+use super::history::History;
 
 fn constraint_id(service: &str) -> String {
     format!("{service}.image-volumes")
@@ -14,6 +15,16 @@ fn constraint_id(service: &str) -> String {
 /// The key of the node in [`History::data`](super::history::History::data).
 pub(crate) fn data_key(service: &str) -> String {
     format!("the image volumes of {service}")
+}
+
+/// The key for one of those volumes.
+pub(crate) fn path_key(service: &str, path: &str) -> String {
+    format!("{}: {path}", data_key(service))
+}
+
+/// The node on which a service has last run with a volume of the runtime at this path in its container.
+pub fn node_with<'a>(history: &'a History, service: &str, path: &str) -> Option<&'a String> {
+    history.data.get(&path_key(service, path.trim_end_matches('/')))
 }
 
 /// Whether the data in its image's volumes must decide where a service runs. It does not if the file says where the

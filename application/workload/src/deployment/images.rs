@@ -78,16 +78,24 @@ pub(super) fn obsolete(earlier: &[Service], cib: &Doc, nodes: &BTreeSet<String>)
     requests
 }
 
-/// For each service whose image was examined: whether it must stay with the data in its image's volumes.
+/// The volumes of each service whose image was examined.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Pins(BTreeMap<String, bool>);
+pub(super) struct Pins(BTreeMap<String, ImageVolumes>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct ImageVolumes {
+    /// Those on which nothing is mounted.
+    paths: BTreeSet<String>,
+    /// Whether the service must stay with their data.
+    must_stay: bool,
+}
 
 impl Pins {
     /// Takes the paths of the volumes on which a service mounts nothing. Returns a warning.
     pub(super) fn note(&mut self, service: &Service, paths: &BTreeSet<String>) -> Option<String> {
         let id = &service.id;
         let must_stay = !paths.is_empty() && image_volumes::decide_placement_of(service);
-        self.0.insert(id.clone(), must_stay);
+        self.0.insert(id.clone(), ImageVolumes { paths: paths.clone(), must_stay });
         if paths.is_empty() || service.is_job() || service.nodes().len() == 1 {
             return None;
         }
@@ -103,9 +111,11 @@ impl Pins {
 
     /// Before the services change: a new one returns to the data of its predecessor.
     pub(super) fn prepare(&self, cib: &mut Doc, history: &History, seen: &Observation<'_>) {
-        for (id, must_stay) in &self.0 {
+        let exists =
+            |node: &&String| seen.facts.info.nodes.iter().any(|(_, name, _)| name == *node);
+        for (id, ImageVolumes { must_stay, .. }) in &self.0 {
             let known = history.data.get(&image_volumes::data_key(id));
-            match known.filter(|node| seen.online.contains(*node)) {
+            match known.filter(|node| exists(node) || seen.online.contains(*node)) {
                 _ if !must_stay => image_volumes::release(cib, id),
                 Some(node) => image_volumes::pin(cib, id, node),
                 None => {}
@@ -115,23 +125,32 @@ impl Pins {
 
     /// Reverses [`Pins::prepare`].
     pub(super) fn restore(&self, cib: &mut Doc, history: &History, previous: &Definition) {
-        for id in self.0.keys().filter(|id| previous.get(id).is_some()) {
+        for id in self
+            .0
+            .keys()
+            .filter(|id| previous.get(id).is_some_and(image_volumes::decide_placement_of))
+        {
             if let Some(node) = history.data.get(&image_volumes::data_key(id)) {
                 image_volumes::pin(cib, id, node);
             }
         }
     }
 
-    /// Once the services are healthy: each stays where it runs.
+    /// Once the services are healthy: each stays where it runs. Data that is no longer used stays in the history, so
+    /// that a rollback returns to it.
     pub(super) fn commit(&self, cib: &mut Doc, history: &mut History, seen: &Observation<'_>) {
-        for (id, must_stay) in &self.0 {
-            let key = image_volumes::data_key(id);
-            if !must_stay {
-                history.data.remove(&key);
-            } else if let Some(instance) = seen.instances_of(id).next() {
+        for (id, ImageVolumes { paths, must_stay }) in &self.0 {
+            let Some(instance) = seen.instances_of(id).next().filter(|_| !paths.is_empty()) else {
+                continue;
+            };
+            if *must_stay {
                 image_volumes::pin(cib, id, &instance.node);
-                history.data.insert(key, instance.node.clone());
             }
+
+            let keys = paths.iter().map(|path| image_volumes::path_key(id, path));
+            history.data.extend(
+                keys.chain([image_volumes::data_key(id)]).map(|key| (key, instance.node.clone())),
+            );
         }
     }
 }

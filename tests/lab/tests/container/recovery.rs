@@ -206,6 +206,19 @@ fn images_and_their_volumes_outlast_their_containers(runtime: Runtime) {
     deploy(&shop, &FILE.replace(": one}", ": two}"));
     wait_version("2");
     assert_eq!(inside(&shop, "keeper", "cat /data/file").unwrap(), "kept");
+
+    // Neither a mount at that path nor another node leaves the data behind unasked.
+    let other = NODES.into_iter().find(|node| *node != home).unwrap();
+    for addition in
+        ["volumes: ['/srv/new:/data']".to_owned(), format!("x-systole: {{nodes: [{other}]}}")]
+    {
+        let file = FILE
+            .replace(": one}", &format!(": two}}, {addition}"))
+            .replace("REGISTRY", Shop::REGISTRY);
+        shop.write("node1", "compose.yaml", &file).unwrap();
+        let refusal = shop.run("node1", "systole app deploy compose.yaml --yes").unwrap_err();
+        assert_says(&refusal, &format!("on {home}, but would"));
+    }
     shop.run("node1", "systole app rollback shop --yes --healthy-time 1s").unwrap();
     wait_version("1");
 
