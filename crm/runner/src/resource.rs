@@ -17,6 +17,7 @@ use crm_logging::Log;
 use crm_node::{Input, fill_in_secrets};
 use nix::unistd::Pid;
 use resource_agents_agents::overload::{Meter, SAMPLE_EVERY};
+use resource_agents_agents::{PROVIDER, container_spec};
 use tokio::process::Command;
 use tokio::sync::oneshot;
 use tracing::{info, warn};
@@ -41,6 +42,9 @@ const SECRETS_TIMEOUT: Duration = Duration::from_secs(15);
 /// Delay before a still running operation is first logged. Later reminders follow each time the elapsed time
 /// doubles.
 const FIRST_REMINDER: Duration = Duration::from_secs(5);
+
+/// The runtime's own limit for a kill is 10 s, and a few containers may be ended in turn.
+const END_COMMANDS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs resource agents.
 #[derive(Clone)]
@@ -100,7 +104,33 @@ impl Agents {
                 waited.as_secs()
             );
         };
-        with_reminders(self.call(operation, kill), remind).await
+        let stopped = (operation.action == "stop").then(|| operation.resource.clone());
+        let outcome = with_reminders(self.call(operation, kill), remind).await;
+
+        match stopped {
+            Some(resource) if (outcome.status, outcome.code) == (Status::Done, code::OK) => {
+                self.end_commands(resource).await.unwrap_or(outcome)
+            }
+            _ => outcome,
+        }
+    }
+
+    /// A container of `app run` keeps a file system mounted after the host has unmounted it, so a resource that one
+    /// needs has stopped only once it is gone. Returns the failure to end it.
+    async fn end_commands(&self, resource: String) -> Option<Outcome> {
+        if !container_spec::dependent_commands(&resource).exists() {
+            return None;
+        }
+
+        let provider = Some(PROVIDER.to_owned());
+        let agent = Agent { class: "ocf".to_owned(), provider, name: "container".to_owned() };
+        let operation = query(agent, resource, container_spec::END_COMMANDS);
+        let call = |kill| ocf(&operation, &[], &self.log, kill);
+        let (outcome, _) = process::kill_on(tokio::time::sleep(END_COMMANDS_TIMEOUT), call).await;
+
+        let reason = format!("a container of 'app run' may still use it: {}", outcome.reason);
+        let has_ended = (outcome.status, outcome.code) == (Status::Done, code::OK);
+        (!has_ended).then(|| Outcome::broken(Status::Done, code::ERROR, reason))
     }
 
     async fn call(&self, mut operation: Operation, kill: oneshot::Receiver<()>) -> Outcome {

@@ -4,6 +4,7 @@ mod addresses;
 mod api;
 mod command;
 mod config;
+mod dependents;
 mod exits;
 mod health;
 mod host;
@@ -52,6 +53,9 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     }
     if action == cib_model::container::COMMAND {
         return one_off::run(context);
+    }
+    if action == spec::END_COMMANDS {
+        return dependents::end_all(context);
     }
     if matches!(action, "monitor" | "stop") {
         return match (Config::for_existing(context), action) {

@@ -63,7 +63,12 @@ const AGENTS: &[Agent] = &[
     Agent { metadata: &vip::METADATA, internal: &[CHECK], act: vip::act },
     Agent {
         metadata: &container::METADATA,
-        internal: &[container::image::PULL, CHECK, cib_model::container::COMMAND],
+        internal: &[
+            container::image::PULL,
+            CHECK,
+            cib_model::container::COMMAND,
+            container_spec::END_COMMANDS,
+        ],
         act: container::act,
     },
     Agent { metadata: &dummy::METADATA, internal: &[], act: dummy::act },

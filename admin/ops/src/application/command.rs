@@ -1,5 +1,6 @@
 //! `app exec` and `app run`: chooses the node, has it run the command, and fetches the output.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -125,6 +126,7 @@ fn order(cluster: &mut Cluster, command: &Command<'_>) -> anyhow::Result<Order> 
         words: command.words.to_vec(),
         user: command.user.map(str::to_owned),
         timeout_s,
+        needs: needed_primitives(&view, service),
     };
     params.push((COMMAND_ID.to_owned(), id.clone()));
     params.push((COMMAND_SETTINGS.to_owned(), serde_json::to_string(&settings)?));
@@ -162,6 +164,19 @@ fn active_nodes(view: &Overview, id: &str) -> Vec<String> {
     let named = view.resources.iter().filter(|rsc| *rsc.id == *id);
     let parts = status::primitives(view, named);
     parts.iter().flat_map(|rsc| &rsc.nodes).map(|at| view.nodes[*at].name.to_string()).collect()
+}
+
+/// The primitives of what a service must run with, such as its storage.
+fn needed_primitives(view: &Overview, service: &Service) -> Vec<String> {
+    let mut ids = BTreeSet::new();
+    for (other, _) in
+        service.colocations().into_iter().filter(|(_, score)| *score >= cib_model::INFINITY)
+    {
+        let named = view.resources.iter().filter(|rsc| *rsc.def.id == *other);
+        ids.extend(status::primitives(view, named).iter().map(|rsc| rsc.def.id.to_string()));
+    }
+    // Another service has no data of its own here, and must be free to restart.
+    ids.into_iter().filter(|id| bundle_of(id).is_none()).collect()
 }
 
 /// A node that has the service's data, and if possible the service and its peers.

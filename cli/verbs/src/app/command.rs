@@ -1,11 +1,13 @@
 //! `systole app exec` and `systole app run`.
 
-use std::io::Write;
+use std::io::{IsTerminal, Read, Write};
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 use admin_ops::ErrorKind;
 use admin_ops::application::{self, Command, Stream, Target};
 use clap::Args;
+use nix::poll::{PollFd, PollFlags, poll};
 
 use crate::print_json;
 use crate::session::Session;
@@ -24,12 +26,33 @@ pub(crate) struct Options {
     timeout: String,
 }
 
+/// How long a program before this one in a pipeline has to write its first byte.
+const INPUT_WAIT_MS: u16 = 300;
+
+/// Whether a file or a pipe offers data, such as a dump that the user means to restore.
+fn has_input() -> bool {
+    let mut input = std::io::stdin();
+    if input.is_terminal() {
+        return false;
+    }
+    let is_ready =
+        poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], INPUT_WAIT_MS) == Ok(1);
+    is_ready && input.read(&mut [0]).is_ok_and(|count| count > 0)
+}
+
 pub(super) fn run(
     session: &mut Session,
     options: &Options,
     target: Target,
     words: &[String],
 ) -> anyhow::Result<i32> {
+    if has_input() {
+        return Err(ErrorKind::Usage.error(
+            "standard input has data, but the command would not get it, so nothing was run; put the data on a \
+             volume of the service, or add </dev/null",
+        ));
+    }
+
     let timeout_ms = cib_model::parse_ms(&options.timeout).and_then(|ms| u64::try_from(ms).ok());
     let timeout_ms = timeout_ms.ok_or_else(|| {
         ErrorKind::Usage

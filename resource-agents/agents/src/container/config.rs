@@ -62,7 +62,7 @@ pub(super) struct Config {
     pub(super) health: Option<Health>,
     /// Exists from a start to the next stop or boot. An exited container that is older has not completed.
     pub(super) started_mark: PathBuf,
-    runtime: String,
+    pub(super) runtime: String,
     pub(super) socket: Option<String>,
 }
 

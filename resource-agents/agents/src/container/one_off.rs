@@ -16,8 +16,9 @@ use common_fs::durable::{self, Access, Staged};
 
 use super::command::kill_marked;
 use super::config::{Config, configured};
+use super::dependents::{self, Entries};
 use super::payload::PROGRAMS;
-use super::runtime::{AnonymousVolumes, Runtime, State};
+use super::runtime::{Runtime, State};
 use super::spec::{COMMAND_SETTINGS, CommandSettings, OUTPUT_MAX, Piece, Stream};
 use crate::ocf::{Context, Failure};
 
@@ -38,7 +39,14 @@ pub(super) fn run(context: &Context) -> Result<(), Failure> {
 
     let mut output = Output::create(Path::new(&path))
         .map_err(|error| Failure::generic(format!("Cannot write {path}: {error}")))?;
-    claim(&Path::new(PROGRAMS).join(".commands"), id)?;
+    if let Err(failure) = claim(&Path::new(PROGRAMS).join(".commands"), id) {
+        // Nobody watches the first run any more, and its failure lets the user repeat it.
+        kill_marked(&mark(id));
+        if settings.container.is_none() {
+            remove_new(context, &config_of_new(context, id)?, &settings)?;
+        }
+        return Err(failure);
+    }
 
     let status = match &settings.container {
         Some(name) => execute(&Config::named(context, name.clone())?, id, &settings, &mut output)?,
@@ -57,7 +65,7 @@ fn claim(directory: &Path, id: &str) -> Result<(), Failure> {
 
     written.map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => Failure::generic(
-            "The node or its daemon has restarted, and the command is not repeated",
+            "The node or its daemon has restarted, so the command was killed, and is not repeated",
         ),
         _ => Failure::generic(format!("Cannot write to {}: {error}", directory.display())),
     })
@@ -71,6 +79,11 @@ fn remove_old(directory: &Path) {
             let _ = fs::remove_file(entry.path());
         }
     }
+}
+
+/// The variable by which the processes of an `exec` are found.
+fn mark(id: &str) -> String {
+    format!("SYSTOLE_COMMAND={id}")
 }
 
 fn too_slow(settings: &CommandSettings) -> Failure {
@@ -91,7 +104,7 @@ fn execute(
         return Err(Failure::generic(format!("Container {} is not running", config.name)));
     }
 
-    let mark = format!("SYSTOLE_COMMAND={id}");
+    let mark = mark(id);
     let mut process = runtime.process();
     process.args(["exec", "--env", &mark]);
     process.args(settings.user.iter().map(|user| format!("--user={user}")));
@@ -111,26 +124,39 @@ fn run_in_new(
     settings: &CommandSettings,
     output: &mut Output,
 ) -> Result<i64, Failure> {
-    let name = format!("{}-run-{id}", context.parameter(BUNDLE).unwrap_or("container"));
-    let mut config = Config::named(context, name)?;
+    let mut config = config_of_new(context, id)?;
     withdraw_from_clients(&mut config);
     config.run_opts.extend(settings.user.iter().map(|user| format!("--user={user}")));
     if !settings.words.is_empty() {
         config.run_cmd.clone_from(&settings.words);
     }
 
-    let runtime = config.command()?;
-    let status = follow_new(context, &mut config, settings, output);
-    let removed = match runtime.state(&config.name) {
-        Ok(State::Absent) => Ok(()),
-        _ => {
-            // Podman's removal would first wait for a graceful stop. Usually the container has exited.
-            let _ = runtime.kill(&config.name);
-            runtime.remove(&config.name, AnonymousVolumes::Delete)
-        }
-    };
-    super::clean_up(context, &config);
-    removed.and(status)
+    let entries = Entries::of(&config, &settings.needs);
+    entries.add(&config)?;
+    let mut status = follow_new(context, &mut config, settings, output);
+    if let Some(resource) = entries.stopped() {
+        status = Err(Failure::generic(format!(
+            "The command was killed, because {resource} was stopped"
+        )));
+    }
+    remove_new(context, &config, settings).and(status)
+}
+
+fn config_of_new(context: &Context, id: &str) -> Result<Config, Failure> {
+    Config::named(context, format!("{}-run-{id}", context.parameter(BUNDLE).unwrap_or("container")))
+}
+
+fn remove_new(
+    context: &Context,
+    config: &Config,
+    settings: &CommandSettings,
+) -> Result<(), Failure> {
+    let ended = dependents::end(&config.command()?, &config.name);
+    if ended.is_ok() {
+        Entries::of(config, &settings.needs).remove();
+    }
+    super::clean_up(context, config);
+    ended
 }
 
 /// The new container must not take the ports, names or addresses of the service.

@@ -90,6 +90,17 @@ pub struct CommandSettings {
     pub words: Vec<String>,
     pub user: Option<String>,
     pub timeout_s: u64,
+    /// The primitives, such as its storage, that a new container must not outlast on its node.
+    pub needs: Vec<String>,
+}
+
+/// The internal action that ends the one-off containers which need the resource that it is called for.
+pub const END_COMMANDS: &str = "end-commands";
+
+/// The directory with a file for each such container. It exists only while there may be one.
+pub fn dependent_commands(resource: &str) -> std::path::PathBuf {
+    std::path::Path::new("/run/resource-agents/systole-commands")
+        .join(cib_model::base_name(resource))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

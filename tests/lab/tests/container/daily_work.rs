@@ -52,6 +52,12 @@ fn commands_find_the_node_of_a_service(runtime: Runtime) {
     shop.wait("nothing is left", || shop.sh("node2", "pgrep -f 'sleep 98[7]'").is_err());
     assert!(!shop.follow("node2", &format!("{engine} ps --all")).contains("-run-"));
 
+    assert!(
+        shop.run("node1", "echo x | systole app exec shop db cat")
+            .unwrap_err()
+            .contains("would not get it")
+    );
+
     let containers = || shop.follow("node2", &format!("{engine} ps --quiet")).lines().count();
     app("stop shop web").unwrap();
     assert_eq!(containers(), 1);
@@ -88,4 +94,43 @@ fn commands_find_the_node_of_a_service_with_podman() {
 #[test]
 fn commands_find_the_node_of_a_service_with_docker() {
     commands_find_the_node_of_a_service(Runtime::Docker);
+}
+
+/// A container keeps a file system mounted after the host has unmounted it.
+#[test]
+fn a_one_off_container_outlasts_neither_its_storage_nor_its_daemon() {
+    const FILE: &str = "services:
+  db: {image: 'REGISTRY/postgres:17', volumes: ['data:/var/lib/postgresql/data'], stop_grace_period: 1s}
+volumes:
+  data: {x-systole: {storage: disk, path: /srv/data}}
+";
+    let shop = Shop::start_on(Cluster::lab("one-off", 2), Runtime::Podman).unwrap();
+    shop.write("node1", "compose.yaml", &FILE.replace("REGISTRY", Shop::REGISTRY)).unwrap();
+    shop.follow(
+        "node1",
+        "systole resource create disk ocf:systole:dummy meta resource-stickiness=100
+        systole resource move disk node2 --wait=60
+        systole app deploy compose.yaml --yes --healthy-time 1s",
+    );
+    let is_running = || shop.sh("node2", "pgrep -xf 'sleep 987'").is_ok();
+    let begin = || {
+        shop.follow("node1", "(systole app run shop db sleep 987 >result 2>&1; echo ended >>result) >/dev/null 2>&1 &");
+        shop.wait("the command runs", is_running);
+    };
+    let result = || {
+        shop.wait("the client ends", || shop.sh("node1", "grep -x ended result").is_ok());
+        shop.follow("node1", "cat result")
+    };
+
+    begin();
+    shop.must("node1", "resource disable disk --wait=120");
+    assert!(!is_running());
+    assert!(result().contains("killed, because disk was stopped"), "{}", result());
+
+    shop.must("node1", "resource enable disk --wait=120");
+    begin();
+    shop.kill_daemon("node2");
+    shop.start_daemon("node2");
+    assert!(result().contains("node2"), "{}", result());
+    shop.wait("the container is gone", || !is_running());
 }
