@@ -207,7 +207,12 @@ fn broken(page: &Path, link: &str) -> Option<&'static str> {
 
 #[test]
 fn the_links_in_the_documentation_lead_to_pages_and_headings() {
-    let others = ["CHANGELOG.md", "tests/oracle/README.md", "tests/surface/README.md"];
+    let others = [
+        "CHANGELOG.md",
+        "tests/conformance/README.md",
+        "tests/oracle/README.md",
+        "tests/surface/README.md",
+    ];
     let mut found = Vec::new();
     for page in pages().into_iter().chain(others.map(|name| root().join(name))) {
         for link in read(&page).links {
@@ -242,6 +247,22 @@ fn each_book_has_all_of_its_pages_in_its_contents() {
             let name = page.file_name().unwrap().to_string_lossy();
             assert!(listed.iter().any(|link| *link == name), "{name} is not in {book}/SUMMARY.md");
         }
+    }
+}
+
+/// Users cannot tell these builds apart by their version, so other pages describe only the present.
+#[test]
+fn only_the_page_on_upgrades_names_commits() {
+    let upgrade = root().join(BOOKS[0]).join("upgrade.md");
+    let text = fs::read_to_string(&upgrade).unwrap();
+    let is_commit = |word: &&str| word.len() == 8 && word.chars().all(|c| c.is_ascii_hexdigit());
+    let commits: Vec<&str> = text.split(|c: char| !c.is_alphanumeric()).filter(is_commit).collect();
+    assert!(!commits.is_empty());
+
+    for page in pages().iter().filter(|page| **page != upgrade) {
+        let text = fs::read_to_string(page).unwrap();
+        let named = commits.iter().find(|commit| text.contains(**commit));
+        assert_eq!(named, None, "{}: move this to upgrade.md", page.display());
     }
 }
 
