@@ -258,7 +258,16 @@ fn a_cancelled_commit_is_visible_without_a_standby_having_it() {
     assert!(db.must_fail(&primary, &standby).contains("accepts no writes"));
     db.must(&primary, &format!("{standby} --force"));
     db.until("it is reported", || problem(&db, &primary).contains("commits are blocked"));
-    let said = db.must_sh(CLIENT, "timeout -s INT 2 psql -h 10.77.0.100 -U postgres -c 'insert into done values (-1)' 2>&1 || :");
+
+    // The cancellation has to find the commit waiting, however long the connection takes.
+    let cancel = "select pg_cancel_backend(pid) from pg_stat_activity
+        where wait_event = 'SyncRep' and query like '%(-1)'";
+    let insert = "psql -h 10.77.0.100 -U postgres -c 'insert into done values (-1)' 2>&1";
+    let said = std::thread::scope(|scope| {
+        let client = scope.spawn(|| db.must_sh(CLIENT, insert));
+        super::until_sql(&db, &primary, cancel, "t");
+        client.join().unwrap()
+    });
     assert!(said.contains("might not have been replicated"), "{said}");
     assert_eq!(db.must_sql(&primary, "select count(*) from done where number = -1"), "1");
     db.must(&primary, "database set pg durability=degrade");
