@@ -97,7 +97,7 @@ pub(crate) enum Verb {
         /// The standby; required unless the database follows an outside primary
         #[arg(long)]
         node: Option<String>,
-        /// For a follower: the WAL position that 'follow' has printed at the other site
+        /// For a follower: the WAL position at which the other site has stopped, as 'follow' prints it
         #[arg(long, value_name = "TIMELINE:LSN", value_parser = follow::position)]
         position: Option<database::Position>,
         /// Perform the promotion; without this option, only show what may be lost

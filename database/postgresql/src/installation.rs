@@ -145,6 +145,12 @@ pub(super) fn output(command: &mut Command) -> anyhow::Result<String> {
 
 /// As [`output`], with a timeout. The output must fit into a pipe.
 pub(super) fn output_within(command: &mut Command, timeout: Duration) -> anyhow::Result<String> {
+    let ended = run_within(command, timeout)?;
+    result_of(&Path::new(command.get_program()).display().to_string(), ended)
+}
+
+/// As [`output_within`], but a command that fails is no error.
+pub(super) fn run_within(command: &mut Command, timeout: Duration) -> anyhow::Result<Output> {
     const POLL: Duration = Duration::from_millis(10);
 
     let program = Path::new(command.get_program()).display().to_string();
@@ -159,7 +165,7 @@ pub(super) fn output_within(command: &mut Command, timeout: Duration) -> anyhow:
         }
         std::thread::sleep(POLL);
     }
-    result_of(&program, child.wait_with_output()?)
+    Ok(child.wait_with_output()?)
 }
 
 fn result_of(program: &str, Output { status, stdout, stderr }: Output) -> anyhow::Result<String> {

@@ -1,5 +1,5 @@
 //! The evidence on which a follower may be promoted without a loss: its WAL ends with a shutdown checkpoint, and the
-//! outside primary has not started again.
+//! outside primary has not started again. Silence is no evidence of that.
 
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -7,23 +7,28 @@ use std::time::{Duration, Instant};
 use database_replication::Position;
 
 use crate::config::Config;
-use crate::installation::{Installation, output, output_within};
+use crate::installation::{Installation, output, run_within};
 use crate::settings::outside_conninfo;
 
 /// No shutdown checkpoint begins earlier before its end, even with the header of a segment inside it.
 const CHECKPOINT_BYTES_MAX: u64 = 256;
 const INTERVAL: Duration = Duration::from_secs(1);
-/// An address that has just been removed answers nothing, and a swap of sites waits this long with no primary.
-const PING_TIME: Duration = Duration::from_secs(1);
-/// For a server that is known to answer.
-const LOGIN_TIME: Duration = Duration::from_secs(5);
+/// For each address of the outside primary, so that a silent one does not hide the answers of the others.
+const CONNECT_TIME_S: u32 = 2;
+const PROBE_TIME: Duration = Duration::from_secs(30);
+
+/// How libpq ends its line about an address at which no primary runs.
+const NO_PRIMARY: [&str; 2] = ["Connection refused", "server is in hot standby mode"];
+/// A server that is starting or stopping does not tell its role.
+const IN_TRANSITION: &str = "the database system is";
 
 #[derive(Default)]
 pub(super) struct Evidence {
     examined: Option<Position>,
     pub(super) ends_in_shutdown: bool,
+    /// `None` while that is unknown.
     pub(super) is_running: Option<bool>,
-    probe: Option<JoinHandle<bool>>,
+    probe: Option<JoinHandle<Option<bool>>>,
     probed_at: Option<Instant>,
 }
 
@@ -46,13 +51,13 @@ impl Evidence {
         }
 
         if let Some(probe) = self.probe.take_if(|probe| probe.is_finished()) {
-            self.is_running = probe.join().ok();
+            self.is_running = probe.join().unwrap_or(None);
             self.probed_at = Some(Instant::now());
         }
         if self.probe.is_none() && self.probed_at.is_none_or(|at| at.elapsed() >= INTERVAL) {
             let conninfo = outside_conninfo(config, outside, "systole_probe");
             let installation = installation.clone();
-            self.probe = Some(std::thread::spawn(move || may_be_primary(&installation, &conninfo)));
+            self.probe = Some(std::thread::spawn(move || has_primary(&installation, &conninfo)));
         }
     }
 }
@@ -84,19 +89,69 @@ fn is_shutdown(
     })
 }
 
-/// Whether a server answers, unless all that do are standbys. One that refuses the login may be anything.
-fn may_be_primary(installation: &Installation, conninfo: &str) -> bool {
-    let mut ping = installation.command("pg_isready");
-    ping.arg(format!("--dbname={conninfo} target_session_attrs=any"));
-    if output_within(&mut ping, PING_TIME).is_err() {
-        return false;
+/// Whether a primary runs at any address in `conninfo`.
+fn has_primary(installation: &Installation, conninfo: &str) -> Option<bool> {
+    let mut psql = installation.command("psql");
+    psql.args(["--no-psqlrc", "--no-password", "--command=IDENTIFY_SYSTEM"]);
+    psql.arg(format!(
+        "--dbname={conninfo} replication=true target_session_attrs=primary connect_timeout={CONNECT_TIME_S}"
+    ));
+
+    let ended = run_within(&mut psql, PROBE_TIME).ok()?;
+    if ended.status.success() {
+        return Some(true);
+    }
+    judge_failure(&String::from_utf8_lossy(&ended.stderr))
+}
+
+/// libpq writes one line for each address that it has tried, and indents its hints.
+fn judge_failure(messages: &str) -> Option<bool> {
+    let attempts: Vec<&str> =
+        messages.lines().filter(|line| line.starts_with(|c: char| !c.is_whitespace())).collect();
+
+    // A server that refuses the login may be anything.
+    let is_login_refused = |line: &&str| {
+        (line.contains("FATAL:") && !line.contains(IN_TRANSITION)) || line.contains("fe_sendauth")
+    };
+    if attempts.iter().any(is_login_refused) {
+        return Some(true);
     }
 
-    let has_server = |kind: &str| {
-        let mut psql = installation.command("psql");
-        psql.args(["--no-psqlrc", "--no-password", "--command=IDENTIFY_SYSTEM"]);
-        psql.arg(format!("--dbname={conninfo} replication=true target_session_attrs={kind}"));
-        output_within(&mut psql, LOGIN_TIME).is_ok()
-    };
-    has_server("primary") || !has_server("standby")
+    let has_no_primary = |line: &&str| NO_PRIMARY.iter().any(|text| line.ends_with(text));
+    if !attempts.is_empty() && attempts.iter().all(has_no_primary) { Some(false) } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REFUSED: &str = "Connection refused\n\tIs the server running on that host?";
+    const STANDBY: &str = "server is in hot standby mode";
+
+    fn judge(failures: &[&str]) -> Option<bool> {
+        let line = |text| format!("connection to server at \"a\", port 5432 failed: {text}\n");
+        judge_failure(&failures.iter().map(line).collect::<String>())
+    }
+
+    #[test]
+    fn only_an_answer_from_every_address_shows_that_no_primary_runs() {
+        assert_eq!(judge(&[REFUSED]), Some(false));
+        assert_eq!(judge(&[STANDBY, REFUSED]), Some(false));
+        assert_eq!(judge(&[]), None);
+
+        for unclear in [
+            "timeout expired",
+            "No route to host",
+            "FATAL:  the database system is starting up",
+            "FATAL:  the database system is shutting down",
+        ] {
+            assert_eq!(judge(&[unclear]), None, "{unclear}");
+            assert_eq!(judge(&[STANDBY, unclear, REFUSED]), None, "{unclear}");
+        }
+    }
+
+    #[test]
+    fn a_server_that_refuses_the_login_may_be_the_primary() {
+        assert_eq!(judge(&[REFUSED, "FATAL:  password authentication failed"]), Some(true));
+    }
 }

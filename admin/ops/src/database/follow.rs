@@ -147,7 +147,8 @@ enum Doubt {
     NoShutdown,
     /// The outside primary has been started again.
     Restarted,
-    Unchecked,
+    /// Nothing answers in its place, so it may be running behind a broken network.
+    Silent,
 }
 
 /// A broken stream proves nothing: the outside primary may have gone on without this site.
@@ -181,7 +182,9 @@ fn doubt(
         _ if !details.ends_in_shutdown => Some(Doubt::NoShutdown),
         Some(true) => Some(Doubt::Restarted),
         Some(false) => None,
-        None => Some(Doubt::Unchecked),
+        // The operator vouches that the other site has stayed where it was shut down.
+        None if wanted.is_some() && wanted == report.position => None,
+        None => Some(Doubt::Silent),
     }
 }
 
@@ -190,7 +193,7 @@ impl Doubt {
     fn grace(&self) -> Duration {
         match self {
             Doubt::StillStreaming | Doubt::NoShutdown | Doubt::Restarted => EVIDENCE_TIME / 4,
-            Doubt::BehindMember(_) | Doubt::BehindPosition(_) | Doubt::Unchecked => EVIDENCE_TIME,
+            Doubt::BehindMember(_) | Doubt::BehindPosition(_) | Doubt::Silent => EVIDENCE_TIME,
         }
     }
 
@@ -213,9 +216,11 @@ impl Doubt {
                 "{missing}: the outside primary answers, so it has started again, and both will accept writes. To \
                  lose nothing, repair the stream, and then shut it down."
             ),
-            Doubt::Unchecked => {
-                format!("{missing}: it is not known whether the outside primary has started again.")
-            }
+            Doubt::Silent => format!(
+                "{missing}: the outside primary was shut down there, but does not answer, so it may have started \
+                 again. If 'systole database follow' has printed that position at the other site, or you have made \
+                 sure that the server has stayed down, name the position with --position instead."
+            ),
         }
     }
 }
