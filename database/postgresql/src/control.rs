@@ -8,6 +8,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub(super) use database_replication::monitor::Status;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -26,23 +27,6 @@ pub(super) enum Order {
     /// The environment of `start` or `reload-agent`.
     Configure(BTreeMap<String, String>),
     Stop,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Status {
-    /// The first report has not been published yet.
-    Starting,
-    Standby,
-    Primary,
-    /// A promotion or demotion is in progress.
-    Changing,
-    Failed {
-        reason: String,
-        is_primary: bool,
-        /// The storage is known to hang, so processes that survive SIGKILL will not exit soon.
-        #[serde(default)]
-        is_hung: bool,
-    },
 }
 
 /// A hash keeps the path within the limit for sockets.

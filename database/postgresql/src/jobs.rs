@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use common_fs::durable::{self, Access, Staged};
+use database_replication::diverged::{self, LogEnd};
 use database_replication::{Job, JobError, OUTSIDE, Position, Repair, Report};
 
 use super::aside::{self, time_stamp};
@@ -187,7 +188,7 @@ impl Work {
         // Most failures happen before anything is changed, and must not cost a full copy.
         output(rewind().arg("--dry-run"))?;
         crate::archive::save_pending(place)?;
-        self.save_diverged()?;
+        self.save_diverged(Repair::Rewind)?;
         let layout = Layout::save(config, &self.installation)?;
         let mut marker = Marker::read(place)?;
         marker.is_unusable = true;
@@ -211,16 +212,27 @@ impl Work {
     }
 
     /// Keeps the WAL that the primary does not have.
-    fn save_diverged(&self) -> anyhow::Result<()> {
-        let control = Control::read(&self.installation, self.data())?;
-        let end = self.end.unwrap_or_default().max(control.reached());
-        if self.config.keep_diverged.is_zero() || self.source.continues(end) {
+    fn save_diverged(&self, repair: Repair) -> anyhow::Result<()> {
+        if self.config.keep_diverged.is_zero() {
             return Ok(());
         }
+        match self.copy_diverged() {
+            Err(error) if !diverged::must_be_saved(repair) => {
+                self.journal.note(&format!("{error:#}"));
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    fn copy_diverged(&self) -> anyhow::Result<()> {
+        let control = Control::read(&self.installation, self.data())?;
+        let end = LogEnd { observed: self.end, reached: control.reached() }.position();
         let wal = Wal::list(self.data(), control.segment_bytes())?;
-        let theirs = self.source.position.unwrap_or_default();
-        let from =
-            wal.history(end.timeline).then(end).common_offset(&self.source.history.then(theirs));
+        let Some(from) = diverged::start(end, &wal.history(end.timeline), &self.source) else {
+            return Ok(());
+        };
+
         let saved = self.config.place.home.join("diverged").join(time_stamp());
         let save = || -> std::io::Result<()> {
             durable::create_directories(&saved, 0o700)?;

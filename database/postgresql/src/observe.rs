@@ -28,7 +28,8 @@ const STATE: &str = "
            pg_backend_pid(),
            (select count(*) from pg_stat_replication
             where state = 'streaming' and application_name !~ '^(systole|pg_basebackup$|pg_receivewal$)'
-              and pid not in (select active_pid from pg_replication_slots where slot_type = 'logical' and active))
+              and pid not in (select active_pid from pg_replication_slots where slot_type = 'logical' and active)),
+           (select latest_end_lsn from pg_stat_wal_receiver)
     from pg_stat_activity;
     select r, case when r then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end,
            pg_last_wal_receive_lsn(), redo_lsn, timeline_id, current_setting('synchronous_standby_names'),
@@ -66,6 +67,8 @@ pub(super) struct Observer {
     /// A session waits to write WAL.
     pub(super) awaits_wal: bool,
     pub(super) outside_standbys: usize,
+    /// See [`Details::upstream_lag`](database_replication::Details::upstream_lag).
+    pub(super) upstream_lag: Option<u64>,
     /// The latest timeline that a standby has heard of, with its history, if it forks before the end of its WAL.
     pub(super) fork: Option<(u32, History)>,
 }
@@ -81,7 +84,7 @@ impl Observer {
             bail!("the server's state is incomplete")
         };
         let (
-            [pid, status, startup, waits_for, awaits_wal, session, outside_standbys],
+            [pid, status, startup, waits_for, awaits_wal, session, outside_standbys, upstream_end],
             [recovers, end, received, redo, checkpoint, names, is_paused],
         ) = (&first[..], &second[..])
         else {
@@ -106,6 +109,7 @@ impl Observer {
         self.receiver_pid = pid.parse().ok();
         self.awaits_wal = awaits_wal == "t";
         self.outside_standbys = outside_standbys.parse().unwrap_or(0);
+        self.upstream_lag = offset(upstream_end).map(|theirs| theirs.saturating_sub(end));
         self.fork = wal.fork_before(position);
         self.replay = self.judge_replay(startup.parse().ok(), waits_for);
         if recovers != "t" {

@@ -4,21 +4,19 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use database_replication::room::{self, Space};
 use nix::sys::statvfs::statvfs;
 
 use crate::config::Place;
 use crate::directory::space;
 use crate::mounts;
 
-/// With less free space a server is not promoted, and drops the slots of absent members.
-const ROOM_MIN: u64 = 64 << 20;
-/// Warn if free space is below both a tenth of the disk and this size.
-const ROOM_LOW: u64 = 5 << 30;
-/// Warn if fewer than one in this many inodes are free.
-const INODE_SHARE: u64 = 100;
+fn space_of(directory: &Path) -> Option<Space> {
+    space(directory).map(|(free, total)| Space { free, total })
+}
 
 fn has_room(directory: &Path) -> bool {
-    space(directory).is_none_or(|(free, _)| free >= ROOM_MIN)
+    space_of(directory).is_none_or(Space::has_room)
 }
 
 pub(super) fn has_room_for_wal(place: &Place) -> bool {
@@ -42,9 +40,7 @@ pub(super) fn problems(place: &Place, others: &[PathBuf]) -> Vec<String> {
         devices.push(device);
 
         let is_essential = *directory == place.data || *directory == place.data.join("pg_wal");
-        let least = if is_essential { ROOM_MIN } else { 0 };
-        let is_low = space(directory)
-            .is_some_and(|(free, total)| free < (total / 10).clamp(least, ROOM_LOW));
+        let is_low = space_of(directory).is_some_and(|space| space.is_low(is_essential));
         if is_low || lacks_inodes(directory) {
             let path = fs::canonicalize(directory).unwrap_or_else(|_| directory.clone());
             found.push(format!(
@@ -57,9 +53,7 @@ pub(super) fn problems(place: &Place, others: &[PathBuf]) -> Vec<String> {
     found
 }
 
-/// Some file systems have no limit, and report no inodes at all.
 fn lacks_inodes(directory: &Path) -> bool {
-    statvfs(directory).is_ok_and(|found| {
-        u128::from(found.files_available()) * u128::from(INODE_SHARE) < u128::from(found.files())
-    })
+    statvfs(directory)
+        .is_ok_and(|found| room::lacks_inodes(found.files_available().into(), found.files().into()))
 }

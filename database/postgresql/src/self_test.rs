@@ -1,17 +1,13 @@
-//! Connects to the own server as a standby would. Existing streams survive a setting that rules out new ones, so such
-//! a fault would otherwise show only at the next failover.
+//! The driver of [`login::SelfTest`].
 
 use std::process::Command;
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use database_replication::login;
 
 use crate::installation::output_within;
 
-/// Each attempt costs a process and a TLS handshake.
-const INTERVAL: Duration = Duration::from_secs(30);
-const RETRY_AFTER: Duration = Duration::from_secs(2);
-/// Fewer failures in a row can come from a change of the password, or from a moment of overload.
-const FAILURES_MIN: u32 = 4;
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Runs a command of [`peers::login`](crate::peers::login).
@@ -22,37 +18,20 @@ pub(super) fn attempt(mut login: Command) -> Result<(), String> {
 #[derive(Default)]
 pub(super) struct SelfTest {
     attempt: Option<JoinHandle<Result<(), String>>>,
-    ended_at: Option<Instant>,
-    failures: u32,
-    reason: String,
+    machine: login::SelfTest,
 }
 
 impl SelfTest {
-    pub(super) fn advance(&mut self, login: Command) {
+    pub(super) fn advance(&mut self, now: Duration, login: Command) {
         if let Some(attempt) = self.attempt.take_if(|attempt| attempt.is_finished()) {
-            self.ended_at = Some(Instant::now());
-            match attempt.join().unwrap_or(Ok(())) {
-                Ok(()) => self.failures = 0,
-                Err(reason) => {
-                    self.failures = self.failures.saturating_add(1);
-                    self.reason = reason;
-                }
-            }
+            self.machine.attempt_ended(now, attempt.join().unwrap_or(Ok(())));
         }
-
-        let pause = if self.failures > 0 { RETRY_AFTER } else { INTERVAL };
-        if self.attempt.is_none() && self.ended_at.is_none_or(|at| at.elapsed() >= pause) {
+        if self.attempt.is_none() && self.machine.is_due(now) {
             self.attempt = Some(std::thread::spawn(move || attempt(login)));
         }
     }
 
     pub(super) fn problem(&self) -> Option<String> {
-        if self.failures < FAILURES_MIN {
-            return None;
-        }
-        Some(format!(
-            "no standby could connect to it anew: {}; check its certificate, settings and firewall",
-            self.reason
-        ))
+        self.machine.problem()
     }
 }

@@ -43,8 +43,10 @@ pub(super) struct Slots {
     lost: Vec<String>,
     abandoned: Vec<String>,
     idle_since: BTreeMap<String, Instant>,
-    creation: Option<JoinHandle<Result<(), String>>>,
-    creation_error: Option<String>,
+    /// The logical slot that is being created.
+    creation: Option<(String, JoinHandle<Result<(), Error>>)>,
+    /// See [`Details::slot_errors`](database_replication::Details::slot_errors).
+    pub(super) errors: BTreeMap<String, String>,
 }
 
 fn memory_file(config: &Config) -> PathBuf {
@@ -63,7 +65,7 @@ impl Slots {
             abandoned: Vec::new(),
             idle_since: BTreeMap::new(),
             creation: None,
-            creation_error: None,
+            errors: BTreeMap::new(),
         }
     }
 
@@ -74,7 +76,11 @@ impl Slots {
                 "the logical slot {name} was lost, and its consumer has missed changes: remove it from \
                  'slots', add it again, and synchronize the consumer anew"
             )),
-            None => found.extend(self.creation_error.clone()),
+            None => {
+                if let Some((name, error)) = self.errors.first_key_value() {
+                    found.push(format!("the slot {name} cannot be created: {error}"));
+                }
+            }
         }
         if let Some(name) = self.abandoned.first() {
             found.push(format!(
@@ -82,6 +88,12 @@ impl Slots {
             ));
         }
         found
+    }
+
+    /// Call when the server or its parameters change, because earlier attempts say nothing about the next one.
+    pub(super) fn forget_errors(&mut self) {
+        self.errors.clear();
+        self.creation.take_if(|(_, creation)| creation.is_finished());
     }
 
     fn track_idleness(&mut self, existing: &mut BTreeMap<String, Slot>) {
@@ -93,8 +105,10 @@ impl Slots {
 
     pub(super) fn maintain(&mut self, instance: &Instance<'_>) -> anyhow::Result<()> {
         let Instance { config, sql, reports, state, has_room, .. } = *instance;
-        if let Some(creation) = self.creation.take_if(|creation| creation.is_finished()) {
-            self.creation_error = creation.join().unwrap_or(Ok(())).err();
+        if let Some((name, creation)) = self.creation.take_if(|(_, thread)| thread.is_finished())
+            && let Ok(Err(error)) = creation.join()
+        {
+            self.errors.insert(name, error.to_string());
         }
 
         let others = instance.nodes.iter().filter(|node| *node != instance.node);
@@ -123,9 +137,7 @@ impl Slots {
         self.report = plan.report;
         self.lost = plan.lost;
         self.abandoned = plan.abandoned;
-        if !plan.changes.iter().any(|change| matches!(change, Change::CreateLogical(..))) {
-            self.creation_error = None;
-        }
+        self.errors.retain(|name, _| plan.changes.iter().any(|change| change.creates(name)));
 
         // A change that fails must not keep the others from being made.
         let mut result = Ok(());
@@ -138,7 +150,14 @@ impl Slots {
     fn apply(&mut self, change: Change, instance: &Instance<'_>) -> anyhow::Result<()> {
         let call = match change {
             Change::Create(name) => {
-                format!("pg_create_physical_replication_slot({}, true)", literal(&name))
+                let create =
+                    format!("select pg_create_physical_replication_slot({}, true)", literal(&name));
+                // A timeout is no refusal.
+                match instance.sql.query(&create, QUERY_TIME) {
+                    Err(Error::Server { message, .. }) => _ = self.errors.insert(name, message),
+                    result => _ = result?,
+                }
+                return Ok(());
             }
             Change::Drop(name) => format!("pg_drop_replication_slot({})", literal(&name)),
             Change::Advance(name, to) => format!(
@@ -152,11 +171,9 @@ impl Slots {
             }
             Change::CreateLogical(name, decoding) => {
                 let (config, version) = (instance.config.clone(), instance.version);
-                let create = move || {
-                    create_logical(&config, version, &name, &decoding)
-                        .map_err(|error| format!("the slot {name} cannot be created: {error}"))
-                };
-                self.creation.get_or_insert_with(|| std::thread::spawn(create));
+                let slot = name.clone();
+                let create = move || create_logical(&config, version, &slot, &decoding);
+                self.creation.get_or_insert_with(|| (name, std::thread::spawn(create)));
                 return Ok(());
             }
         };

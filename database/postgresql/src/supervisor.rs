@@ -16,7 +16,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail};
-use database_replication::{Data, Decision, Health, Job, Local, Member, Position, Report};
+use database_replication::login::Refusal;
+use database_replication::monitor::{Faults, Monitor, Publication};
+use database_replication::{Data, Decision, Job, Local, Member, Position, Report};
 use database_replication::{Request, Role, Server, State, shutdown};
 
 use super::archive::Archive;
@@ -57,33 +59,32 @@ const BUSY_TIME: Duration = Duration::from_secs(2);
 const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 /// Settings are checked this often, and in each maintenance run for some time after a reload.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
-/// The loop counts as hung after an iteration this long. It may have to wait for an adopted server to shut
-/// down.
-const LOOP_TIME: Duration = Duration::from_secs(120);
 const PROMOTED_BY_HAND: &str = "it was promoted by hand, and is being converted back to a standby";
 
 enum Event {
     Wake,
-    /// A command and its sequence number.
-    Order(Order, u64),
+    Order(Order),
     Written(anyhow::Result<()>),
     JobEnded(anyhow::Result<()>),
     ServerEnded(String),
     PoolersPaused,
 }
 
-/// The state that actions see.
-struct Shown {
-    status: Status,
-    at: Instant,
-    /// Sequence number of the last requested role change. The status is stale until the loop has processed
-    /// it.
-    ordered: u64,
-    is_primary: bool,
+/// Shared with the threads that answer for the loop.
+#[derive(Clone)]
+struct SharedMonitor {
+    monitor: Arc<Mutex<Monitor>>,
+    began: Instant,
 }
 
-fn lock(shown: &Mutex<Shown>) -> MutexGuard<'_, Shown> {
-    shown.lock().unwrap_or_else(PoisonError::into_inner)
+impl SharedMonitor {
+    fn lock(&self) -> MutexGuard<'_, Monitor> {
+        self.monitor.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn now(&self) -> Duration {
+        self.began.elapsed()
+    }
 }
 
 struct Supervisor {
@@ -92,10 +93,7 @@ struct Supervisor {
     node: String,
     journal: Journal,
     events: SyncSender<Event>,
-    shown: Arc<Mutex<Shown>>,
-    /// See [`Shown::ordered`].
-    taken: u64,
-    began: Instant,
+    monitor: SharedMonitor,
     member: Member,
     progress: ProgressWriter,
     cluster: Cluster,
@@ -115,6 +113,8 @@ struct Supervisor {
     self_test: SelfTest,
     outside: Evidence,
     replication: Replication,
+    /// The quorum has changed, so commits that wait may have their copies already.
+    needs_replies: bool,
     upstream: Option<String>,
     job: Option<(Job, Arc<Signals>)>,
     /// The shell command of the latest order to restore.
@@ -125,9 +125,7 @@ struct Supervisor {
     /// The end of the WAL when the server last responded.
     end: Option<Position>,
     checked: Checked,
-    settings_error: Option<String>,
-    /// The settings were undone after the running server had used them, so they are not tried again unasked.
-    has_undone_settings: bool,
+    settings_refusal: Option<Refusal>,
     /// The password hash that this supervisor gave the replication role, unless that has to be done again.
     role_hash: Option<String>,
     upkeep_at: Option<Instant>,
@@ -162,8 +160,6 @@ pub(super) fn run() -> anyhow::Result<()> {
     let listener = setup::prepare(&context, &config)?;
     let (events, inbox) = sync_channel(64);
     let (journal, wake) = (Journal::of(&config.place), events.clone());
-    let shown =
-        Shown { status: Status::Starting, at: Instant::now(), ordered: 0, is_primary: false };
     let progress = ProgressFiles::open(&config.place.home, node_directory, journal.clone())?;
     let mut supervisor = Supervisor {
         installation: Installation::find(&config)?,
@@ -180,13 +176,11 @@ pub(super) fn run() -> anyhow::Result<()> {
         slots: Slots::open(&config),
         inspection: Inspection::default(),
         logins: Logins::default(),
-        shown: Arc::new(Mutex::new(shown)),
+        monitor: SharedMonitor { monitor: Arc::default(), began: Instant::now() },
         config,
         node,
         journal,
         events,
-        taken: 0,
-        began: Instant::now(),
         postmaster: None,
         sql: None,
         observer: Observer::default(),
@@ -194,6 +188,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         self_test: SelfTest::default(),
         outside: Evidence::default(),
         replication: Replication::default(),
+        needs_replies: false,
         upstream: None,
         job: None,
         restore_command: String::new(),
@@ -201,8 +196,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         deletion: None,
         end: None,
         checked: Checked::default(),
-        settings_error: None,
-        has_undone_settings: false,
+        settings_refusal: None,
         role_hash: None,
         upkeep_at: None,
         checked_at: None,
@@ -213,17 +207,17 @@ pub(super) fn run() -> anyhow::Result<()> {
         changed_at: Instant::now(),
         is_stopping: false,
     };
-    let (shown, events, watchdog) =
-        (Arc::clone(&supervisor.shown), supervisor.events.clone(), supervisor.watchdog.clone());
+    let (monitor, events, watchdog) =
+        (supervisor.monitor.clone(), supervisor.events.clone(), supervisor.watchdog.clone());
     std::thread::Builder::new().spawn(move || {
-        control::serve(&listener, |order| answer(order, &shown, &events, &watchdog))
+        control::serve(&listener, |order| answer(order, &monitor, &events, &watchdog))
     })?;
 
-    let shown = Arc::clone(&supervisor.shown);
+    let monitor = supervisor.monitor.clone();
     let watchdog = supervisor.watchdog.clone();
     let amender = supervisor.cluster.amender();
     std::thread::Builder::new()
-        .spawn(move || stalls::report_for_hung_loop(&shown, &watchdog, &amender))?;
+        .spawn(move || stalls::report_for_hung_loop(&monitor, &watchdog, &amender))?;
 
     supervisor.journal.note("instance starting");
     if supervisor.directory.marker.was_damaged {
@@ -237,38 +231,29 @@ pub(super) fn run() -> anyhow::Result<()> {
 
 fn answer(
     order: Order,
-    shown: &Mutex<Shown>,
+    monitor: &SharedMonitor,
     events: &SyncSender<Event>,
     watchdog: &Watchdog,
 ) -> Status {
-    let mut shown = lock(shown);
-    if matches!(order, Order::Promote | Order::Demote) {
-        (shown.status, shown.ordered) = (Status::Changing, shown.ordered + 1);
-        shown.is_primary |= matches!(order, Order::Promote);
+    match order {
+        Order::Promote => monitor.lock().order(Role::Primary),
+        Order::Demote => monitor.lock().order(Role::Standby),
+        Order::Status | Order::Configure(_) | Order::Stop => {}
     }
-    let (status, number, is_primary) = (shown.status.clone(), shown.ordered, shown.is_primary);
-    let is_stuck = shown.at.elapsed() >= LOOP_TIME;
-    drop(shown);
+    let faults = Faults { hang: watchdog.hang(), write_error: watchdog.write_error() };
+    let status = monitor.lock().status(monitor.now(), faults);
+
     if !matches!(order, Order::Status) {
         // Send from another thread, because the queue may be full and this thread must not block.
         let events = events.clone();
-        std::thread::spawn(move || events.send(Event::Order(order, number)).is_ok());
+        std::thread::spawn(move || events.send(Event::Order(order)).is_ok());
     }
-
-    if let Some(reason) = watchdog.hang() {
-        return Status::Failed { reason, is_primary, is_hung: true };
-    }
-    let reason = match watchdog.write_error() {
-        Some(error) => error,
-        None if is_stuck => "the supervisor is hung".to_owned(),
-        None => return status,
-    };
-    Status::Failed { reason, is_primary, is_hung: false }
+    status
 }
 
 impl Supervisor {
     fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.monitor.now()
     }
 
     fn run(&mut self, inbox: &Receiver<Event>) {
@@ -276,7 +261,7 @@ impl Supervisor {
         while !(self.is_stopping && self.postmaster.is_none()) {
             let first = self.await_event(inbox, pause);
             first.into_iter().chain(inbox.try_iter().take(64)).for_each(|event| self.handle(event));
-            lock(&self.shown).at = Instant::now();
+            self.monitor.lock().step_begins(self.now());
             self.watch_shutdown();
             if self.is_stopping {
                 pause = PAUSES[1];
@@ -350,22 +335,22 @@ impl Supervisor {
     fn handle(&mut self, event: Event) {
         let now = self.now();
         match event {
-            Event::Wake | Event::Order(Order::Status, _) => return,
-            Event::Order(order @ (Order::Promote | Order::Demote), number) => {
+            Event::Wake | Event::Order(Order::Status) => return,
+            Event::Order(order @ (Order::Promote | Order::Demote)) => {
                 let role =
                     if matches!(order, Order::Promote) { Role::Primary } else { Role::Standby };
                 self.journal.note(&format!("the cluster assigned the role {role:?}"));
                 self.member.set_role(now, role);
                 self.role_hash = None;
-                self.taken = number;
+                self.monitor.lock().order_delivered();
             }
-            Event::Order(Order::Configure(environment), _) => {
+            Event::Order(Order::Configure(environment)) => {
                 match config_of(&context_of(environment)) {
                     Ok(config) => self.configure(config),
                     Err(error) => self.failed(&error),
                 }
             }
-            Event::Order(Order::Stop, _) => self.is_stopping = true,
+            Event::Order(Order::Stop) => self.is_stopping = true,
             Event::Written(result) => {
                 result.iter().for_each(|()| self.journal.note("record written"));
                 if let Err(error) = &result {
@@ -455,11 +440,11 @@ impl Supervisor {
         }
         if shared.is_some() {
             self.member.set_hands_off(self.now(), self.cluster.is_hands_off);
-            self.watchdog.set_hands_off(self.cluster.is_hands_off);
             self.take_request().unwrap_or_else(|error| self.failed(&error));
         }
 
         let local = self.observe();
+        self.prompt_replies(&local.server).unwrap_or_else(|error| self.failed(&error));
         let decision = self.member.step(self.now(), &local, shared.as_ref());
         self.progress.update(self.member.progress());
         let Decision { action, mut report, score, health, is_steady, probes } = decision;
@@ -475,10 +460,7 @@ impl Supervisor {
             self.changed_at = Instant::now();
         }
         self.last = report.clone();
-        // The cluster goes on with a switchover as soon as the role has changed.
-        if lock(&self.shown).status == Status::Changing {
-            self.show(health.clone(), false);
-        }
+        self.monitor.lock().decided(&health);
 
         let has_acted = action.is_some();
         let done = action.map_or(Ok(()), |action| self.carry_out(action, shared.as_ref()));
@@ -492,7 +474,12 @@ impl Supervisor {
                 .inspect_err(|error| self.failed(error))
                 .is_ok()
         });
-        self.show(health, is_published);
+        let publication = match &self.error {
+            _ if is_published => Publication::Done,
+            Some((reason, _)) => Publication::Failed(reason.clone()),
+            None => Publication::Pending,
+        };
+        self.monitor.lock().step_ended(&health, publication);
         done?;
 
         if local.is_replaced && matches!(report.state, State::Primary | State::Streaming) {
@@ -504,26 +491,6 @@ impl Supervisor {
         let is_calm = self.changed_at.elapsed() >= BUSY_TIME;
         let pause = PAUSES[usize::from(is_steady) + usize::from(is_calm)];
         Ok(if report.state == State::Primary { pause.min(PRIMARY_PAUSE) } else { pause })
-    }
-
-    fn show(&self, health: Health, is_published: bool) {
-        let mut shown = lock(&self.shown);
-        // An election must not begin without the report of an instance that counts as started.
-        let is_unknown = shown.status == Status::Starting && !is_published;
-        if shown.ordered != self.taken || (is_unknown && self.error.is_none()) {
-            return;
-        }
-        shown.is_primary &= health != Health::Is(Role::Standby);
-        shown.status = match health {
-            _ if is_unknown => {
-                let reason = self.error.clone().map(|(text, _)| text).unwrap_or_default();
-                Status::Failed { reason, is_primary: false, is_hung: false }
-            }
-            Health::Is(Role::Standby) => Status::Standby,
-            Health::Is(Role::Primary) => Status::Primary,
-            Health::Changing => Status::Changing,
-            Health::Failed(reason) => Status::Failed { reason, is_primary: true, is_hung: false },
-        };
     }
 
     fn observe(&mut self) -> Local {

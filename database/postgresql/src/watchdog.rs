@@ -1,5 +1,5 @@
 //! Detects a hung server or storage, and a server that refuses connections. Each check has its own thread,
-//! because it may hang too.
+//! because it may hang too. The member decides what follows.
 
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -11,12 +11,11 @@ use std::time::{Duration, Instant};
 
 use database_replication::liveness::{Silence, is_write_stalled};
 use database_replication::{Rejection, Reports, SharedStall};
-use nix::sys::signal::Signal;
 
 use super::activity::Sample;
 use super::config::Config;
 use super::journal::Journal;
-use super::processes::{is_ready, signal};
+use super::processes::is_ready;
 use super::sql::{Connection, Error};
 use super::{diagnosis, mounts};
 
@@ -51,7 +50,7 @@ struct State {
     postmaster: Option<i32>,
     /// The postmaster has completed its startup.
     has_opened: bool,
-    is_hands_off: bool,
+    silence: Option<Silence>,
     write: Option<PendingWrite>,
     /// The end of the flushed WAL, and when it last changed.
     flushed: (u64, Instant),
@@ -70,7 +69,7 @@ impl Watchdog {
             config: config.clone(),
             postmaster: None,
             has_opened: false,
-            is_hands_off: false,
+            silence: None,
             write: None,
             flushed: (0, Instant::now()),
             unkillable: None,
@@ -93,15 +92,12 @@ impl Watchdog {
         self.state().config = config.clone();
     }
 
-    pub(super) fn set_hands_off(&self, is_hands_off: bool) {
-        self.state().is_hands_off = is_hands_off;
-    }
-
     pub(super) fn watch(&self, postmaster: Option<i32>) {
         let mut state = self.state();
         state.postmaster = postmaster;
         state.refusal = None;
         state.rejection = None;
+        state.silence = None;
         state.unkillable = None;
         state.has_opened = false;
     }
@@ -113,6 +109,10 @@ impl Watchdog {
 
     pub(super) fn rejection(&self) -> Option<Rejection> {
         self.state().rejection.clone()
+    }
+
+    pub(super) fn silence(&self) -> Option<Silence> {
+        self.state().silence
     }
 
     pub(super) fn note_flushed(&self, offset: u64) {
@@ -193,25 +193,19 @@ impl Watchdog {
     /// Only a new connection exercises the postmaster. A rejection, e.g. for too many clients, also counts as
     /// a response.
     fn check_server(&self, journal: &Journal) {
-        let mut watched = 0;
-        let mut silence = Silence::default();
         loop {
             let (config, pid) = self.next(INTERVAL);
             let before = Sample::of(pid);
             let was_ready = is_ready(&config.place.data);
             let answer = try_connection(&config);
 
-            let is_silent = matches!(answer, Err(Error::TimedOut)) && !self.is_excused();
-            if !is_silent || watched != pid {
-                silence = Silence::default();
-            }
-            watched = pid;
-
-            let has_hung = is_silent && silence.is_hung(Sample::of(pid).has_run_since(&before));
-            let may_kill = !self.state().is_hands_off;
-            if has_hung && may_kill && self.state().postmaster == Some(pid) {
-                journal.note("killing the server, which accepts no connections");
-                signal(pid, Signal::SIGKILL);
+            let is_silent = matches!(answer, Err(Error::TimedOut));
+            let has_run = Sample::of(pid).has_run_since(&before);
+            let is_storage_stalled = self.storage_stall().is_some();
+            // The journal may be on the stalled storage.
+            if is_silent && !is_storage_stalled {
+                let seconds = config.response_timeout.as_secs();
+                journal.note(&format!("the server has not answered a connection in {seconds} s"));
             }
 
             // Refusals are normal while a server starts or stops.
@@ -220,6 +214,9 @@ impl Watchdog {
             if state.postmaster != Some(pid) {
                 continue;
             }
+
+            let timeouts = state.silence.map_or(0, |silence| silence.timeouts).saturating_add(1);
+            state.silence = is_silent.then_some(Silence { timeouts, has_run, is_storage_stalled });
 
             // A server may be shutting down on someone else's order, or have lost the file with its status.
             state.has_opened |= was_ready;

@@ -10,6 +10,7 @@
 //!   restore looks for no timeline beyond the first missing file.
 //! - Files that a running server will archive are left to it: many commands fail forever on a duplicate.
 
+pub mod histories;
 mod ledger;
 #[cfg(test)]
 mod tests;

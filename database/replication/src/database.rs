@@ -92,6 +92,10 @@ impl Database {
 
     /// The bytes by which a standby is behind the primary.
     pub fn lag_of(&self, node: &str) -> Option<u64> {
+        if self.follows_outside {
+            return self.reports.get(node)?.details.upstream_lag.filter(|_| self.serves_on(node));
+        }
+
         let (primary, report) = self.primary()?;
         if let Some(lag) = report.lag_of(node) {
             return Some(lag);

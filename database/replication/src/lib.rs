@@ -17,12 +17,15 @@
 
 pub mod archive;
 mod database;
+pub mod diverged;
 pub mod election;
 pub mod list;
 pub mod liveness;
 mod local;
+pub mod login;
 mod member;
 mod members;
+pub mod monitor;
 pub mod names;
 pub mod passwords;
 mod policy;
@@ -33,6 +36,7 @@ mod progress;
 mod record;
 mod report;
 mod request;
+pub mod room;
 mod shared_stall;
 pub mod shutdown;
 pub mod slots;

@@ -5,17 +5,21 @@ use std::time::Duration;
 /// How many times the timeout a part gets that still shows signs of life.
 const OVERLOAD_FACTOR: u32 = 6;
 
-/// Counts the consecutive connection attempts that one server has not answered in time.
-#[derive(Debug, Default)]
+/// The latest connection attempts, which a server has not answered in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Silence {
-    timeouts: u32,
+    /// Their number.
+    pub timeouts: u32,
+    /// The server was scheduled during the last one.
+    pub has_run: bool,
+    /// Its storage was stalled at the end of the last one, which a restart would not repair.
+    pub is_storage_stalled: bool,
 }
 
 impl Silence {
-    /// Notes a timeout, and returns whether to kill the server. `has_run` tells whether it was scheduled meanwhile.
-    pub fn is_hung(&mut self, has_run: bool) -> bool {
-        self.timeouts = self.timeouts.saturating_add(1);
-        !has_run || self.timeouts >= OVERLOAD_FACTOR
+    /// Whether to kill the server.
+    pub fn is_hung(self) -> bool {
+        !self.is_storage_stalled && (!self.has_run || self.timeouts >= OVERLOAD_FACTOR)
     }
 }
 
@@ -32,10 +36,12 @@ mod tests {
 
     #[test]
     fn a_server_that_runs_gets_six_attempts() {
-        assert!(Silence::default().is_hung(false));
-
-        let mut silence = Silence::default();
-        assert_eq!((1..10).find(|_| silence.is_hung(true)), Some(6));
+        let killed_at = |has_run, is_storage_stalled| {
+            (1..10).find(|&timeouts| Silence { timeouts, has_run, is_storage_stalled }.is_hung())
+        };
+        assert_eq!(killed_at(false, false), Some(1));
+        assert_eq!(killed_at(true, false), Some(6));
+        assert_eq!(killed_at(false, true), None);
     }
 
     #[test]

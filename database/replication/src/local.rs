@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::liveness::Silence;
 use crate::{History, Position, Profile, Quorum, Record};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -205,6 +206,7 @@ pub struct Symptoms {
     /// Why the data cannot be read. It counts as [`Data::Foreign`] meanwhile.
     pub read_error: Option<String>,
     pub rejection: Option<Rejection>,
+    pub silence: Option<Silence>,
     pub replay: Replay,
     /// An operator has paused replay.
     pub is_paused: bool,

@@ -179,6 +179,8 @@ pub struct Member {
     /// Set once the requested promotion has completed.
     term: Option<primary::Term>,
     failure: Option<String>,
+    /// Why this primary asks to be replaced. It serves until the cluster acts, which it does not in maintenance mode.
+    resignation: Option<String>,
     promotion: promotion::Promotion,
     standby: standby::Standby,
     recovery: Recovery,
@@ -226,6 +228,7 @@ impl Member {
             write_after: Duration::ZERO,
             term: None,
             failure: None,
+            resignation: None,
             promotion: promotion::Promotion::default(),
             standby: standby::Standby::default(),
             recovery: Recovery::default(),
@@ -274,6 +277,7 @@ impl Member {
         }
         self.wanted = role;
         self.failure = None;
+        self.resignation = None;
         self.waiting_since = None;
         self.recovery = Recovery::default();
 
@@ -389,6 +393,7 @@ impl Member {
         let local = tainted.as_ref().unwrap_or(local);
         self.track(local, shared);
         self.track_stalls(View { now, local, shared });
+        self.resignation = self.reason_to_resign(local);
         if let Server::Primary { log, links, .. } = &local.server
             && let Some(written) = &self.written
         {
@@ -567,7 +572,7 @@ impl Member {
     }
 
     fn health(&self, local: &Local) -> Health {
-        match (self.wanted, &self.failure) {
+        match (self.wanted, self.failure.as_ref().or(self.resignation.as_ref())) {
             (_, Some(reason)) => Health::Failed(reason.clone()),
             (Role::Primary, None) if self.term.is_some() => Health::Is(Role::Primary),
             (Role::Standby, None) if local.server.role() != Some(Role::Primary) => {

@@ -186,6 +186,8 @@ pub struct Details {
     pub published_s: Option<i64>,
     /// For the primary: the bytes that each connected standby has yet to replay.
     pub replay_lag: BTreeMap<String, u64>,
+    /// For a standby: the bytes that it has yet to replay, up to the end of the log that its upstream last named.
+    pub upstream_lag: Option<u64>,
     pub is_replay_paused: bool,
     /// The server is running, but a new connection fails. [`Report::problem`] has the reason.
     pub refuses_connections: bool,
@@ -212,13 +214,15 @@ pub struct Details {
     pub is_hands_off: bool,
     /// For the primary: the permanent logical slots that it has.
     pub logical_slots: BTreeSet<String>,
+    /// Why slots cannot be created, by their names. Release 0.2.0 does not report it.
+    pub slot_errors: Option<BTreeMap<String, String>>,
     /// The number of connected standbys that are no members. Release 0.2.0 does not report it.
     pub outside_standbys: Option<usize>,
     /// See [`Policy::resigned_timeline`](crate::Policy::resigned_timeline).
     pub resigned_timeline: Option<u32>,
     /// For a database that is set to follow an outside primary: the log ends with a primary's clean shutdown.
     pub ends_in_shutdown: bool,
-    /// Whether that primary answers. It is only asked while the log ends that way.
+    /// Whether that primary runs. It is only asked while the log ends that way, and silence leaves this unknown.
     pub is_outside_running: Option<bool>,
 }
 

@@ -12,7 +12,7 @@ const RESUME_TIME: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(120);
 
 /// One period in which this member's storage completes no write.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct SharedStall {
     /// When the stall was last seen to be shared.
     shared_at: Option<Duration>,

@@ -114,6 +114,12 @@ pub enum Change {
     Drop(String),
 }
 
+impl Change {
+    pub fn creates(&self, slot: &str) -> bool {
+        matches!(self, Change::Create(name) | Change::CreateLogical(name, _) if name == slot)
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Plan {
     pub changes: Vec<Change>,

@@ -120,9 +120,13 @@ impl Database {
     fn problems(&self, service: &Service) -> Vec<Problem> {
         let id = &self.id;
         let mut found = Vec::new();
-        let (Some(record), Some(primary)) = (&self.record, service.primary()) else { return found };
+        if service.primary().is_none() && !self.follows_outside {
+            return found;
+        }
 
-        if service.has(primary, |member| member.writes == Writes::Waiting) {
+        if let (Some(record), Some(primary)) = (&self.record, service.primary())
+            && service.has(primary, |member| member.writes == Writes::Waiting)
+        {
             let cause = format!(
                 "Commits of {id} are waiting: {} of the {} required standbys are connected and keep up",
                 self.connected_voters(),

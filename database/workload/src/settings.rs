@@ -16,7 +16,7 @@ use crm_procedures::guard::{Disruption, Interruption};
 use crm_procedures::kinds::{Stored, find_resource, write};
 use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
-use database_replication::{Position, Report, State, list};
+use database_replication::{Position, Report, State, list, slots};
 use serde::{Deserialize, Serialize};
 
 use crate::database::{self, Database, best_standby};
@@ -26,7 +26,10 @@ use crate::switchover::Switchover;
 /// The agent's parameter with the list of the server's settings.
 const SETTINGS: &str = "settings";
 const HBA: &str = "hba";
+const SLOTS: &str = "slots";
 const APPLY_S: u64 = 60;
+/// A logical slot waits for all open transactions. The agent gives up after 600 s, and reports that.
+const LOGICAL_SLOT_S: u64 = 660;
 const RESTART_S: u64 = 600;
 
 /// Parameters of the agent. One that is not set has an empty value.
@@ -283,14 +286,46 @@ impl Settings {
         self.is_selected(node) && (is_ordered || needs_restart(report))
     }
 
-    fn finish(&self, database: &Database) -> Step {
+    /// Waits until the primary has the permanent slots that this change adds.
+    fn await_slots(&self, database: &Database) -> Result<Option<Step>, Failure> {
+        let Some((node, primary)) = database.primary() else { return Ok(None) };
+        let Some(errors) = &primary.details.slot_errors else { return Ok(None) };
+        // The restart may be all that a slot needs, as for `wal_level`.
+        if needs_restart(primary) {
+            return Ok(None);
+        }
+
+        let slots_in = |parameters: &Parameters| {
+            parameters.get(SLOTS).and_then(|text| slots::parse(text).ok()).unwrap_or_default()
+        };
+        let earlier = slots_in(&self.previous);
+        let mut missing = slots_in(&self.parameters);
+        missing.retain(|slot| !earlier.contains(slot) && !primary.slots.contains_key(&slot.name));
+
+        for slot in &missing {
+            if let Some(error) = errors.get(&slot.name) {
+                let reason = format!("{node} cannot create the slot {}: {error}", slot.name);
+                return Err(Cause::Invalid.because(reason));
+            }
+        }
+        Ok(missing.first().map(|slot| {
+            let limit_s = if slot.decoding.is_some() { LOGICAL_SLOT_S } else { APPLY_S };
+            wait(database, limit_s, &format!("the slot {} was not created", slot.name))
+        }))
+    }
+
+    fn finish(&self, database: &Database) -> Result<Step, Failure> {
+        if let Some(waiting) = self.await_slots(database)? {
+            return Ok(waiting);
+        }
+
         let result = match (&self.selection, self.only_node()) {
             (None, _) => "the settings were applied".to_owned(),
             _ if self.is_new() => "no restart was needed".to_owned(),
             (_, Some(node)) => format!("the server on {node} was restarted"),
             (_, None) => "the servers were restarted".to_owned(),
         };
-        done(database, &result)
+        Ok(done(database, &result))
     }
 
     fn restart_next(
@@ -303,7 +338,7 @@ impl Settings {
             return Err(Cause::Invalid.because(reason));
         }
         if !self.restarts {
-            return Ok(self.finish(database));
+            return self.finish(database);
         }
         // A server that has restarted for another reason shows no pending restart, even if it cannot start.
         if let Some(node) = self.out_of_service(seen, database) {
@@ -319,9 +354,9 @@ impl Settings {
             }
         }
 
-        let Some((primary, report)) = database.primary() else { return Ok(self.finish(database)) };
+        let Some((primary, report)) = database.primary() else { return self.finish(database) };
         if self.is_primary_done || !self.wants_restart(primary, report) {
-            return Ok(self.finish(database));
+            return self.finish(database);
         }
         match self.successor(database, report) {
             Some(standby) => {

@@ -2,12 +2,19 @@
 
 use std::time::Duration;
 
+use database_replication::liveness::{Silence, is_write_stalled};
+use database_replication::monitor::{Faults, Monitor, Status};
+use database_replication::room::Space;
 use database_replication::{Data, Files, Health, Job, Link, Local, Log, Member, Quorum, Record};
 use database_replication::{
-    Progress, Rejection, Replay, Report, Request, Role, Server, Staged, Symptoms,
+    Position, Progress, Rejection, Replay, Report, Request, Role, Server, Staged, Symptoms,
 };
 
 use crate::server::{Disk, Phase, Process};
+
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// After this time, the driver reports a pending write.
+pub(crate) const STORAGE_WARNING_TIME: Duration = Duration::from_secs(5);
 
 /// The running agent.
 #[derive(Clone)]
@@ -15,6 +22,9 @@ pub(crate) struct Instance {
     pub(crate) member: Member,
     pub(crate) began: Duration,
     pub(crate) health: Health,
+    pub(crate) monitor: Monitor,
+    /// The end of the log when the server last answered.
+    pub(crate) observed_end: Option<Position>,
     pub(crate) next_step: Duration,
     pub(crate) job: Option<Job>,
     pub(crate) is_job_cancelled: bool,
@@ -35,6 +45,8 @@ impl Instance {
             member,
             began: now,
             health: Health::Is(Role::Standby),
+            monitor: Monitor::default(),
+            observed_end: None,
             next_step: now,
             job: None,
             is_job_cancelled: false,
@@ -105,6 +117,11 @@ pub(crate) struct Host {
     pub(crate) is_busy: bool,
     /// Since when its storage has completed no write.
     pub(crate) hung_since: Option<Duration>,
+    pub(crate) shared_stall: database_replication::SharedStall,
+    /// Others' storage hangs too, so it does not fail yet.
+    pub(crate) is_stall_excused: bool,
+    /// Since when it has answered that its instance hangs.
+    pub(crate) failed_since: Option<Duration>,
     /// Its server only gets to run now and then.
     pub(crate) is_slow: bool,
     /// Its server accepts replication connections, but sends no log.
@@ -196,7 +213,8 @@ impl Host {
             stored: self.stored.clone(),
             noted_serial: self.noted_serial,
             staged: self.staged.clone(),
-            has_room: !self.is_full,
+            has_room: Space { free: if self.is_full { 1 << 20 } else { 1 << 30 }, total: 1 << 31 }
+                .has_room(),
             symptoms: self.symptoms(now),
         }
     }
@@ -205,13 +223,33 @@ impl Host {
         self.hung_since.is_some_and(|since| now >= since + time)
     }
 
+    /// What an operation of the cluster is told.
+    pub(crate) fn status(&self, now: Duration) -> Option<Status> {
+        let instance = self.instance.as_ref()?;
+        let pending = self.hung_since.map_or(Duration::ZERO, |since| now - since);
+        let is_hung =
+            is_write_stalled(pending, pending, RESPONSE_TIMEOUT) && !self.is_stall_excused;
+        let faults =
+            Faults { hang: is_hung.then(|| "its storage hangs".to_owned()), write_error: None };
+        Some(instance.monitor.status(now - instance.began, faults))
+    }
+
+    /// The driver tries one connection after another. Hung storage leaves them unanswered too.
+    fn silence(&self, now: Duration, process: &Process) -> Option<Silence> {
+        let since = process.silent_since.or(self.hung_since)?;
+        let timeouts = ((now - since).as_secs() / RESPONSE_TIMEOUT.as_secs()) as u32;
+        let is_storage_stalled = self.has_hung_for(now, STORAGE_WARNING_TIME);
+        (timeouts > 0).then_some(Silence { timeouts, has_run: self.is_slow, is_storage_stalled })
+    }
+
     fn symptoms(&self, now: Duration) -> Symptoms {
         let mut symptoms = Symptoms::default();
-        if self.has_hung_for(now, Duration::from_secs(5)) {
+        if self.has_hung_for(now, STORAGE_WARNING_TIME) {
             symptoms.storage_stall = Some("its storage hangs".to_owned());
         }
 
         let Some(process) = &self.process else { return symptoms };
+        symptoms.silence = self.silence(now, process);
         symptoms.replay = process.replay;
         if process.replay == Replay::Active && process.holds_back {
             symptoms.replay = Replay::Delayed;

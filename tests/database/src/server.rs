@@ -1,6 +1,7 @@
 //! A model of PostgreSQL's data and server. Like the real one, it compares logs by timeline numbers and offsets only.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use database_replication::{History, Position, Quorum, Repair, Replay, Role};
 
@@ -130,6 +131,8 @@ pub(crate) struct Process {
     /// The standbys whose senders keep their connections, but do nothing.
     pub(crate) stuck_senders: BTreeSet<usize>,
     pub(crate) is_log_stuck: bool,
+    /// Since when it has answered no new connection.
+    pub(crate) silent_since: Option<Duration>,
     pub(crate) refusals: u32,
     pub(crate) has_forked: bool,
 }
@@ -149,6 +152,7 @@ impl Process {
             holds_back: false,
             stuck_senders: BTreeSet::new(),
             is_log_stuck: false,
+            silent_since: None,
             refusals: 0,
             has_forked: false,
         }

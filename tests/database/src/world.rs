@@ -1,6 +1,7 @@
 //! The simulated nodes in time: the members' steps, their actions, and the record.
 
 mod adoption;
+mod diverged;
 mod manager;
 mod mutants;
 mod pooler;
@@ -10,6 +11,7 @@ mod servers;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use database_replication::monitor::Publication;
 use database_replication::{
     Action, Durability, Job, Policy, Quorum, Record, Rejoin, Repair, Report,
 };
@@ -21,7 +23,7 @@ pub use self::mutants::Mutant;
 use self::pooler::Pooler;
 use self::restores::Restores;
 use crate::check::Acknowledged;
-use crate::host::{Host, PoolerCommand};
+use crate::host::{Host, PoolerCommand, RESPONSE_TIMEOUT};
 use crate::server::{Disk, Phase, Process};
 
 const TICK: Duration = Duration::from_millis(50);
@@ -64,6 +66,8 @@ pub struct World {
     /// A restore procedure keeps the scheduler from promoting.
     pub(crate) is_promotion_barred: bool,
     pub(crate) is_hands_off: bool,
+    /// The cluster neither promotes nor demotes, and the members are not told.
+    pub is_in_maintenance: bool,
     pub(crate) pooler: Pooler,
     pub(crate) restores: Restores,
     /// The data of a primary outside the cluster.
@@ -77,6 +81,8 @@ pub struct World {
     pub promotions: u32,
     /// The repairs that have begun, with their nodes.
     pub repairs: Vec<(usize, Repair)>,
+    /// The number of log entries that rewinds have saved before discarding them.
+    pub saved_entries: usize,
     /// Whether to print what happens.
     pub trace: bool,
 }
@@ -100,7 +106,7 @@ impl World {
                 max_lag: 50,
                 rejoin: Rejoin::Rewind,
                 restart_within: Duration::from_secs(10),
-                response_timeout: Duration::from_secs(15),
+                response_timeout: RESPONSE_TIMEOUT,
                 members: Members::default(),
                 follows_outside: false,
                 resigned_timeline: None,
@@ -120,6 +126,7 @@ impl World {
             may_lose: durability == Durability::Async,
             is_promotion_barred: false,
             is_hands_off: false,
+            is_in_maintenance: false,
             pooler: Pooler::default(),
             restores: Restores::default(),
             outside: None,
@@ -128,6 +135,7 @@ impl World {
             counts: Vec::new(),
             promotions: 0,
             repairs: Vec::new(),
+            saved_entries: 0,
             trace: false,
         }
     }
@@ -402,7 +410,15 @@ impl World {
         }
         let host = &mut self.hosts[at];
         let Some(instance) = &mut host.instance else { return };
-        let decision = instance.member.step(self.now - instance.began, &local, shared.as_ref());
+        instance.observed_end =
+            local.server.log().map(|log| log.position).or(instance.observed_end);
+        instance.monitor.step_begins(self.now - instance.began);
+        let mut decision = instance.member.step(self.now - instance.began, &local, shared.as_ref());
+        decision.report.details.is_storage_stalled = local.symptoms.storage_stall.is_some();
+
+        let publication = if shared.is_some() { Publication::Done } else { Publication::Pending };
+        instance.monitor.decided(&decision.health);
+        instance.monitor.step_ended(&decision.health, publication);
         instance.health = decision.health;
         instance.probes = decision.probes;
         instance.next_step = self.now + if decision.is_steady { STEADY } else { Duration::ZERO };
@@ -424,6 +440,11 @@ impl World {
             );
         }
         self.check_action(at, &action);
+        if let (Action::Begin(Job::Repair(Repair::Rewind, source)), Some(shared)) =
+            (&action, &shared)
+        {
+            self.check_saved_log(at, &local, source, &shared.reports);
+        }
         if action == Action::Stop && is_committing {
             self.check_pause_before_stop(at);
         }

@@ -148,3 +148,75 @@ fn a_primary_stays_if_the_standbys_are_first_to_accept_logins_again() {
         assert_eq!((world.primary(), world.promotions), (Some(A), 1));
     });
 }
+
+#[test]
+fn a_primary_that_rejects_connections_serves_its_clients_during_maintenance() {
+    for is_repaired in [false, true] {
+        with(3, |world| {
+            wait(world, 5);
+            world.is_in_maintenance = true;
+            world.inject(A, Fault::Stall(Stall::Logins));
+            assert_outage_below(world, 5);
+
+            if is_repaired {
+                world.inject(A, Fault::Heal);
+                wait(world, 2);
+            }
+            world.is_in_maintenance = false;
+            assert_outage_below(world, 8);
+            assert_eq!(world.primary() == Some(A), is_repaired);
+        });
+    }
+}
+
+#[test]
+fn a_server_that_answers_no_connection_is_killed_and_recovers_in_place() {
+    with(3, |world| {
+        world.inject(A, Fault::Stall(Stall::Postmaster));
+        wait(world, 2);
+        assert_eq!(wait(world, 12), 0);
+
+        assert!(wait(world, 10) > 0);
+        assert_eq!((world.primary(), world.promotions), (Some(A), 1));
+    });
+}
+
+#[test]
+fn a_silent_server_of_a_paused_database_is_not_killed() {
+    with(3, |world| {
+        world.set_hands_off(true);
+        world.inject(A, Fault::Stall(Stall::Postmaster));
+        wait(world, 2);
+        assert_eq!(wait(world, 40), 0);
+
+        world.set_hands_off(false);
+        assert!(wait(world, 10) > 0);
+    });
+}
+
+#[test]
+fn a_pause_of_all_storage_ends_no_server() {
+    with(3, |world| {
+        inject_all(world, &[A, B, C], Fault::Stall(Stall::Storage));
+        for _ in 0..60 {
+            wait(world, 1);
+            assert!([A, B, C].into_iter().all(|node| world.is_running(node)));
+        }
+
+        inject_all(world, &[A, B, C], Fault::Heal);
+        assert!(wait(world, 10) > 0);
+        assert_eq!(world.promotions, 1);
+    });
+}
+
+#[test]
+fn a_primary_that_was_cut_off_saves_its_log_before_the_rewind() {
+    with(3, |world| {
+        wait(world, 10);
+        world.inject(A, Fault::Unplug);
+        wait(world, 20);
+        world.inject(A, Fault::Heal);
+        world.settle().unwrap();
+        assert!(world.saved_entries > 0);
+    });
+}

@@ -302,6 +302,29 @@ fn a_change_of_hba_waits_for_its_digest() {
 }
 
 #[test]
+fn a_new_permanent_slot_is_awaited_and_undone_if_it_cannot_be_created() {
+    let begin = || {
+        let mut facts = with(&[]);
+        report(&mut facts, "a").details.slot_errors = Some([].into());
+        let parameters = [("slots".to_owned(), "capture:pgoutput:app".to_owned())].into();
+        let mut dc = Dc::begin(facts, Work::new(Settings::new("pg", parameters, Vec::new(), true)));
+        assert!(!dc.run(5).state.has_ended());
+        dc
+    };
+
+    let mut dc = begin();
+    report(&mut dc.facts, "a").slots.insert("capture".to_owned(), None);
+    assert_eq!(dc.run(1).state, crm_procedures::State::Succeeded);
+
+    let mut dc = begin();
+    let errors = [("capture".to_owned(), "no such database".to_owned())];
+    report(&mut dc.facts, "a").details.slot_errors = Some(errors.into());
+    let progress = dc.run(2);
+    assert!(progress.summary.contains("no such database"), "{progress:?}");
+    assert!(!configuration(&dc.facts).contains("value=\"capture:"));
+}
+
+#[test]
 fn a_supervisor_of_the_previous_release_is_not_asked_to_restore() {
     let result = Dc::begin(database(1, ""), restore()).run(1);
     assert!(result.summary.contains("upgrade and restart"), "{result:?}");

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::Ordering;
 
 use anyhow::{Context, bail};
+use database_replication::Repair;
 
 use super::Work;
 use crate::directory::{Marker, STANDBY_SIGNAL, is_empty, write_file};
@@ -47,7 +48,7 @@ impl Work {
         crate::archive::save_pending(&config.place)?;
         if system(self.data()) == primary.system && !Marker::read(&config.place)?.is_unusable {
             self.check_primary(&source)?;
-            self.save_diverged().unwrap_or_else(|error| self.journal.note(&format!("{error:#}")));
+            self.save_diverged(Repair::Copy)?;
         }
 
         let marker = self.copy(&source)?;

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use common_fs::{durable, volatile};
+use database_replication::archive::histories::Search;
 use database_replication::list;
 use nix::sys::signal::Signal;
 
@@ -19,10 +20,6 @@ use crate::wal::Wal;
 use crate::{processes, untrusted};
 
 const RECOVERY_SIGNAL: &str = "recovery.signal";
-/// The search of the archive ends after this many timelines in a row without a history. Each stands for a promotion
-/// that failed.
-const MISSING_MAX: u32 = 8;
-const TIMELINES_MAX: u32 = 4096;
 /// What the restore command may have set, apart from the managed settings.
 const RECOVERY_COMMANDS: [&str; 3] =
     ["archive_cleanup_command", "recovery_end_command", "restore_command"];
@@ -108,18 +105,12 @@ impl Work {
         let control = Control::read(installation, self.data())?;
         let first = control.reached().timeline;
 
-        let mut newest = first;
-        let mut has_hole = false;
-        let mut timeline = first;
-        while timeline - newest < MISSING_MAX && timeline - first < TIMELINES_MAX {
-            timeline += 1;
-            if self.is_archived(installation, restore_command, timeline)? {
-                has_hole |= timeline > newest + 1;
-                newest = timeline;
-            }
+        let mut search = Search::after(first);
+        while let Some(timeline) = search.wanted() {
+            search.note(self.is_archived(installation, restore_command, timeline)?);
         }
 
-        if has_hole {
+        if let Some(newest) = search.hidden_timeline() {
             self.journal.note(&format!("the archive lacks history files before timeline {newest}"));
             Wal::list(self.data(), control.segment_bytes())?.skip_to(first, newest)?;
         }

@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use database_replication::login::Refusal;
 use database_replication::{Details, OUTSIDE};
 
 use super::{CHECK_EVERY, Supervisor};
@@ -21,6 +22,7 @@ impl Supervisor {
         self.watchdog.configure(&config);
         self.config = config;
         self.role_hash = None;
+        self.slots.forget_errors();
         self.apply_settings();
     }
 
@@ -36,12 +38,11 @@ impl Supervisor {
         let was_reachable = former.settings != self.config.settings && self.try_own_login().is_ok();
 
         let accepted = self.try_settings().and_then(|()| settings::accept(&self.config));
-        self.settings_error = accepted.err().map(|error| format!("{error:#}"));
-        self.has_undone_settings = false;
+        self.settings_refusal = accepted.err().map(|error| Refusal::Trial(format!("{error:#}")));
         self.reload();
 
-        if was_reachable && self.settings_error.is_none() {
-            self.undo_if_unreachable(&former);
+        if self.settings_refusal.is_none() {
+            self.undo_if_unreachable(&former, was_reachable);
         }
     }
 
@@ -52,12 +53,14 @@ impl Supervisor {
     }
 
     /// A scratch server accepts no connections, so the running one has to show that standbys can still log in.
-    fn undo_if_unreachable(&mut self, former: &Config) {
-        std::thread::sleep(RELOAD_TIME);
-        let Err(reason) = self.try_own_login().or_else(|_| self.try_own_login()) else { return };
+    fn undo_if_unreachable(&mut self, former: &Config, was_reachable: bool) {
+        let login = || {
+            std::thread::sleep(RELOAD_TIME);
+            self.try_own_login()
+        };
+        let Some(refusal) = Refusal::after_change(was_reachable, login) else { return };
 
-        self.settings_error = Some(format!("no standby could connect with them: {reason}"));
-        self.has_undone_settings = true;
+        self.settings_refusal = Some(refusal);
         settings::accept(former).unwrap_or_else(|error| self.failed(&error));
         self.reload();
     }
@@ -73,11 +76,10 @@ impl Supervisor {
         peers::login(&self.config, &self.installation, &self.last.details)
     }
 
-    /// What the settings need, such as a certificate, may have been provided since they were refused.
     pub(super) fn retry_settings(&mut self) {
         let is_due = self.reloaded_at.elapsed() >= CHECK_EVERY;
-        let is_refused = self.settings_error.is_some() && !self.has_undone_settings;
-        if is_due && is_refused && self.try_settings().is_ok() {
+        let may_retry = self.settings_refusal.as_ref().is_some_and(Refusal::may_retry);
+        if is_due && may_retry && self.try_settings().is_ok() {
             self.apply_settings();
         }
     }
@@ -103,7 +105,7 @@ impl Supervisor {
 
     /// Call when the data, which may contain the user's files, has been replaced.
     pub(super) fn locate_logins(&mut self) {
-        let own = match self.settings_error {
+        let own = match self.settings_refusal {
             Some(_) => settings::accepted(&self.config, "hba"),
             None => self.config.hba.clone(),
         };

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use anyhow::Context;
-use database_replication::{Action, Job, OUTSIDE, Position, Quorum, Repair, Report, Role, Shared};
+use database_replication::{Action, Job, OUTSIDE, Position, Quorum, Repair, Report, Role};
+use database_replication::{Server, Shared};
 
 use super::{Event, Supervisor, setup};
 use crate::inspection::Inspection;
@@ -60,7 +61,7 @@ impl Supervisor {
                 self.postmaster.iter_mut().for_each(Postmaster::stop);
             }
             Action::Kill => {
-                self.journal.note("killing the server, which cannot commit");
+                self.journal.note("killing the server, which makes no progress");
                 if let Some(postmaster) = &mut self.postmaster {
                     postmaster.kill();
                     postmaster.stop();
@@ -100,6 +101,7 @@ impl Supervisor {
                         "synchronous_standby_names = '{}'",
                         settings::standby_names(&quorum)
                     ));
+                    self.needs_replies = quorum.copies > 0;
                 }
                 self.replication.quorum = quorum;
                 self.write_settings(false)?;
@@ -130,6 +132,19 @@ impl Supervisor {
                 self.poolers.pause(move || _ = events.try_send(Event::PoolersPaused));
             }
             Action::ResumePoolers { awaits_address } => self.poolers.resume(awaits_address),
+        }
+        Ok(())
+    }
+
+    /// Completes [`Action::Enforce`]. PostgreSQL releases the commits that wait only when a standby replies, and
+    /// without new WAL the next reply takes seconds. An empty transaction writes some.
+    pub(super) fn prompt_replies(&mut self, server: &Server) -> anyhow::Result<()> {
+        let (Server::Primary { enforced, .. }, Some(sql)) = (server, &self.sql) else {
+            return Ok(());
+        };
+        if self.needs_replies && *enforced == self.replication.quorum {
+            self.needs_replies = false;
+            sql.query("select pg_current_xact_id()", QUERY_TIME)?;
         }
         Ok(())
     }
@@ -169,6 +184,7 @@ impl Supervisor {
             (Some(postmaster), Observer::default(), Checked::default());
         (self.upkeep_at, self.checked_at) = (None, None);
         self.inspection = Inspection::default();
+        self.slots.forget_errors();
         Ok(())
     }
 

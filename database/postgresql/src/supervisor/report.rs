@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use database_replication::login::Refusal;
 use database_replication::{Details, Report, State};
 
 use super::{PAUSES, Supervisor, UPKEEP_EVERY};
@@ -35,17 +36,19 @@ impl Supervisor {
             progress: job.map(|(_, signals)| signals.progress.load(Ordering::Relaxed)),
             settings: self.config.settings.clone(),
             hba_digest: Some(cib_xml::digest::md5_hex(self.config.hba.as_bytes())),
-            settings_error: self.settings_error.clone(),
+            settings_error: self.settings_refusal.as_ref().map(Refusal::reason),
             overridden: self.checked.overridden.clone(),
             pending_restart: self.pending_restart(),
             started_ms: postmaster.map_or(0, |server| server.started_ms),
             upstream: self.upstream.clone(),
             replay_lag: self.observer.replay_lag.clone(),
+            upstream_lag: self.observer.upstream_lag.filter(|_| state == State::Streaming),
             is_replay_paused: self.observer.is_replay_paused,
             is_storage_stalled: self.watchdog.storage_stall().is_some(),
             has_kept_commits: self.member.progress().is_kept,
             kept_data: self.kept_data.iter().map(|path| path.display().to_string()).collect(),
             is_hands_off: self.cluster.is_hands_off,
+            slot_errors: Some(self.slots.errors.clone()),
             outside_standbys: Some(self.observer.outside_standbys),
             resigned_timeline: self.config.policy.resigned_timeline,
             ends_in_shutdown: self.outside.ends_in_shutdown,
@@ -100,8 +103,8 @@ impl Supervisor {
             problems.extend(recent(&self.error, 2 * UPKEEP_EVERY));
         }
 
-        if let Some(error) = &self.settings_error {
-            problems.push(format!("its settings are not applied: {error}"));
+        if let Some(refusal) = &self.settings_refusal {
+            problems.push(format!("its settings are not applied: {}", refusal.reason()));
         }
         let is_resigning = self.config.policy.resigned_timeline.is_some();
         if self.config.outside.is_some() && self.cluster.record.is_some() && !is_resigning {

@@ -1,12 +1,11 @@
 //! Collects the symptoms of a stall, and applies the member's remedies.
 
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use database_replication::{Data, Log, Role, Server, Symptoms};
 use nix::sys::signal::Signal;
 
-use super::{Shown, Supervisor, lock};
+use super::{SharedMonitor, Supervisor};
 use crate::cluster::Amender;
 use crate::observe::QUERY_TIME;
 use crate::outside::Evidence;
@@ -29,7 +28,7 @@ const END_CONFLICTS: &str = "
 
 /// Reports hung storage in place of the loop, which uses that storage too. Never returns.
 pub(super) fn report_for_hung_loop(
-    shown: &Arc<Mutex<Shown>>,
+    monitor: &SharedMonitor,
     watchdog: &Watchdog,
     amender: &Amender,
 ) {
@@ -38,9 +37,9 @@ pub(super) fn report_for_hung_loop(
         let Some(stall) = watchdog.storage_stall() else { continue };
         watchdog.note_reports(&amender.reports().unwrap_or_default());
 
-        let is_hung = lock(shown).at.elapsed() >= AMEND_EVERY;
+        let is_hung = monitor.lock().step_time(monitor.now()) >= AMEND_EVERY;
         if is_hung {
-            let keeps_score = lock(shown).is_primary;
+            let keeps_score = monitor.lock().is_primary();
             // A failure is retried in the next round.
             let _ = amender.report_impairment(stall, keeps_score);
         }
@@ -98,6 +97,7 @@ impl Supervisor {
         symptoms.refusals = self.refusals.count;
         symptoms.storage_stall = self.watchdog.storage_stall();
         symptoms.rejection = self.watchdog.rejection();
+        symptoms.silence = self.watchdog.silence();
         symptoms.reaches = self.peers.reached();
         symptoms
     }

@@ -88,7 +88,7 @@ impl Supervisor {
             self.cluster.record.is_some() && matches!(state, State::Primary | State::Streaming);
         if has_role && self.config.policy.instances > 1 {
             let login = self.own_login();
-            self.self_test.advance(login);
+            self.self_test.advance(self.monitor.now(), login);
         } else {
             self.self_test = SelfTest::default();
         }

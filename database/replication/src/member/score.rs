@@ -29,7 +29,8 @@ impl Member {
     pub(super) fn score(&self, view: View<'_>) -> Option<u32> {
         let View { now, local, shared } = view;
         if self.wanted == Role::Primary {
-            return if self.failure.is_none() { Some(PRIMARY) } else { None };
+            let is_sound = self.failure.is_none() && self.resignation.is_none();
+            return if is_sound { Some(PRIMARY) } else { None };
         }
 
         if self.hand_back.is_final() || local.staged.is_some() {

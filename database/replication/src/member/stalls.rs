@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Action, Member, Next, Shared, View};
+use crate::liveness::Silence;
 use crate::stopwatch::Stopwatch;
 use crate::{Local, Log, Members, Position, Replay, Report, Role, Server, election};
 
@@ -147,6 +148,10 @@ impl Member {
 
     /// The reaction to a stall, which takes precedence over the work of the role.
     pub(super) fn escalate(&mut self, view: View<'_>) -> Option<Next> {
+        let is_running = !matches!(view.local.server, Server::Down | Server::Stopping(_));
+        if is_running && view.local.symptoms.silence.is_some_and(Silence::is_hung) {
+            return Some(Next::Do(Action::Kill));
+        }
         if self.failure.is_some() {
             return None;
         }
@@ -160,8 +165,7 @@ impl Member {
             });
         }
         if is_leading {
-            let reason = self.reason_to_resign(view)?;
-            return Some(self.fail(reason));
+            return None;
         }
 
         let is_standby = matches!(view.local.server, Server::Standby { .. });
@@ -194,7 +198,10 @@ impl Member {
     }
 
     /// A primary that serves no new client still serves the connected ones, so it only resigns for a better one.
-    fn reason_to_resign(&self, View { local, .. }: View<'_>) -> Option<String> {
+    pub(super) fn reason_to_resign(&self, local: &Local) -> Option<String> {
+        if self.wanted != Role::Primary || self.term.is_none() || self.is_hands_off {
+            return None;
+        }
         // When a fault of all servers is repaired, a standby may notice that first.
         if self.stalls.successor.elapsed < STALL_TIME {
             return None;

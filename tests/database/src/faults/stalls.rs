@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use database_replication::{Durability, Replay, Role};
+use database_replication::{Durability, Replay, Role, SharedStall};
 use membership_base::Rng;
 
 use super::Fault;
@@ -25,6 +25,8 @@ pub enum Stall {
     Replay(Replay),
     /// A primary's writes of its log.
     LogWrites,
+    /// The process that accepts connections, until the server is restarted.
+    Postmaster,
     /// New sessions, until the data is replaced.
     Sessions,
     /// A wrong setting makes new sessions fail.
@@ -33,7 +35,7 @@ pub enum Stall {
     Overload,
 }
 
-const SINGLE_FAULTS: [Fault; 12] = [
+const SINGLE_FAULTS: [Fault; 13] = [
     Fault::PowerOff,
     Fault::Crash,
     Fault::Unplug,
@@ -44,6 +46,7 @@ const SINGLE_FAULTS: [Fault; 12] = [
     Fault::Stall(Stall::Replay(Replay::Held)),
     Fault::Stall(Stall::Replay(Replay::Suspended)),
     Fault::Stall(Stall::LogWrites),
+    Fault::Stall(Stall::Postmaster),
     Fault::Stall(Stall::Sessions),
     Fault::Stall(Stall::Overload),
 ];
@@ -53,11 +56,15 @@ impl World {
         let host = &mut self.hosts[at];
         let (Some(process), Some(disk)) = (&mut host.process, &mut host.disk) else { return };
         match stall {
-            Stall::Storage => host.hung_since = Some(self.now),
+            Stall::Storage => {
+                host.hung_since = Some(self.now);
+                host.shared_stall = SharedStall::default();
+            }
             Stall::Senders => process.stuck_senders = process.links.keys().copied().collect(),
             Stall::Streams => host.is_mute = true,
             Stall::Replay(replay) => process.replay = replay,
             Stall::LogWrites => process.is_log_stuck = process.role == Role::Primary,
+            Stall::Postmaster => process.silent_since = Some(self.now),
             Stall::Sessions => disk.lacks_catalog = true,
             Stall::Logins => host.rejects_logins = true,
             Stall::Overload => host.is_slow = true,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use database_replication::monitor::{Publication, Status};
 use database_replication::{Health, Member, Role};
 
 use super::{Mutant, World};
@@ -38,11 +39,7 @@ impl World {
         {
             return;
         }
-        for host in &mut self.hosts {
-            if host.has_hung_for(self.now, self.policy.response_timeout + FAILED_STOP_TIME) {
-                host.power_off();
-            }
-        }
+        self.fence_hung_instances();
         if let Some(lost) = self.hosts.iter().position(|host| host.is_unclean) {
             if self.rng.chance(150) {
                 self.fence(lost);
@@ -58,8 +55,25 @@ impl World {
                 self.start(at);
             }
         }
-        if self.rng.chance(500) && !self.is_hands_off {
+        if self.rng.chance(500) && !self.is_hands_off && !self.is_in_maintenance {
             self.manage_role();
+        }
+    }
+
+    fn fence_hung_instances(&mut self) {
+        for at in 0..self.hosts.len() {
+            if let Some(since) = self.hosts[at].hung_since {
+                let reports = self.shared(at).unwrap_or_default().reports;
+                let host = &mut self.hosts[at];
+                host.is_stall_excused = host.shared_stall.is_excused(self.now - since, &reports);
+            }
+
+            let host = &mut self.hosts[at];
+            if !matches!(host.status(self.now), Some(Status::Failed { is_hung: true, .. })) {
+                host.failed_since = None;
+            } else if self.now >= *host.failed_since.get_or_insert(self.now) + FAILED_STOP_TIME {
+                host.power_off();
+            }
         }
     }
 
@@ -98,22 +112,26 @@ impl World {
         let Some((at, operation)) = self.promoted else {
             return best.into_iter().for_each(|at| self.set_role(at, Role::Primary));
         };
-        let health = self.hosts[at].instance.as_ref().map(|instance| instance.health.clone());
-        match (operation, health) {
-            (Promoted::Promoting(_), Some(Health::Is(Role::Primary))) => {
+        match (operation, self.hosts[at].status(self.now)) {
+            // The stop fails, and only a fence ends the instance.
+            (_, Some(Status::Failed { is_hung: true, .. })) => {}
+            (Promoted::Promoting(_), Some(Status::Primary)) => {
                 self.promoted = Some((at, Promoted::Running));
                 self.promotions += 1;
             }
-            (Promoted::Promoting(since), Some(Health::Changing))
+            (Promoted::Promoting(since), Some(Status::Changing))
                 if self.now < since + PROMOTE_TIME => {}
-            (Promoted::Running, Some(Health::Is(Role::Primary))) if best == Some(at) => {}
-            (Promoted::Running, Some(Health::Is(Role::Primary))) => {
-                self.set_role(at, Role::Standby)
+            (Promoted::Running, Some(Status::Primary)) if best == Some(at) => {}
+            (Promoted::Running, Some(Status::Primary)) => self.set_role(at, Role::Standby),
+            (Promoted::Demoting, Some(Status::Changing)) => {}
+            (Promoted::Demoting, Some(Status::Standby)) => {
+                if self.is_writable(at) {
+                    self.violate(at, "two primaries: it accepts writes after its demotion");
+                }
+                self.promoted = None;
             }
-            (Promoted::Demoting, Some(Health::Changing)) => {}
-            (Promoted::Demoting, Some(Health::Is(Role::Standby))) => self.promoted = None,
-            (_, health) => {
-                self.note(at, &format!("is restarted after {health:?}"));
+            (_, status) => {
+                self.note(at, &format!("is restarted after {status:?}"));
                 self.hosts[at].end_instance();
                 self.promoted = None;
             }
@@ -123,6 +141,11 @@ impl World {
     pub(crate) fn set_role(&mut self, at: usize, role: Role) {
         self.note(at, &format!("is told to be {role:?}"));
         let Some(instance) = &mut self.hosts[at].instance else { return };
+        // The order arrives during a step, which ends with the health from before it.
+        instance.monitor.order(role);
+        instance.monitor.step_ended(&instance.health, Publication::Done);
+        instance.monitor.order_delivered();
+
         instance.member.set_role(self.now - instance.began, role);
         (instance.health, instance.next_step) = (Health::Changing, self.now);
         let operation = match role {

@@ -21,7 +21,7 @@ impl World {
     }
 
     /// The data of the server on `to`, if `from` can connect to it.
-    fn reach(&self, from: usize, to: usize) -> Option<&Disk> {
+    pub(super) fn reach(&self, from: usize, to: usize) -> Option<&Disk> {
         if to == self.hosts.len() {
             return self.outside.as_ref().filter(|_| !self.hosts[from].is_unplugged);
         }
@@ -186,7 +186,8 @@ impl World {
         let copies = host.quorum.copies as usize;
         process.waits = copies > 0 && (process.waits || reloads);
         let skipped = usize::from(self.mutant == Some(Mutant::RecordPromisesMore));
-        let can_write = !process.is_log_stuck && !disk.lacks_catalog;
+        let can_write =
+            !process.is_log_stuck && !disk.lacks_catalog && process.silent_since.is_none();
         if commits && can_write && process.waiting.len() < 8 {
             disk.append(Entry { timeline: disk.end().timeline, id });
             process.waiting.push(disk.log.len());
@@ -290,6 +291,9 @@ impl World {
             }
         }
         host.is_unusable = false;
+        if let Some(instance) = &mut host.instance {
+            instance.observed_end = None;
+        }
         Ok(())
     }
 }

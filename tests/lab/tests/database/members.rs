@@ -76,12 +76,18 @@ fn delay_a_standby(db: &Database) {
 fn with_slots(name: &str, version: u32) -> (Database, String) {
     let bin_dir = programs(version);
     let db = start(name, 2, &format!("bin_dir={bin_dir} {ALLOW_REPLICATION}"));
+    let refused = db.must_fail("node1", "database set pg slots=capture:test_decoding:postgres");
+    assert!(refused.contains("wal_level") && refused.contains("restored"), "{refused}");
+
     let declare =
         block(PAGE, "Permanent slots", 0).replace("pgoutput:app", "test_decoding:postgres");
     db.must_sh("node1", &declare);
 
     let primary = db.wait_redundant();
-    until_sql(&db, &primary, &slot_query("capture", "confirmed_flush_lsn is not null"), "t");
+    assert_eq!(
+        db.must_sql(&primary, &slot_query("capture", "confirmed_flush_lsn is not null")),
+        "t"
+    );
     for node in db.nodes() {
         until_sql(&db, node, &slot_query("replica", "slot_type"), "physical");
     }

@@ -49,6 +49,14 @@ fn a_database_follows_an_outside_primary_until_it_is_promoted() {
     assert!(db.status()["primary"].is_null());
     client_sql(&db, "host=10.77.0.100", "select 1").unwrap_err();
 
+    db.must_sql("node2", "select pg_wal_replay_pause()");
+    let bulk = "select pg_logical_emit_message(true, 'bulk', repeat('x', 1000000))";
+    client_sql(&db, &outside, bulk).unwrap();
+    db.until("the lag is shown", || db.instance("node2")["lag_bytes"].as_u64() > Some(1_000_000));
+    assert_mentions(&refusal(&db, "node1", "systole health"), &["behind the primary"]);
+    db.must_sql("node2", "select pg_wal_replay_resume()");
+    db.until("the lag has ended", || db.instance("node2")["lag_bytes"] == 0);
+
     // The loss of a member promotes no other.
     db.power_off("node1").unwrap();
     client_sql(&db, &outside, "insert into done values (-2)").unwrap();
@@ -71,10 +79,17 @@ fn a_database_follows_an_outside_primary_until_it_is_promoted() {
     assert_mentions(&refusal(&db, "node1", &promote), &["--accept-data-loss"]);
 
     client_sql(&db, &outside, "insert into done values (-3)").unwrap();
+    let ignore_new_connections =
+        "nft 'table inet silent { chain in { type filter hook input priority 0;
+        tcp dport 5432 tcp flags syn drop; }; }'";
+    db.must_sh(CLIENT, ignore_new_connections);
     as_postgres(&db, CLIENT, &format!("pg_ctl stop -D {DATA}"));
     db.until("no member streams", || {
         db.nodes().iter().all(|node| db.instance(node)["state"] != "streaming")
     });
+    assert_mentions(&refusal(&db, "node1", &promote), &["does not answer", "--position"]);
+
+    db.must_sh(CLIENT, "nft delete table inet silent");
     db.must_sh("node1", &promote);
 
     db.start_writers(1, Duration::from_millis(50)).unwrap();

@@ -147,6 +147,25 @@ fn a_server_that_rejects_all_connections_is_replaced_and_copied() {
 }
 
 #[test]
+fn a_primary_that_rejects_new_connections_serves_its_clients_during_maintenance() {
+    let db = start("db-rejects-unmanaged", 3, "");
+    let old = db.wait_redundant();
+    db.must_sh(&old, "crm_attribute --name maintenance-mode --update true");
+    db.settle();
+
+    db.must_sh(&old, &format!(": > {HOME}/data/global/pg_filenode.map"));
+    wait_for_report(&db, &old, "refuses new connections");
+    db.stays(Duration::from_secs(10), "it is not stopped", || {
+        !db.agent_log(&old).contains("stopping the server")
+    });
+    db.wait_for_writes();
+
+    let since = Instant::now();
+    db.must_sh(&old, "crm_attribute --name maintenance-mode --delete");
+    wait_for_successor(&db, &old, since);
+}
+
+#[test]
 fn stalled_replay_and_a_zeroed_certificate_are_repaired() {
     let db = start("db-replay", 3, "");
     let primary = db.wait_redundant();

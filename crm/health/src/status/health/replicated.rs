@@ -54,12 +54,14 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
             found.extend(service.lack_of_copies.clone());
         }
 
+        // It has no primary by intent, but its members can lag.
+        if service.mode == Mode::Following {
+            found.extend(service.problems.iter().cloned());
+            continue;
+        }
+
         // These states are intended, or already problems of the clone.
-        if service.mode == Mode::Following
-            || !clone.is_wanted()
-            || !clone.is_up()
-            || lacks_promoted(clone)
-        {
+        if !clone.is_wanted() || !clone.is_up() || lacks_promoted(clone) {
             continue;
         }
 
