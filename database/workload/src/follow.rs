@@ -183,6 +183,19 @@ impl Follow {
             });
 
         let former = database.reports.get(&record.primary);
+        // It reports a problem once it has been a standby for some seconds, so it has read its own WAL by then.
+        let was_killed = former.is_some_and(|report| {
+            is_ready(report)
+                && report.state == State::Detached
+                && report.problem.is_some()
+                && !report.details.ends_in_shutdown
+        });
+        if was_killed && !self.accepts_loss {
+            return Err(Cause::Failed.because(format!(
+                "the primary of {id} did not shut down cleanly: check that no standby at the other site hangs"
+            )));
+        }
+
         let final_report = former
             .filter(|report| report.state == State::Detached && report.details.ends_in_shutdown);
         if !are_all_ready || (final_report.is_none() && !self.accepts_loss) {

@@ -16,6 +16,7 @@ use crm_procedures::step::Cause;
 use crm_procedures::{Facts, Progress, edit, registry};
 use database_replication::{Outcome, Report, State, names};
 use database_workload::database::{Database, best_standby};
+use database_workload::follow::Follow;
 use database_workload::{DatabaseRestore, Selection, Settings, Switchover};
 use membership_base::Instant;
 
@@ -322,6 +323,30 @@ fn a_new_permanent_slot_is_awaited_and_undone_if_it_cannot_be_created() {
     let progress = dc.run(2);
     assert!(progress.summary.contains("no such database"), "{progress:?}");
     assert!(!configuration(&dc.facts).contains("value=\"capture:"));
+}
+
+#[test]
+fn a_swap_is_undone_as_soon_as_the_primary_is_known_to_have_been_killed() {
+    for is_clean in [false, true] {
+        let mut facts = with(&[]);
+        for node in ["a", "b", "c"] {
+            report(&mut facts, node).details.outside_standbys = Some(1);
+        }
+        let timeline = pg(&facts).record.unwrap().timeline;
+        let mut dc = Dc::begin(facts, Work::new(Follow::new("pg", "host=west", false)));
+        dc.run(2);
+
+        let mut former = report(&mut dc.facts, "a");
+        former.state = State::Detached;
+        former.is_promoted = false;
+        former.problem = Some("there is no primary".to_owned());
+        former.details.resigned_timeline = Some(timeline);
+        former.details.ends_in_shutdown = is_clean;
+        drop(former);
+
+        dc.run(2);
+        assert_eq!(configuration(&dc.facts).contains("value=\"host=west\""), is_clean);
+    }
 }
 
 #[test]
