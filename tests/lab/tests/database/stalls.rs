@@ -137,7 +137,7 @@ fn a_fault_on_all_nodes_leaves_the_choice_to_the_operator() {
 #[test]
 fn a_server_that_rejects_all_connections_is_replaced_and_copied() {
     let db = start("db-rejects", 3, "");
-    for damage in [": > global/pg_filenode.map", "find . -type f -delete"] {
+    for damage in [": > global/pg_filenode.map", "find . -ignore_readdir_race -type f -delete"] {
         let old = db.wait_redundant();
         let since = Instant::now();
         db.must_sh(&old, &format!("cd {HOME}/data; {damage}"));
