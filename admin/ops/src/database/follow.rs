@@ -51,7 +51,8 @@ pub fn follow(
     parameters::check(id, "follow", &source.conninfo)?;
     if snapshot.database.follows_outside {
         return Err(unsafe_refusal(format!(
-            "{id} is a follower already: change its source with 'systole database set {id} follow=...'"
+            "{id} is a follower already: change its source with 'systole database set {id} follow=...', or its \
+             password with 'systole secret set {id} follow_password'"
         )));
     }
 

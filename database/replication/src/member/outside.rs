@@ -82,8 +82,8 @@ impl Member {
                 Next::Steady
             }
             _ => Next::Wait(format!(
-                "it is not streaming from {OUTSIDE}: see its server log. If WAL that it needs is gone, run \
-                 '{rebuild}'"
+                "it is not streaming from {OUTSIDE}: see its server log. If its login fails, correct follow or the \
+                 secret follow_password. If WAL that it needs is gone, run '{rebuild}'"
             )),
         }
     }
