@@ -274,7 +274,8 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
         set("wal_retrieve_retry_interval", "500ms");
     }
     let syncs_slots = version >= 17 && state.is_logical;
-    if syncs_slots && state.upstream.is_some() {
+    let is_delayed = !state.is_primary && !state.delay.is_zero();
+    if syncs_slots && state.upstream.is_some() && !is_delayed {
         set("sync_replication_slots", "on");
         set("hot_standby_feedback", "on");
     }
@@ -295,6 +296,10 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
         set(name, "");
     }
     set("recovery_min_apply_delay", &state.delay.as_millis().to_string());
+    if is_delayed {
+        // Its feedback would stop VACUUM on the primary for the whole delay.
+        set("hot_standby_feedback", "off");
+    }
     set("synchronous_standby_names", &standby_names(&state.quorum));
     let (conninfo, own_slot) = state.upstream.clone().unwrap_or_default();
     set("primary_conninfo", &conninfo);

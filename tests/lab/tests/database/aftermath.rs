@@ -105,12 +105,13 @@ fn a_paused_delayed_standby_keeps_its_data_and_a_diverged_primary_is_copied_on_1
     let db = start_version("db-proof", 3, 18);
     db.must_sql("node1", "create table precious ()");
     db.until("the table is replicated", || has_table(&db, "node3", "precious"));
-    let limits = "wal_keep_size=16MB max_slot_wal_keep_size=32MB";
+    let limits = "wal_keep_size=16MB max_slot_wal_keep_size=32MB hot_standby_feedback=on";
     db.must_sh(
         "node1",
         &format!("systole database set pg delay=node3:1h durability=degrade {limits}"),
     );
     until_sql(&db, "node3", "show recovery_min_apply_delay", "1h");
+    assert_eq!(db.must_sql("node3", "show hot_standby_feedback"), "off");
     db.must_sql("node1", "drop table precious");
     db.must_sql("node3", "select pg_wal_replay_pause()");
 
