@@ -59,7 +59,7 @@ pub fn mounted_at(cib: &Doc, directory: &str) -> Option<Definition> {
     let is_there = |volume: &Definition| {
         resources::mount(cib, &volume.name).is_some_and(|(own, _)| own == directory)
     };
-    definition::all(cib).into_iter().find(is_there)
+    resources::definitions(cib).into_iter().find(is_there)
 }
 
 /// Whether a path is on a volume, and so on no single node.

@@ -3,6 +3,8 @@
 //! It only prepares the ground for DRBD's own agent. Two internal actions serve the volume workload: one reports the
 //! state of DRBD, and one runs a job. All decisions are in `volume/workload`.
 
+#![forbid(unsafe_code)]
+
 mod actions;
 mod acts;
 mod host;

@@ -234,12 +234,6 @@ pub fn exists(cib: &Doc, name: &str) -> bool {
     })
 }
 
-/// The definitions that can be read.
-pub fn all(cib: &Doc) -> Vec<Definition> {
-    let primitives = crate::resources::drbd_primitives(cib).into_iter();
-    primitives.filter_map(|(_, name)| Definition::of(cib, name).ok()).collect()
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;

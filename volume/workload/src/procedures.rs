@@ -21,8 +21,9 @@ pub use self::delete::Delete;
 pub use self::replace::{Replace, Replacement};
 pub use self::resize::Resize;
 use crate::copies::Copies;
-use crate::definition::{self, Definition, drbd_id};
+use crate::definition::{Definition, drbd_id};
 use crate::job::{self, Findings, Job, Signature};
+use crate::resources;
 
 /// The time for a job, or for the cluster's actions. It covers a reboot of a node.
 const STEP_S: u64 = 900;
@@ -146,7 +147,7 @@ fn owner_of(cib: &Doc, signatures: &[Signature]) -> Option<String> {
     let has_it = |volume: &Definition| {
         volume.disks.iter().any(|disk| signatures.contains(&Signature::drbd(disk.mark)))
     };
-    definition::all(cib).into_iter().find(has_it).map(|volume| volume.name)
+    resources::definitions(cib).into_iter().find(has_it).map(|volume| volume.name)
 }
 
 fn find(seen: &Observation<'_>, name: &str) -> Result<Definition, Failure> {

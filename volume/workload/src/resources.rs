@@ -64,6 +64,14 @@ pub fn drbd_primitives(cib: &Doc) -> Vec<(&str, &str)> {
     ids.filter_map(|id| Some((id, edit::parameter(cib, id, "drbd_resource")?))).collect()
 }
 
+/// The definitions that can be read.
+pub fn definitions(cib: &Doc) -> Vec<Definition> {
+    drbd_primitives(cib)
+        .into_iter()
+        .filter_map(|(_, name)| Definition::of(cib, name).ok())
+        .collect()
+}
+
 fn is_promotable(clone: Node<'_>) -> bool {
     let mut pairs = clone.children_named("meta_attributes").flat_map(Node::children);
     let says_so = |pair: Node<'_>| {

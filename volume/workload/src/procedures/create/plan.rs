@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::staging_id;
 use crate::definition::{
-    self, Definition, FileSystem, check_name, check_path, check_word, disk_id, drbd_id,
+    Definition, FileSystem, check_name, check_path, check_word, disk_id, drbd_id,
 };
 use crate::job::{Backing, Findings, Inspection, Job, Role, Target};
 use crate::procedures::{Jobs, ensure_managed, unavailable};
@@ -114,7 +114,7 @@ impl Order {
             return Err(format!("DRBD has a resource named {name} already: choose another name"));
         }
 
-        for other in definition::all(cib) {
+        for other in resources::definitions(cib) {
             let Some((directory, _)) = resources::mount(cib, &other.name) else { continue };
             if Path::new(directory).starts_with(&self.directory)
                 || Path::new(&self.directory).starts_with(directory)
@@ -207,7 +207,7 @@ impl Order {
         chosen: [&(&Candidate, Findings); 2],
     ) -> Result<Plan, Failure> {
         let found = chosen.map(|(_, findings)| findings);
-        let others = definition::all(&seen.facts.cib);
+        let others = resources::definitions(&seen.facts.cib);
         let minor = MINORS.into_iter().find(|minor| {
             found.iter().all(|one| !one.minors.contains(minor))
                 && others.iter().all(|one| one.minor != *minor)
