@@ -13,6 +13,7 @@ use volume_workload::job::{Host, check_identity, staging_directory};
 use volume_workload::report::{Link, Report};
 
 use crate::host::{self, ThisHost};
+use crate::module;
 use crate::programs::run;
 
 const FILE_MAX: u64 = 64 << 10;
@@ -32,7 +33,7 @@ fn marker(context: &Context, name: &str) -> PathBuf {
 }
 
 fn config_text(context: &Context, volume: &Definition) -> Result<String, Failure> {
-    drbd_config::text(volume, context.required(SECRET)?, host::is_drbd_9())
+    drbd_config::text(volume, context.required(SECRET)?, module::is_drbd_9())
         .map_err(|reason| Failure::new(ExitCode::Configured, reason))
 }
 
@@ -68,7 +69,7 @@ pub(crate) fn validate(context: &Context) -> Result<(), Failure> {
 pub(crate) fn start(context: &Context) -> Result<(), Failure> {
     validate(context)?;
     let volume = definition(context)?;
-    if !host::load_module() {
+    if !module::load() {
         let reason = "The kernel module drbd cannot be loaded; install a kernel that has it";
         return Err(Failure::new(ExitCode::NotInstalled, reason));
     }

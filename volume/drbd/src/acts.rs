@@ -7,7 +7,7 @@ use common_fs::durable;
 use volume_workload::definition::FileSystem;
 use volume_workload::job::Act;
 
-use crate::host;
+use crate::module;
 use crate::programs::{run, run_in};
 
 /// Where DRBD notes the size of each minor's disk.
@@ -31,7 +31,7 @@ pub(crate) fn perform(act: Act<'_>) -> Result<(), String> {
             run("wipefs", &["--all", "--force", device]).and_then(|_| sync(device))
         }
         Act::CreateMetadata { minor, device } => {
-            let peers: &[&str] = if host::is_drbd_9() { &["1"] } else { &[] };
+            let peers: &[&str] = if module::is_drbd_9() { &["1"] } else { &[] };
             drbdmeta(minor, device, &[&["create-md"], peers].concat())
         }
         Act::Mark { minor, device, mark } => {
@@ -80,7 +80,7 @@ fn drbdadm(arguments: &[&str]) -> Result<(), String> {
 
 /// `drbdadm create-md` would need the configuration file, and would report the use to DRBD's makers.
 fn drbdmeta(minor: u32, device: &str, command: &[&str]) -> Result<(), String> {
-    let format = if host::is_drbd_9() { "v09" } else { "v08" };
+    let format = if module::is_drbd_9() { "v09" } else { "v08" };
     run(
         "drbdmeta",
         &[&["--force", &minor.to_string(), format, device, "internal"], command].concat(),

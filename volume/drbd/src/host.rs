@@ -11,24 +11,14 @@ use volume_workload::job::{Act, Device, Directory, Group, Host, Survey};
 use volume_workload::report::{State, read_events};
 
 use crate::programs::{self, run};
-use crate::{acts, listings};
+use crate::{acts, listings, module};
 
-/// It exists while the module is loaded, and begins with its version.
-const STATUS: &str = "/proc/drbd";
 const TABLE_MAX: u64 = 16 << 20;
 
 pub(crate) struct ThisHost;
 
 pub(crate) fn name() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-pub(crate) fn load_module() -> bool {
-    Path::new(STATUS).exists() || (run("modprobe", &["drbd"]).is_ok() && Path::new(STATUS).exists())
-}
-
-pub(crate) fn is_drbd_9() -> bool {
-    table(STATUS).is_ok_and(|text| text.starts_with("version: 9"))
 }
 
 fn table(path: &str) -> Result<String, String> {
@@ -38,7 +28,7 @@ fn table(path: &str) -> Result<String, String> {
 
 pub(crate) fn drbd_states() -> Result<BTreeMap<String, State>, String> {
     // Without the module nothing runs, and drbdsetup would load it.
-    if !Path::new(STATUS).exists() {
+    if !module::is_loaded() {
         return Ok(BTreeMap::new());
     }
     read_events(&run("drbdsetup", &["events2", "all", "--now", "--statistics"])?)
@@ -70,7 +60,7 @@ fn stable_path(path: &str) -> String {
 impl Host for ThisHost {
     fn survey(&mut self) -> Result<Survey, String> {
         let mut survey =
-            Survey { host_name: name(), has_module: load_module(), ..Survey::default() };
+            Survey { host_name: name(), has_module: module::load(), ..Survey::default() };
         if !survey.has_module {
             return Ok(survey);
         }

@@ -10,6 +10,7 @@ mod acts;
 mod host;
 mod listings;
 mod metadata;
+mod module;
 mod programs;
 
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};

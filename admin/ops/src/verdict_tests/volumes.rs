@@ -111,6 +111,6 @@ fn a_split_brain_is_critical() {
 #[test]
 fn a_withheld_report_is_not_replaced_by_the_peers() {
     let state = with_reports(&[("n1", Report::State(in_sync(true))), ("n2", Report::Unknown)]);
-    assert_eq!(found(&state), ["resource-unchecked drbd n2"]);
+    assert_eq!(found(&state), ["resource-unchecked drbd n2", "no-successor drbd"]);
     assert!(!is_ready(&state) && !allows_standby(&state, "n1"));
 }
