@@ -34,10 +34,10 @@ fn journal_entries_are_found_by_their_fields() {
     assert!(found("SYSTOLE_SUBSYSTEM=ring").contains("MESSAGE"));
 
     let page = include_str!("../../../manual/src/troubleshooting.md");
-    let said = cluster.follow("node1", &commands(page, 2).replace("web", "plain"));
+    let said = cluster.follow("node1", &commands(page, 1).replace("web", "plain"));
     assert!(said.contains("plain_start"), "{said}");
     // `doctor` may warn about the clock.
-    let look = commands(page, 11).replace("systole doctor", "systole doctor || test $? = 190");
+    let look = commands(page, 10).replace("systole doctor", "systole doctor || test $? = 190");
     cluster.follow("node1", &look);
-    cluster.follow("node1", &commands(page, 12));
+    cluster.follow("node1", &commands(page, 11));
 }

@@ -78,18 +78,19 @@ fn look_around(cluster: &Cluster) {
     let follow = |page: &str, numbers: &[usize]| {
         for number in numbers {
             let block = commands(page, *number).replace("web", "database");
-            // The audit passes with warnings for nodes that only have a BMC.
-            let accepted = |line: &str| match line.contains("stonith audit") {
-                true => format!("{line} || test $? = 190\n"),
-                false => format!("{line}\n"),
-            };
+            // These pass with warnings for nodes that only have a BMC.
+            let accepted =
+                |line: &str| match line.contains("stonith audit") || line == "systole check" {
+                    true => format!("{line} || test $? = 190\n"),
+                    false => format!("{line}\n"),
+                };
             let block: String = block.lines().map(accepted).collect();
             cluster.follow("node1", &format!("cd /run\n{block}"));
         }
     };
     let trouble = include_str!("../../../manual/src/troubleshooting.md");
     follow(include_str!("../../../manual/src/two-nodes.md"), &[0]);
-    follow(trouble, &[0, 1, 3, 4, 6, 8, 9]);
+    follow(trouble, &[0, 2, 3, 5, 7, 8]);
     cluster.sh("node1", &format!("cp {CONF} /run")).unwrap();
     // The other blocks need Pacemaker.
     follow(include_str!("../../../manual/src/moving.md"), &[2, 4]);
@@ -102,7 +103,7 @@ fn look_around(cluster: &Cluster) {
     });
     let past = past.unwrap();
     let (id, dc) = (past["id"].as_str().unwrap(), past["dc"].as_str().unwrap());
-    let replay = commands(trouble, 5).replace("web", "database").replace("ID", id);
+    let replay = commands(trouble, 4).replace("web", "database").replace("ID", id);
     assert!(cluster.follow(dc, &replay).contains("The plan is identical"));
 }
 
