@@ -119,9 +119,8 @@ impl Trial {
         }
 
         let state = self.state()?;
-        let results = registry::all(workloads_list::ALL, &state.cib, state.now).into_iter();
-        let result =
-            results.filter(|result| id.as_ref().is_none_or(|id| result.id == *id)).next_back();
+        let mut results = registry::all(workloads_list::ALL, &state.cib, state.now).into_iter();
+        let result = results.rfind(|result| id.as_ref().is_none_or(|id| result.id == *id));
         self.world.trace(|| format!("the result: {:?}", result.as_ref().map(Progress::line)));
         result
     }
