@@ -46,7 +46,7 @@ pub(crate) fn perform(act: Act<'_>) -> Result<(), String> {
             drbdadm(&["new-current-uuid", "--clear-bitmap", &format!("{name}/0")])
         }
         // The new space holds nothing yet, so it needs no sync.
-        Act::GrowDrbd { name } => drbdadm(&["resize", "--assume-clean", name]),
+        Act::GrowDrbd { name } => drbdadm(&["--", "--assume-clean", "resize", name]),
 
         Act::MakeFileSystem { device, kind, bytes } => make_file_system(device, kind, bytes),
         Act::GrowFileSystem { device, directory, kind, bytes } => {
