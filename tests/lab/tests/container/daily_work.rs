@@ -102,14 +102,14 @@ fn a_one_off_container_outlasts_neither_its_storage_nor_its_daemon() {
     const FILE: &str = "services:
   db: {image: 'REGISTRY/postgres:17', volumes: ['data:/var/lib/postgresql/data'], stop_grace_period: 1s}
 volumes:
-  data: {x-systole: {storage: disk, path: /srv/data}}
+  data: {x-systole: {storage: store, path: /srv/data}}
 ";
     let shop = Shop::start_on(Cluster::lab("one-off", 2), Runtime::Podman).unwrap();
     shop.write("node1", "compose.yaml", &FILE.replace("REGISTRY", Shop::REGISTRY)).unwrap();
     shop.follow(
         "node1",
-        "systole resource create disk ocf:systole:dummy meta resource-stickiness=100
-        systole resource move disk node2 --wait=60
+        "systole resource create store ocf:systole:dummy meta resource-stickiness=100
+        systole resource move store node2 --wait=60
         systole app deploy compose.yaml --yes --healthy-time 1s",
     );
     let is_running = || shop.sh("node2", "pgrep -xf 'sleep 987'").is_ok();
@@ -123,11 +123,11 @@ volumes:
     };
 
     begin();
-    shop.must("node1", "resource disable disk --wait=120");
+    shop.must("node1", "resource disable store --wait=120");
     assert!(!is_running());
-    assert!(result().contains("killed, because disk was stopped"), "{}", result());
+    assert!(result().contains("killed, because store was stopped"), "{}", result());
 
-    shop.must("node1", "resource enable disk --wait=120");
+    shop.must("node1", "resource enable store --wait=120");
     begin();
     shop.kill_daemon("node2");
     shop.start_daemon("node2");
