@@ -109,17 +109,17 @@ volumes:
     shop.follow(
         "node1",
         "systole resource create store ocf:systole:dummy meta resource-stickiness=100
-        systole resource move store node2 --wait=60
-        systole app deploy compose.yaml --yes --healthy-time 1s",
+        systole resource move store node2 --wait=60",
     );
+    shop.run("node1", "systole app deploy compose.yaml --yes --healthy-time 1s").unwrap();
     let is_running = || shop.sh("node2", "pgrep -xf 'sleep 987'").is_ok();
     let begin = || {
-        shop.follow("node1", "(systole app run shop db sleep 987 >result 2>&1; echo ended >>result) >/dev/null 2>&1 &");
+        shop.follow("node1", "(systole app run shop db sleep 987 >/run/result 2>&1; echo ended >>/run/result) >/dev/null 2>&1 &");
         shop.wait("the command runs", is_running);
     };
     let result = || {
-        shop.wait("the client ends", || shop.sh("node1", "grep -x ended result").is_ok());
-        shop.follow("node1", "cat result")
+        shop.wait("the client ends", || shop.sh("node1", "grep -x ended /run/result").is_ok());
+        shop.follow("node1", "cat /run/result")
     };
 
     begin();
