@@ -114,7 +114,7 @@ volumes:
     shop.run("node1", "systole app deploy compose.yaml --yes --healthy-time 1s").unwrap();
     let is_running = || shop.sh("node2", "pgrep -xf 'sleep 987'").is_ok();
     let begin = || {
-        shop.follow("node1", "(systole app run shop db sleep 987 >/run/result 2>&1; echo ended >>/run/result) >/dev/null 2>&1 &");
+        shop.follow("node1", "(systole app run shop db sleep 987 >/run/result 2>&1 || true; echo ended >>/run/result) >/dev/null 2>&1 &");
         shop.wait("the command runs", is_running);
     };
     let result = || {
