@@ -334,7 +334,9 @@ mod tests {
         ];
         for case in cases {
             let mut bench = Bench::default();
-            case.into_iter().for_each(|(action, code)| bench.end(action, code));
+            for (action, code) in case {
+                bench.end(action, code);
+            }
             assert_eq!(bench.run(Situation::Down), None, "{case:?}");
         }
     }

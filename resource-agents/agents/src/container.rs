@@ -135,8 +135,9 @@ fn record_exit(config: &Config, state: &State) {
     record_completion(config, state);
 
     let has_failed = matches!(state, State::Ended { exit_code, .. } if *exit_code != 0);
-    if let Some(exits) =
-        config.exits.as_ref().filter(|_| has_failed && !is_completion_recorded(config))
+    if has_failed
+        && let Some(exits) = &config.exits
+        && !is_completion_recorded(config)
         && let Err(failure) = exits.note_failure()
     {
         eprintln!("WARNING: {}", failure.reason.unwrap_or_default());

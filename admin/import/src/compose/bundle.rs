@@ -114,8 +114,11 @@ fn parameters(project: &Project<'_>, service: &Service) -> anyhow::Result<Parame
         all.push((VOLUMES, serde_json::to_string(&service.volumes)?));
     }
     all.extend((service.pull == Pull::Never).then(|| ("allow_pull", "false".to_owned())));
-    let restart_limit = service.restart_limit.filter(|_| service.ending != Ending::Job);
-    all.extend(restart_limit.map(|count| (RESTART_LIMIT, count.to_string())));
+    if service.ending != Ending::Job
+        && let Some(count) = service.restart_limit
+    {
+        all.push((RESTART_LIMIT, count.to_string()));
+    }
     all.extend(service.grace_period_s.map(|seconds| (STOP_TIMEOUT, seconds.to_string())));
 
     if let Some(address) = &extension.address {

@@ -19,7 +19,8 @@ use crate::disruption::DisruptionPolicy;
 use crate::procedure::{self, Follower};
 use crate::{Cluster, ErrorKind, facts, random, resource};
 
-/// How long the command follows a copy of existing data, which reports no progress.
+/// How long the command follows a copy of existing data, which reports no progress. This is the procedure's own
+/// limit for that step.
 const COPY_TIME: Duration = Duration::from_secs(86_400);
 
 /// A volume to create.

@@ -140,9 +140,10 @@ impl Pins {
     /// that a rollback returns to it.
     pub(super) fn commit(&self, cib: &mut Doc, history: &mut History, seen: &Observation<'_>) {
         for (id, ImageVolumes { paths, must_stay }) in &self.0 {
-            let Some(instance) = seen.instances_of(id).next().filter(|_| !paths.is_empty()) else {
+            if paths.is_empty() {
                 continue;
-            };
+            }
+            let Some(instance) = seen.instances_of(id).next() else { continue };
             if *must_stay {
                 image_volumes::pin(cib, id, &instance.node);
             }

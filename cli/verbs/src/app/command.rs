@@ -26,7 +26,8 @@ pub(crate) struct Options {
     timeout: String,
 }
 
-/// How long a program before this one in a pipeline has to write its first byte.
+/// How long a program before this one in a pipeline has to write its first byte. Every call with an idle
+/// pipe, as over ssh, waits this long, so it is short, and a slower program goes unnoticed.
 const INPUT_WAIT_MS: u16 = 300;
 
 /// Whether a file or a pipe offers data, such as a dump that the user means to restore.

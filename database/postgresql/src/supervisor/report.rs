@@ -42,7 +42,7 @@ impl Supervisor {
             started_ms: postmaster.map_or(0, |server| server.started_ms),
             upstream: self.upstream.clone(),
             replay_lag: self.observer.replay_lag.clone(),
-            upstream_lag: self.observer.upstream_lag.filter(|_| state == State::Streaming),
+            upstream_lag: if state == State::Streaming { self.observer.upstream_lag } else { None },
             is_replay_paused: self.observer.is_replay_paused,
             is_storage_stalled: self.watchdog.storage_stall().is_some(),
             has_kept_commits: self.member.progress().is_kept,

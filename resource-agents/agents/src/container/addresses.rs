@@ -57,9 +57,11 @@ impl Leases {
 
     /// The options of `run` and `network connect` that ask for the addresses in a network.
     pub(super) fn options(&self, network: &Network) -> Vec<String> {
-        let Some(lease) = self.0.get(&network.name).filter(|_| network.addresses.is_empty()) else {
+        if !network.addresses.is_empty() {
             return Vec::new();
-        };
+        }
+        let Some(lease) = self.0.get(&network.name) else { return Vec::new() };
+
         let all = [("ip", &lease.ipv4), ("ip6", &lease.ipv6), ("mac-address", &lease.hardware)];
         let known = all.into_iter().filter(|(_, address)| !address.is_empty());
         known.map(|(option, address)| format!("--{option}={address}")).collect()

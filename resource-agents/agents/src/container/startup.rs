@@ -80,7 +80,9 @@ pub(super) fn wait_until_healthy(
             }
             _ => check_inside(config)?,
         };
-        if let Some(health) = config.health.as_ref().filter(|_| verdict.is_ok()) {
+        if verdict.is_ok()
+            && let Some(health) = &config.health
+        {
             let left = deadline.left() + REPORT_TIME / 3;
             verdict = health
                 .check(config, pid, health.timeout.min(left))?

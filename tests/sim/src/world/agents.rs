@@ -71,7 +71,9 @@ impl World {
         if self.run_recorder((id, incarnation), run, operation) {
             return;
         }
-        if let Some(calls) = self.volume_calls.as_mut().filter(|_| volumes::is_own(operation)) {
+        if volumes::is_own(operation)
+            && let Some(calls) = &mut self.volume_calls
+        {
             let began_ms = self.now.as_millis();
             let due_ms =
                 began_ms + self.rng.below(if operation.action == "job" { 2000 } else { 300 });

@@ -380,7 +380,9 @@ impl Trial {
 
         self.world.strike(&Fault::PowerOff(self.nodes()));
         self.run_for(400);
-        self.drbd.media.values_mut().for_each(|medium| medium.has_failed = false);
+        for medium in self.drbd.media.values_mut() {
+            medium.has_failed = false;
+        }
         self.is_link_cut = true;
         self.world.strike(&Fault::PowerOn(self.nodes()));
         self.run_for(20_000);

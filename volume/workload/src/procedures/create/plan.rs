@@ -181,8 +181,14 @@ impl Order {
         let mut lacks_needed = false;
 
         for (index, (node, job)) in self.inspections().into_iter().enumerate() {
-            let absence = unavailable(seen, node).filter(|_| !self.needs(index));
-            match absence.map(Err).or_else(|| jobs.findings(seen, node, &job)) {
+            if !self.needs(index)
+                && let Some(absence) = unavailable(seen, node)
+            {
+                problems.push(absence);
+                continue;
+            }
+
+            match jobs.findings(seen, node, &job) {
                 None => return Ok(None),
                 Some(Ok(findings)) => suitable.push((&self.candidates[index], findings)),
                 Some(Err(problem)) => {
