@@ -142,6 +142,15 @@ impl Archive {
                 answer.map(|answer| answer.command).unwrap_or_default(),
             );
         }
+        if self.decision.switches_segment
+            && let Some(sql) = instance.sql
+        {
+            // An empty segment would not be completed.
+            sql.query(
+                "select pg_logical_emit_message(false, 'systole', ''), pg_switch_wal()",
+                QUERY_TIME,
+            )?;
+        }
         Ok(())
     }
 

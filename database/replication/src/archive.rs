@@ -12,6 +12,7 @@
 
 pub mod histories;
 mod ledger;
+mod placeholders;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Report, Role, Server, Shared, State, election};
 pub use ledger::{Ledger, Segment, timeline_of};
+use placeholders::Refusals;
 
 /// How long a new primary waits for its predecessor, which knows best what is pending.
 const TAKE_OVER_AFTER: Duration = Duration::from_secs(10);
@@ -33,6 +35,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(3);
 const PROBLEM_AFTER: Duration = Duration::from_secs(5);
 /// A backlog that makes no progress for this long is reported, even without a failure.
 const STALLED_AFTER: Duration = Duration::from_secs(20);
+/// The same for a placeholder, whose failures are examined first. That takes a takeover and three attempts.
+const PLACEHOLDER_STALLED_AFTER: Duration = Duration::from_secs(60);
 /// How long one file may delay a shutdown.
 const SHUTDOWN_DELAY_MAX: Duration = Duration::from_secs(10);
 /// The first timeout of the command. It grows with each failure, in case the archive is only slow.
@@ -143,6 +147,8 @@ pub struct Decision {
     pub needs: Option<u64>,
     /// Kill the server's own command, which blocks its shutdown.
     pub interrupts_server: bool,
+    /// Complete the current segment, so that the server shows whether the archive accepts files.
+    pub switches_segment: bool,
 }
 
 /// Measures how long the same file has been the first of a queue.
@@ -175,6 +181,9 @@ pub struct Archiver {
     files_after: Duration,
     server_head: Head,
     backlog_head: Head,
+    /// The file of a failure that the next step has yet to examine.
+    unexamined: Option<String>,
+    refusals: Refusals,
 }
 
 impl Archiver {
@@ -206,6 +215,7 @@ impl Archiver {
 
         self.error = Some(error);
         if let Some(Task::Archive(name, _)) = task {
+            self.unexamined = Some(name.clone());
             self.failed_at = name;
             self.failures = self.failures.saturating_add(1);
             self.command_after = now + RETRY_AFTER;
@@ -267,13 +277,33 @@ impl Archiver {
             backlog.extend(self.inherited(view));
             decision.problems.extend(self.gap_problem(view));
         }
-        decision.problems.extend(self.backlog_problem(view.now, &backlog));
+        decision.problems.extend(self.backlog_problem(view, &backlog));
+        decision.switches_segment = self.examine_failure(view);
 
         if self.running.is_none() {
             self.running = self.next_task(view, settings, &backlog);
             decision.task = self.running.clone();
         }
         decision
+    }
+
+    /// Counts the last failure if it was at a placeholder. Returns [`Decision::switches_segment`].
+    fn examine_failure(&mut self, view: &View<'_>) -> bool {
+        let placeholders = self.placeholders(view);
+        self.refusals.retain(&placeholders);
+
+        let Some(name) = self.unexamined.take() else { return false };
+        let Some(timeline) = self.memory.leads else { return false };
+        placeholders.contains(&name) && self.refusals.note(&name, view.next_to_archive(timeline))
+    }
+
+    /// The names of the history files that this member has to supply, as the primary.
+    fn placeholders(&self, view: &View<'_>) -> Vec<String> {
+        if !view.is_primary() {
+            return Vec::new();
+        }
+        let skipped = self.skipped_histories(view);
+        skipped.iter().map(|history| history.name(view.segment_bytes)).collect()
     }
 
     /// An entry allows every member to discard the file, so each needs evidence that it was archived.
@@ -361,14 +391,17 @@ impl Archiver {
         let ends = primary.history.ancestors().iter().copied().chain(primary.position);
         let timelines: Vec<u32> = ends.map(|end| end.timeline).collect();
 
-        // No restore begins on a timeline that was not archived.
+        // No restore passes between two timelines that were not archived. Another site may have archived the first.
         let ledger = &self.memory.ledger;
+        let is_archived =
+            |pair: &&[u32]| pair.iter().any(|timeline| ledger.has_timeline(*timeline));
         let mut skipped = Vec::new();
-        for pair in timelines.windows(2).filter(|pair| ledger.has_timeline(pair[0])) {
+        for pair in timelines.windows(2).filter(is_archived) {
             let numbers = (pair[0].saturating_add(1)..pair[1]).take(SKIPPED_MAX);
             skipped.extend(numbers.map(|timeline| Segment { timeline, number: 0 }));
         }
-        skipped.retain(|history| !ledger.contains(*history));
+        skipped
+            .retain(|history| ledger.has_room_for(history.timeline) && !ledger.contains(*history));
         skipped
     }
 
@@ -400,15 +433,17 @@ impl Archiver {
         Some(Problem::Gap { first, last })
     }
 
-    fn backlog_problem(&mut self, now: Duration, backlog: &BTreeSet<String>) -> Option<Problem> {
-        let stalled = self.backlog_head.age(now, backlog.first());
+    fn backlog_problem(&mut self, view: &View<'_>, backlog: &BTreeSet<String>) -> Option<Problem> {
+        let stalled = self.backlog_head.age(view.now, backlog.first());
         let Some(first) = backlog.first() else {
             self.error = None;
             self.failures = 0;
             return None;
         };
 
-        if !is_overdue(stalled, self.error.is_some()) {
+        let is_examined =
+            self.placeholders(view).contains(first) && stalled < PLACEHOLDER_STALLED_AFTER;
+        if is_examined || !is_overdue(stalled, self.error.is_some()) {
             return None;
         }
         Some(Problem::Backlog { first: first.clone(), error: self.error.clone() })
@@ -447,7 +482,9 @@ impl Archiver {
         // Only the server can use an archive library.
         if !settings.has_command {
             let server_archives = view.is_primary() || settings.mode == Mode::Always;
-            if server_archives && may_change_files {
+            // Its next failure has to be at this file, if that is to count as a refusal.
+            let is_premature = settings.is_failing && self.placeholders(view).contains(&name);
+            if server_archives && may_change_files && !is_premature {
                 return Some(Task::HandOver(name));
             }
             return None;
@@ -483,7 +520,7 @@ impl Archiver {
     }
 
     fn file_task(
-        &self,
+        &mut self,
         view: &View<'_>,
         settings: Settings,
         backlog: &BTreeSet<String>,
@@ -497,17 +534,33 @@ impl Archiver {
             return Some(Task::Discard(name.clone()));
         }
 
-        if view.is_primary() && settings.mode == Mode::AsPrimary {
-            let skipped = self.skipped_histories(view);
-            let mut names = skipped.iter().map(|history| history.name(view.segment_bytes));
-            if let Some(name) = names.find(|name| !self.pending.contains(name)) {
-                return Some(Task::SaveSkipped(name));
-            }
+        if settings.mode == Mode::AsPrimary
+            && let Some(task) = self.placeholder_task(view, settings)
+        {
+            return Some(task);
         }
 
         // A standby archives in place while that works, but must not retain all new log for long.
         if view.is_primary() || self.failures > 0 || !settings.has_command {
             return backlog.difference(&view.files.saved).next().cloned().map(Task::Save);
+        }
+        None
+    }
+
+    fn placeholder_task(&mut self, view: &View<'_>, settings: Settings) -> Option<Task> {
+        for name in self.placeholders(view) {
+            if !self.pending.contains(&name) {
+                return Some(Task::SaveSkipped(name));
+            }
+            if self.refusals.is_archived(&name) {
+                return Some(Task::Discard(name));
+            }
+
+            // The server would retry it for ever, and archive nothing else.
+            if settings.is_failing && view.files.ready.contains(&name) {
+                self.unexamined = Some(name.clone());
+                return Some(Task::Save(name));
+            }
         }
         None
     }

@@ -104,6 +104,11 @@ impl Ledger {
         self.0.contains_key(&timeline)
     }
 
+    /// Whether an entry of this timeline would be kept.
+    pub(super) fn has_room_for(&self, timeline: u32) -> bool {
+        self.0.len() < TIMELINES_MAX || self.0.keys().any(|known| *known <= timeline)
+    }
+
     pub(super) fn contains(&self, segment: Segment) -> bool {
         let mut ranges = self.0.get(&segment.timeline).into_iter().flatten();
         ranges.any(|range| range.contains(&segment.number))

@@ -29,6 +29,10 @@ struct World {
     duplicates: u32,
     /// The timeline of a promotion that has failed.
     skipped: Option<u32>,
+    /// The server's archiver has failed at a duplicate.
+    is_refused: bool,
+    /// The segments that the primary has completed on request.
+    switches: u64,
 }
 
 impl World {
@@ -108,7 +112,7 @@ impl World {
             settings: Some(Settings {
                 mode: Mode::AsPrimary,
                 has_command: !self.has_library,
-                is_failing: self.is_broken,
+                is_failing: self.is_broken || (is_primary && self.is_refused),
             }),
             files: &node.files,
             segment_bytes: BYTES,
@@ -117,9 +121,19 @@ impl World {
         own.archive = node.archiver.progress();
         self.shared.reports.insert(name.to_owned(), Report::decode(&own.encode()).unwrap());
 
-        let Listing { ready, saved, .. } = &mut node.files;
-        if is_primary && !self.is_broken {
-            self.archive.append(ready);
+        let Listing { ready, saved, done, .. } = &mut node.files;
+        if is_primary && !self.is_broken && !ready.is_empty() {
+            self.is_refused = !ready.is_disjoint(&self.archive);
+            if !self.is_refused {
+                done.extend(ready.iter().cloned());
+                self.archive.append(ready);
+            }
+        }
+        if node.last.switches_segment {
+            ready.insert(
+                Segment { timeline: record.timeline, number: 5 + self.switches }.name(BYTES),
+            );
+            self.switches += 1;
         }
         let mut result = Ok(());
         match node.last.task.clone() {
@@ -277,5 +291,40 @@ fn a_skipped_timeline_gets_a_history_file_once() {
 
         world.run(&["a", "b"]);
         world.assert_complete();
+    }
+}
+
+/// `b` leads timeline 3, and the failed promotion to 2 has archived its history file.
+fn with_real_history(has_library: bool) -> World {
+    let mut world = World { has_library, skipped: Some(2), ..World::after_failover(1..6) };
+    world.archive.insert("00000002.history".to_owned());
+    world.promote("b", 3);
+
+    let files = &mut world.nodes.get_mut("b").unwrap().files;
+    files.present.insert(Segment { timeline: 3, number: 5 }.name(BYTES));
+    world
+}
+
+#[test]
+fn a_placeholder_is_given_up_if_the_archive_refuses_only_that() {
+    for has_library in [false, true] {
+        let mut world = with_real_history(has_library);
+        world.run(&["b"]);
+        world.run(&["a", "b"]);
+
+        assert_eq!(world.switches, 2);
+        world.archive.retain(|name| timeline_of(name) == Some(1));
+        world.assert_complete();
+    }
+}
+
+#[test]
+fn a_placeholder_is_kept_while_the_archive_refuses_everything() {
+    for has_library in [false, true] {
+        let mut world = World { is_broken: true, ..with_real_history(has_library) };
+        world.run(&["b"]);
+
+        assert!(world.nodes["b"].files.saved.contains("00000002.history"));
+        assert!(world.switches <= 1 && !world.problems("b").is_empty());
     }
 }

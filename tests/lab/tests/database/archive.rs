@@ -2,7 +2,7 @@
 
 use tests_lab::Database;
 
-use super::{bring_back, lose, on_all, problem, start};
+use super::{as_postgres, bring_back, lose, on_all, problem, start};
 
 const ARCHIVE: &str = "/var/lib/postgresql/archive";
 
@@ -99,4 +99,35 @@ fn a_hanging_command_neither_blocks_a_switchover_nor_leaves_a_gap() {
 
     db.wait_redundant();
     repair(&db, &old, &pending);
+}
+
+/// A promotion that failed has archived its history file, of which the target keeps a placeholder.
+#[test]
+fn a_placeholder_that_the_archive_refuses_is_no_gap() {
+    let db = start("db-collision", 2, "");
+    let archive = tempfile::tempdir().unwrap();
+    let path = archive.path().display();
+    db.must_sh("node1", &format!("chmod 777 {path}"));
+    let command = format!("test ! -f {path}/%f && cp %p {path}/%f");
+    db.must_sh(
+        "node1",
+        &format!("systole database set pg archive_mode=on 'archive_command={command}'"),
+    );
+    let old = db.wait_redundant();
+
+    let timeline =
+        db.must_sql(&old, "checkpoint; select timeline_id + 1 from pg_control_checkpoint()");
+    let skipped = format!("{:08X}.history", timeline.parse::<u32>().unwrap());
+    std::fs::write(archive.path().join(&skipped), "real").unwrap();
+    let target = db.another(&[&old]);
+    as_postgres(&db, target, &format!("echo '# unused' >{}/data/pg_wal/{skipped}", Database::HOME));
+    db.must(&old, "database switchover pg");
+
+    let is_pending = format!("ls {}/unarchived/*/{skipped}", Database::HOME);
+    db.until("the placeholder is pending", || db.run(target, &is_pending).is_ok());
+    db.until("it is given up", || {
+        assert!(!problem(&db, target).contains("gap"), "{}", db.logs());
+        db.run(target, &is_pending).is_err()
+    });
+    assert_eq!(std::fs::read_to_string(archive.path().join(&skipped)).unwrap(), "real");
 }
