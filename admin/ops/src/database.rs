@@ -38,8 +38,8 @@ pub use database_replication::State as Activity;
 pub use database_workload::Selection;
 pub use follow::{Source, follow};
 pub use operate::{
-    Promotion, check_switchover, plan_promotion, plan_promotion_at, promote, rebuild, switchover,
-    switchover_target,
+    Promotion, check_switchover, plan_promotion, plan_promotion_at, promote, promote_as_planned,
+    rebuild, switchover, switchover_target,
 };
 pub use pause::{pause, resume};
 pub use ready::{wait_until_ready, wait_until_serving};

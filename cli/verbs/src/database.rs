@@ -206,15 +206,15 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
         }
         Verb::Promote { name, node, position, accept_data_loss } => {
             let promotion = database::plan_promotion_at(session, &name, node.as_deref(), position)?;
-            if let Some(loss) = promotion.loss {
+            if let Some(loss) = &promotion.loss {
                 if !accept_data_loss {
                     let reason =
                         format!("nothing was changed. {loss} To proceed, add --accept-data-loss");
                     return Err(ErrorKind::Refused.error(reason));
                 }
-                note(json, &loss);
+                note(json, loss);
             }
-            let node = database::promote(session, &name, &promotion.node)?;
+            let node = database::promote_as_planned(session, &name, &promotion)?;
             print_done(json, "promoted", &[&node], &format!("{node} is the primary"));
         }
         Verb::Delete { name } => {

@@ -162,6 +162,7 @@ impl Config {
             members: Members::parse(|name| context.parameter(name)).map_err(invalid)?,
             follows_outside: outside.is_some(),
             resigned_timeline: context.parsed("resigned_timeline", "a timeline")?,
+            lowest_timeline: context.parsed("lowest_timeline", "a timeline")?.unwrap_or(0),
             has_poolers: !pooling.addresses.is_empty(),
             id: id(context).to_owned(),
             initial_primary: text("initial_primary"),

@@ -36,6 +36,7 @@ mod processes;
 mod progress;
 mod room;
 mod self_test;
+mod senders;
 mod server;
 mod server_log;
 mod settings;

@@ -263,6 +263,14 @@ pub(crate) const METADATA: Metadata = Metadata {
         )
         .reloadable(),
         text(
+            "lowest_timeline",
+            None,
+            "Lowest timeline of a promotion",
+            "'systole database promote --accept-data-loss' sets this for a follower, to leave the \
+             numbers below it to the other site.",
+        )
+        .reloadable(),
+        text(
             "initdb_options",
             Some("--encoding=UTF8 --locale=C.UTF-8"),
             "Options for initdb",

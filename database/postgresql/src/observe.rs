@@ -1,6 +1,6 @@
 //! Queries a running server's state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ const STATE: &str = "
                filter (where backend_type = 'startup'),
            bool_or(backend_type = 'client backend' and wait_event ~* '^wal(write|insert|sync)$'),
            pg_backend_pid(),
-           (select count(*) from pg_stat_replication
+           (select string_agg(pid::text, ' ') from pg_stat_replication
             where state = 'streaming' and application_name !~ '^(systole|pg_basebackup$|pg_receivewal$)'
               and pid not in (select active_pid from pg_replication_slots where slot_type = 'logical' and active)),
            (select latest_end_lsn from pg_stat_wal_receiver)
@@ -35,7 +35,7 @@ const STATE: &str = "
            pg_last_wal_receive_lsn(), redo_lsn, timeline_id, current_setting('synchronous_standby_names'),
            case when r then pg_is_wal_replay_paused() end
     from pg_is_in_recovery() r, pg_control_checkpoint();
-    select application_name, state, flush_lsn, replay_lsn
+    select application_name, state, flush_lsn, replay_lsn, pid
     from pg_stat_replication where flush_lsn is not null and usename =";
 
 /// The context needed to interpret the results.
@@ -66,7 +66,10 @@ pub(super) struct Observer {
     pub(super) receiver_pid: Option<i32>,
     /// A session waits to write WAL.
     pub(super) awaits_wal: bool,
-    pub(super) outside_standbys: usize,
+    /// The WAL senders for standbys outside the cluster.
+    pub(super) outside_senders: BTreeSet<i32>,
+    /// For a primary: those for the members.
+    pub(super) senders: BTreeMap<String, i32>,
     /// See [`Details::upstream_lag`](database_replication::Details::upstream_lag).
     pub(super) upstream_lag: Option<u64>,
     /// The latest timeline that a standby has heard of, with its history, if it forks before the end of its WAL.
@@ -84,7 +87,7 @@ impl Observer {
             bail!("the server's state is incomplete")
         };
         let (
-            [pid, status, startup, waits_for, awaits_wal, session, outside_standbys, upstream_end],
+            [pid, status, startup, waits_for, awaits_wal, session, outside_senders, upstream_end],
             [recovers, end, received, redo, checkpoint, names, is_paused],
         ) = (&first[..], &second[..])
         else {
@@ -104,24 +107,28 @@ impl Observer {
         };
 
         self.replay_lag.clear();
+        self.senders.clear();
         self.is_replay_paused = is_paused == "t";
         self.session_pid = session.parse().ok();
         self.receiver_pid = pid.parse().ok();
         self.awaits_wal = awaits_wal == "t";
-        self.outside_standbys = outside_standbys.parse().unwrap_or(0);
+        self.outside_senders = outside_senders.split(' ').flat_map(str::parse).collect();
         self.upstream_lag = offset(upstream_end).map(|theirs| theirs.saturating_sub(end));
         self.fork = wal.fork_before(position);
         self.replay = self.judge_replay(startup.parse().ok(), waits_for);
         if recovers != "t" {
             let mut links = BTreeMap::new();
             for row in senders {
-                let [name, state, flushed, replayed] = &row[..] else { continue };
+                let [name, state, flushed, replayed, sender] = &row[..] else { continue };
                 let Some(node) = known.nodes.iter().find(|node| slot(node) == *name) else {
                     continue;
                 };
                 let Some(flushed) = offset(flushed) else { continue };
 
                 links.insert(node.clone(), Link { has_caught_up: state == "streaming", flushed });
+                if let Ok(sender) = sender.parse() {
+                    self.senders.insert(node.clone(), sender);
+                }
                 if let Some(replayed) = offset(replayed) {
                     self.replay_lag.insert(node.clone(), end.saturating_sub(replayed));
                 }

@@ -1,5 +1,6 @@
 //! The server as a child of the supervisor.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use database_replication::shutdown::{self, Activity, Shutdown};
-use database_replication::{Position, Role};
+use database_replication::{Policy, Position, Reports, Role};
 use nix::sys::signal::{SigSet, Signal};
 
 use super::activity::{Sample, transfers};
@@ -16,6 +17,7 @@ use super::directory::{Control, Directory, STANDBY_SIGNAL, write_file};
 use super::installation::{Installation, output};
 use super::observe::QUERY_TIME;
 use super::processes::{end_server, is_titled, of_server, resume_server, signal};
+use super::senders;
 use super::server_log::last_error;
 use super::settings::main_file;
 use super::sql::Connection;
@@ -153,12 +155,13 @@ impl Postmaster {
         signal(self.pid, Signal::SIGHUP);
     }
 
-    pub(super) fn stop(&mut self) {
+    /// `successors` are the WAL senders whose standbys may be promoted next.
+    pub(super) fn stop(&mut self, successors: BTreeSet<i32>) {
         self.stopping.get_or_insert_with(|| Stopping {
             since: Instant::now(),
             observed_at: Instant::now(),
             transfers: Vec::new(),
-            shutdown: Shutdown::default(),
+            shutdown: Shutdown::with_successors(successors),
             checkpoint: None,
         });
         signal(self.pid, Signal::SIGINT);
@@ -174,14 +177,8 @@ impl Postmaster {
         self.stopping.is_some()
     }
 
-    /// Follows a requested shutdown, and kills the server if it is overdue. `is_handed_over` tells whether a successor
-    /// has a checkpoint.
-    pub(super) fn watch_shutdown(
-        &mut self,
-        installation: &Installation,
-        is_urgent: bool,
-        is_handed_over: impl FnOnce(Position) -> bool,
-    ) {
+    /// Follows a requested shutdown, and kills the server if it is overdue.
+    pub(super) fn watch_shutdown(&mut self, installation: &Installation, others: &Others<'_>) {
         let Some(stopping) = &mut self.stopping else { return };
         if stopping.observed_at.elapsed() < SHUTDOWN_POLL {
             return;
@@ -193,14 +190,14 @@ impl Postmaster {
             self.role = Role::Standby;
         }
 
-        let is_handed_over = stopping.checkpoint.is_some_and(is_handed_over);
-        if stopping.shutdown.ends_streams(stopping.since.elapsed(), is_handed_over) {
-            // This is repeated, because a sender can block once more while it reports its exit.
-            for pid in of_server(&self.data).into_iter().filter(|pid| is_titled(*pid, "walsender"))
-            {
-                signal(pid, Signal::SIGTERM);
-            }
+        // This is repeated, because a sender can block once more while it reports its exit.
+        for pid in stopping.needless_senders(&self.data, others) {
+            signal(pid, Signal::SIGTERM);
         }
+
+        let is_urgent = others.awaits_stop
+            || (activity == Activity::Archiving
+                && shutdown::is_awaited(others.own, &(others.reports)()));
         if stopping.shutdown.is_overdue(stopping.since.elapsed(), activity, is_urgent) {
             crate::archive::interrupt_server(&self.data);
             self.kill();
@@ -208,7 +205,38 @@ impl Postmaster {
     }
 }
 
+/// What a shutdown needs to know of the rest of the database.
+pub(super) struct Others<'a> {
+    pub(super) own: &'a str,
+    pub(super) policy: &'a Policy,
+    /// Fetches the current reports.
+    pub(super) reports: &'a dyn Fn() -> Reports,
+    /// The whole instance is being stopped.
+    pub(super) awaits_stop: bool,
+}
+
 impl Stopping {
+    fn needless_senders(&mut self, data: &Path, others: &Others<'_>) -> Vec<i32> {
+        let senders = senders::list(data);
+        let is_handed_over = match self.checkpoint {
+            None => false,
+            // The successor of a database that is about to follow is no member, so it has no report.
+            Some(_) if others.policy.resigned_timeline.is_some() => {
+                self.shutdown.has_served_successor(&senders)
+            }
+            Some(checkpoint) => {
+                let reports = (others.reports)();
+                shutdown::is_handed_over(others.own, checkpoint, &others.policy.members, &reports)
+            }
+        };
+
+        let elapsed = self.since.elapsed();
+        if self.shutdown.ends_streams(elapsed, is_handed_over) {
+            return senders.iter().map(|sender| sender.pid).collect();
+        }
+        self.shutdown.laggards(elapsed, &senders)
+    }
+
     fn observe(&mut self, installation: &Installation, data: &Path) -> Activity {
         self.observed_at = Instant::now();
         let pids = of_server(data);

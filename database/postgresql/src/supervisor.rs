@@ -19,7 +19,7 @@ use anyhow::{Context as _, anyhow, bail};
 use database_replication::login::Refusal;
 use database_replication::monitor::{Faults, Monitor, Publication};
 use database_replication::{Data, Decision, Job, Local, Member, Position, Report};
-use database_replication::{Request, Role, Server, State, shutdown};
+use database_replication::{Request, Role, Server, State};
 
 use super::archive::Archive;
 use super::cluster::{self, Cluster};
@@ -39,7 +39,7 @@ use super::peers::Peers;
 use super::poolers::Poolers;
 use super::progress::{ProgressFiles, ProgressWriter};
 use super::self_test::SelfTest;
-use super::server::Postmaster;
+use super::server::{Others, Postmaster};
 use super::server_log::Refusals;
 use super::settings::{self, Replication};
 use super::slots::Slots;
@@ -265,10 +265,9 @@ impl Supervisor {
             self.watch_shutdown();
             if self.is_stopping {
                 pause = PAUSES[1];
-                self.postmaster
-                    .iter_mut()
-                    .filter(|server| !server.is_stopping())
-                    .for_each(Postmaster::stop);
+                if self.postmaster.as_ref().is_some_and(|server| !server.is_stopping()) {
+                    self.stop_server();
+                }
                 continue;
             }
             pause = self.step().unwrap_or_else(|error| {
@@ -281,17 +280,29 @@ impl Supervisor {
         self.journal.note("instance stopped");
     }
 
-    fn watch_shutdown(&mut self) {
+    /// Requests a fast shutdown of the server.
+    fn stop_server(&mut self) {
         let Some(postmaster) = &mut self.postmaster else { return };
         let policy = &self.config.policy;
 
-        // The successor of a database that is about to follow is no member, so all standbys are waited for.
-        let is_handed_over = |checkpoint| {
-            let reports = self.cluster.amender().reports().unwrap_or_default();
-            policy.resigned_timeline.is_none()
-                && shutdown::is_handed_over(&self.node, checkpoint, &policy.members, &reports)
+        let mut successors = self.observer.outside_senders.clone();
+        if policy.resigned_timeline.is_none() {
+            let senders = self.observer.senders.iter();
+            let eligible = senders.filter(|(node, _)| policy.members.may_lead(node));
+            successors = eligible.map(|(_, pid)| *pid).collect();
+        }
+        postmaster.stop(successors);
+    }
+
+    fn watch_shutdown(&mut self) {
+        let Some(postmaster) = &mut self.postmaster else { return };
+        let others = Others {
+            own: &self.node,
+            policy: &self.config.policy,
+            reports: &|| self.cluster.amender().reports().unwrap_or_default(),
+            awaits_stop: self.is_stopping,
         };
-        postmaster.watch_shutdown(&self.installation, self.is_stopping, is_handed_over);
+        postmaster.watch_shutdown(&self.installation, &others);
     }
 
     /// Nobody would be left to resume the poolers after the last instance. Each withdraws its report before it

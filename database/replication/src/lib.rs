@@ -50,7 +50,7 @@ pub use local::{Data, Files, Job, JobError, Link, Local, Log, Repair, Role, Serv
 pub use local::{Rejection, Replay, Staged, Symptoms};
 pub use member::{Action, DRAIN_TIME, Decision, Health, Member, Shared};
 pub use members::Members;
-pub use policy::{Durability, OUTSIDE, Policy, Rejoin};
+pub use policy::{Durability, OUTSIDE, Policy, Rejoin, timeline_after_lost_site};
 pub use position::{History, Position};
 pub use preflight::{Question, Survey};
 pub use profile::Profile;

@@ -1,16 +1,17 @@
 //! Decides how long a server that was asked to shut down waits for its standbys, and when it is killed.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::stopwatch::Stopwatch;
-use crate::{Members, Position, Reports};
+use crate::{Members, Position, Reports, State};
 
 /// How long a shutdown may take, even if it makes progress.
 pub const TIME_MAX: Duration = Duration::from_secs(60);
 const IDLE_TIME: Duration = Duration::from_secs(8);
 /// How long the archiver may go on alone. What it leaves pending is archived later.
 const ARCHIVE_TIME: Duration = Duration::from_secs(15);
-/// The same while the instance is being stopped, for which a promotion waits.
+/// The same while a promotion or commits wait for this instance.
 const URGENT_ARCHIVE_TIME: Duration = Duration::from_secs(3);
 /// How long the other standbys may still receive log, once a successor has all of it. Those that keep up need less.
 const SENDING_TIME: Duration = Duration::from_millis(500);
@@ -32,6 +33,20 @@ pub fn is_handed_over(
     })
 }
 
+/// Whether the commits of the next primary wait for a standby, as the member `own` is going to be.
+pub fn is_awaited(own: &str, reports: &Reports) -> bool {
+    let mut others = reports.iter().filter(|(node, _)| *node != own);
+    others.any(|(_, report)| report.state == State::Primary && report.is_blocked)
+}
+
+/// A process of the server that sends log.
+#[derive(Clone, Copy, Debug)]
+pub struct Sender {
+    pub pid: i32,
+    /// Its receiver has not taken all that was sent.
+    pub has_backlog: bool,
+}
+
 /// What the server has done since the last observation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
@@ -46,9 +61,44 @@ pub struct Shutdown {
     idle: Stopwatch,
     archiving: Stopwatch,
     handed_over: Stopwatch,
+    /// The senders whose standbys may be promoted next.
+    successors: BTreeSet<i32>,
+    backlogs: BTreeMap<i32, Stopwatch>,
 }
 
 impl Shutdown {
+    /// `successors` are the senders whose standbys may be promoted next.
+    pub fn with_successors(successors: BTreeSet<i32>) -> Shutdown {
+        Shutdown { successors, ..Shutdown::default() }
+    }
+
+    /// The senders to terminate. The server writes its checkpoint only when no sender is blocked, so one hung or
+    /// slow receiver would hold up a successor that keeps up.
+    pub fn laggards(&mut self, elapsed: Duration, senders: &[Sender]) -> Vec<i32> {
+        let mut laggards = Vec::new();
+        for sender in senders {
+            let backlog = self.backlogs.entry(sender.pid).or_default();
+            backlog.observe(elapsed, sender.has_backlog);
+            if backlog.elapsed >= SENDING_TIME {
+                laggards.push(sender.pid);
+            }
+        }
+
+        let keeps_up =
+            |sender: &Sender| self.successors.contains(&sender.pid) && !sender.has_backlog;
+        if !senders.iter().any(keeps_up) {
+            return Vec::new();
+        }
+        self.successors.retain(|pid| !laggards.contains(pid));
+        laggards
+    }
+
+    /// After the checkpoint, a sender exits once its standby has the whole log. It may also have failed, so this
+    /// only ends a wait: a promotion needs evidence of its own.
+    pub fn has_served_successor(&self, senders: &[Sender]) -> bool {
+        self.successors.iter().any(|pid| senders.iter().all(|sender| sender.pid != *pid))
+    }
+
     /// Takes the result of [`is_handed_over`], and returns whether to disconnect the remaining standbys.
     pub fn ends_streams(&mut self, elapsed: Duration, is_handed_over: bool) -> bool {
         self.handed_over.observe(elapsed, is_handed_over);
@@ -90,6 +140,30 @@ mod tests {
 
         assert!(has_it("b", 220));
         assert!(!has_it("b", 100) && !has_it("c", 220) && !has_it("a", 220));
+    }
+
+    /// The laggards among these senders after a second. 1 and 2 feed successors.
+    fn laggards(backlogs: &[(i32, bool)]) -> (Shutdown, Vec<i32>) {
+        let senders: Vec<Sender> =
+            backlogs.iter().map(|&(pid, has_backlog)| Sender { pid, has_backlog }).collect();
+        let mut shutdown = Shutdown::with_successors([1, 2].into());
+
+        assert_eq!(shutdown.laggards(Duration::ZERO, &senders), [0; 0]);
+        let laggards = shutdown.laggards(Duration::from_secs(1), &senders);
+        (shutdown, laggards)
+    }
+
+    #[test]
+    fn a_laggard_is_disconnected_only_while_a_successor_keeps_up() {
+        assert_eq!(laggards(&[(1, false), (2, true), (3, true), (4, false)]).1, [2, 3]);
+        assert_eq!(laggards(&[(1, true), (2, true), (3, true), (4, false)]).1, [0; 0]);
+    }
+
+    #[test]
+    fn a_disconnected_successor_has_not_been_served() {
+        let (shutdown, _) = laggards(&[(1, false), (2, true)]);
+        assert!(!shutdown.has_served_successor(&[Sender { pid: 1, has_backlog: false }]));
+        assert!(shutdown.has_served_successor(&[]));
     }
 
     #[test]

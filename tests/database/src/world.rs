@@ -110,6 +110,7 @@ impl World {
                 members: Members::default(),
                 follows_outside: false,
                 resigned_timeline: None,
+                lowest_timeline: 0,
                 has_poolers: false,
             },
             names,

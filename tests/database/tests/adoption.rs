@@ -88,6 +88,22 @@ fn the_promotion_keeps_all_that_any_node_has_received_from_outside() {
 }
 
 #[test]
+fn a_follower_leaves_the_next_timelines_to_a_lost_site() {
+    let mut world = following_outside(1);
+    world.stop_outside();
+    world.repairs.clear();
+
+    world.configure(|policy| policy.lowest_timeline = 40);
+    world.stop_following();
+    world.settle().unwrap();
+    assert_eq!(world.record().unwrap().timeline, 40);
+    assert_eq!(world.repairs, []);
+
+    world.inject(world.primary().unwrap(), Fault::PowerOff);
+    wait_until(&mut world, |world| world.record().is_some_and(|record| record.timeline == 41));
+}
+
+#[test]
 fn members_that_have_lost_the_outside_primary_exchange_their_log() {
     for seed in 0..10 {
         let mut world = following_outside(seed);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crm_api::secret::{MARK, Secret};
 use crm_procedures::edit::set_in_resource;
 use crm_procedures::kinds::Work;
-use database_replication::{Position, Report, State};
+use database_replication::{Position, Report, State, timeline_after_lost_site};
 use database_workload::follow::{Follow, stop_following};
 
 use super::create::keep_secret;
@@ -150,6 +150,8 @@ enum Doubt {
     Restarted,
     /// Nothing answers in its place, so it may be running behind a broken network.
     Silent,
+    /// The WAL ends with this site's own shutdown, which is also the other site's evidence for a promotion.
+    OwnShutdown,
 }
 
 /// A broken stream proves nothing: the outside primary may have gone on without this site.
@@ -179,9 +181,11 @@ fn doubt(
         return Some(Doubt::BehindPosition(wanted));
     }
 
+    let is_own_wal = report.position.map(|end| end.timeline) <= details.resigned_timeline;
     match details.is_outside_running {
         _ if !details.ends_in_shutdown => Some(Doubt::NoShutdown),
         Some(true) => Some(Doubt::Restarted),
+        _ if is_own_wal => Some(Doubt::OwnShutdown),
         Some(false) => None,
         // The operator vouches that the other site has stayed where it was shut down.
         None if wanted.is_some() && wanted == report.position => None,
@@ -193,7 +197,9 @@ impl Doubt {
     /// How long it may last without progress. An operator who has lost the other site should not wait for nothing.
     fn grace(&self) -> Duration {
         match self {
-            Doubt::StillStreaming | Doubt::NoShutdown | Doubt::Restarted => EVIDENCE_TIME / 4,
+            Doubt::StillStreaming | Doubt::NoShutdown | Doubt::Restarted | Doubt::OwnShutdown => {
+                EVIDENCE_TIME / 4
+            }
             Doubt::BehindMember(_) | Doubt::BehindPosition(_) | Doubt::Silent => EVIDENCE_TIME,
         }
     }
@@ -217,6 +223,10 @@ impl Doubt {
                 "{missing}: the outside primary answers, so it has started again, and both will accept writes. To \
                  lose nothing, repair the stream, and then shut it down."
             ),
+            Doubt::OwnShutdown => format!(
+                "This calls off a swap: the WAL of {id} ends with its own shutdown, at {reached}. The other site can \
+                 be promoted there at any moment, and both would then accept writes. Make sure that nobody promotes it."
+            ),
             Doubt::Silent => format!(
                 "{missing}: the outside primary was shut down there, but does not answer, so it may have started \
                  again. If 'systole database follow' has printed that position at the other site, or you have made \
@@ -226,9 +236,18 @@ impl Doubt {
     }
 }
 
-/// Has the members adopt the data of `node`, and allows a promotion.
-pub(super) fn end(cluster: &mut Cluster, snapshot: &Snapshot, node: &str) -> anyhow::Result<()> {
-    let parameters = [("initial_primary", node), ("adopt", "true")];
+/// Has the members adopt the data of the chosen node, and allows a promotion.
+pub(super) fn end(
+    cluster: &mut Cluster,
+    snapshot: &Snapshot,
+    promotion: &Promotion,
+) -> anyhow::Result<()> {
+    let lowest = timeline_after_lost_site(&snapshot.database.reports).to_string();
+    let mut parameters = vec![("initial_primary", promotion.node.as_str()), ("adopt", "true")];
+    if promotion.loss.is_some() {
+        parameters.push(("lowest_timeline", &lowest));
+    }
+
     let operation = stop_following(&snapshot.cib, &snapshot.id, &parameters);
     cluster.write(operation.map_err(procedure::error)?)
 }

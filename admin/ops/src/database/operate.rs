@@ -184,15 +184,29 @@ fn loss(snapshot: &Snapshot, node: &str) -> anyhow::Result<Option<String>> {
     )))
 }
 
-/// Promotes `node` although commits may be lost; see [`plan_promotion`]. Returns the new primary.
+/// As [`promote_as_planned`], without a plan, so commits may be lost.
 ///
 /// # Errors
-/// If it is not promoted.
+/// If `node` is not promoted.
 pub fn promote(cluster: &mut Cluster, id: &str, node: &str) -> anyhow::Result<String> {
+    let loss = Some("The promotion was not checked.".to_owned());
+    promote_as_planned(cluster, id, &Promotion { node: node.to_owned(), loss })
+}
+
+/// Carries out the result of [`plan_promotion`], even if commits may be lost. Returns the new primary.
+///
+/// # Errors
+/// If the node is not promoted.
+pub fn promote_as_planned(
+    cluster: &mut Cluster,
+    id: &str,
+    promotion: &Promotion,
+) -> anyhow::Result<String> {
+    let node = promotion.node.as_str();
     let before = Snapshot::read(cluster, id)?;
     let has_followed = before.database.follows_outside;
     if has_followed {
-        follow::end(cluster, &before, node)?;
+        follow::end(cluster, &before, promotion)?;
     } else {
         request_on_member(cluster, id, node, Request::AcceptDataLoss)?;
     }

@@ -58,14 +58,12 @@ impl Supervisor {
             }
             Action::Stop => {
                 self.journal.note("stopping the server");
-                self.postmaster.iter_mut().for_each(Postmaster::stop);
+                self.stop_server();
             }
             Action::Kill => {
                 self.journal.note("killing the server, which makes no progress");
-                if let Some(postmaster) = &mut self.postmaster {
-                    postmaster.kill();
-                    postmaster.stop();
-                }
+                self.postmaster.iter().for_each(Postmaster::kill);
+                self.stop_server();
             }
             Action::ReleaseReplay => self.release_replay()?,
             Action::Disconnect(node) => self.disconnect(&node)?,

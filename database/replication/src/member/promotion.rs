@@ -305,7 +305,7 @@ impl Member {
         reports: &Reports,
         floor: Position,
     ) -> Record {
-        let timeline = unused_timeline(record, reports);
+        let timeline = unused_timeline(record, reports).max(self.policy.lowest_timeline);
         let may_lose_commits = self.may_lose_commits(record);
 
         // The first voters are the standbys that need no repair.

@@ -119,9 +119,9 @@ fn sites_swap_there_and_back_on_18() {
     swap_repeatedly("db-swap-18", 18, 2);
 }
 
-#[test]
-fn a_site_that_was_cut_off_is_promoted_only_by_consent_and_the_other_is_rewound() {
-    let db = start_sites("db-disaster", 17);
+/// The east has `promotions` before it follows the west.
+fn promote_while_cut_off(name: &str, version: u32, promotions: usize) {
+    let db = start_sites(name, version);
     let block_stream = |node: &str| {
         let rule = "add table ip wan; add chain ip wan out { type filter hook output priority 0; };
             add rule ip wan out ip daddr 10.77.0.100 tcp dport 5432 reject with tcp reset";
@@ -150,6 +150,11 @@ fn a_site_that_was_cut_off_is_promoted_only_by_consent_and_the_other_is_rewound(
     db.must_sh("node3", &WEST.script("After the loss of a site", 0, EAST));
     assert_eq!(WEST.sql(&db, "table done"), "-1");
 
+    for _ in 0..promotions {
+        db.until("the east switches over", || {
+            db.run("node1", "systole database switchover pg").is_ok()
+        });
+    }
     let plain = EAST.script("Swap the sites", 0, WEST);
     assert_mentions(&refusal(&db, "node1", &plain), &["--accept-data-loss"]);
     db.must_sh("node1", &EAST.script("After the loss of a site", 1, WEST));
@@ -160,4 +165,47 @@ fn a_site_that_was_cut_off_is_promoted_only_by_consent_and_the_other_is_rewound(
     }
     let log = EAST.log(&db);
     assert!(log.contains("is saved in") && !log.contains("Copy, \"the outside"), "{log}");
+}
+
+#[test]
+fn a_site_that_was_cut_off_is_promoted_only_by_consent_and_the_other_is_rewound() {
+    promote_while_cut_off("db-disaster", 17, 0);
+}
+
+#[test]
+fn a_lost_site_is_rewound_although_it_has_begun_timelines_of_its_own() {
+    promote_while_cut_off("db-lost-site", 15, 2);
+}
+
+#[test]
+fn a_hung_standby_of_the_other_site_holds_up_neither_a_switchover_nor_a_swap() {
+    let db = start_sites("db-hung-site", 17);
+    let hang_node4 = || {
+        WEST.wait_until_streaming(&db);
+        db.must_sh("node4", "pkill -STOP -f 'postgres: walreceive[r]'");
+        // More than the sockets hold, so that the sender blocks.
+        EAST.sql(&db, "select count(pg_logical_emit_message(true, 'bulk', repeat('x', 100000))) from generate_series(1, 200)");
+    };
+
+    hang_node4();
+    db.must("node1", "database switchover pg");
+    db.must_sh("node4", "pkill -CONT -f 'postgres: walreceive[r]' || true");
+    let end = EAST.sql(&db, "select pg_current_wal_lsn()");
+    until_sql(&db, "node4", &format!("select pg_last_wal_replay_lsn() >= '{end}'"), "t");
+
+    hang_node4();
+    let said = db.must_sh("node1", &EAST.script("Swap the sites", 0, WEST));
+    assert!(!EAST.log(&db).contains("terminated by"), "{}", EAST.log(&db));
+
+    // Only one site can be promoted without consent.
+    let position = said.split_whitespace().next_back().unwrap().trim_end_matches('.');
+    let promote =
+        |site: Site| format!("systole database promote {} --position {position}", site.name);
+    assert_mentions(
+        &refusal(&db, "node1", &promote(EAST)),
+        &["calls off a swap", "--accept-data-loss"],
+    );
+    db.must_sh("node4", "pkill -CONT -f 'postgres: walreceive[r]' || true");
+    db.must_sh("node3", &promote(WEST));
+    EAST.wait_until_streaming(&db);
 }

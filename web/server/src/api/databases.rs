@@ -275,11 +275,13 @@ fn execute(
         }
         Order::Promote { node, accept_data_loss } => {
             let promotion = database::plan_promotion(cluster, id, node.as_deref())?;
-            match promotion.loss {
-                Some(loss) if !accept_data_loss => return Err(ErrorKind::Refused.error(loss)),
-                loss => loss.iter().for_each(|text| tell(text)),
+            if let Some(loss) = &promotion.loss {
+                if !accept_data_loss {
+                    return Err(ErrorKind::Refused.error(loss.clone()));
+                }
+                tell(loss);
             }
-            database::promote(cluster, id, &promotion.node).map(drop)
+            database::promote_as_planned(cluster, id, &promotion).map(drop)
         }
     }
 }
