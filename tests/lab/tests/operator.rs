@@ -47,8 +47,10 @@ fn watch(cluster: &Cluster) {
     terminal.wait("the list is back", only_two);
     terminal.press("\\033");
     terminal.wait("all lines are back", |screen| screen.contains("node2"));
-    // Home, down, up.
-    for (key, node) in [("\\033[H", "node1"), ("\\033[B", "node2"), ("\\033[A", "node1")] {
+    // Home and past the two resources' warnings, down, up.
+    for (key, node) in
+        [("\\033[H\\033[B\\033[B", "node1"), ("\\033[B", "node2"), ("\\033[A", "node1")]
+    {
         terminal.press(key);
         terminal.wait("a node is selected", |screen| {
             selected(screen).trim_start_matches('>').trim_start().starts_with(node)

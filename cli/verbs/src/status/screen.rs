@@ -272,12 +272,16 @@ impl Screen {
         self.selected = index.min(self.subjects().len().saturating_sub(1));
     }
 
-    /// Changes the filter, preserving the selection if it is still visible.
+    /// Changes the filter, preserving the selection if it is still visible. A search for a name selects that resource
+    /// or node rather than a problem that mentions it, because no key applies to a problem.
     fn keep_subject(&mut self, change: impl FnOnce(&mut String)) {
         let before = self.subject();
         change(&mut self.filter);
-        let found = self.subjects().iter().position(|subject| *subject == before);
-        self.selected = found.unwrap_or(0);
+
+        let subjects = self.subjects();
+        let has_actions = |subject: &Subject| *subject != Subject::Attention;
+        let kept = subjects.iter().position(|subject| *subject == before && has_actions(subject));
+        self.selected = kept.or_else(|| subjects.iter().position(has_actions)).unwrap_or(0);
     }
 
     fn act(&mut self, key: char) -> Option<Effect> {
