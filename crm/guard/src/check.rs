@@ -138,7 +138,7 @@ impl Checker {
             return None;
         }
 
-        let Service { id, noun, .. } = service;
+        let title = service.title();
         let nodes = Vec::from_iter(stopped.iter().copied()).join(" and ");
         let needed = service.needed;
         let running = self.servers(service);
@@ -157,9 +157,8 @@ impl Checker {
             let counted = stopped.iter().filter(|node| service.counts_for_commits(node)).count();
             let may_pass = service.counted_instances() >= needed + counted;
             let servers = if needed == 1 { "server" } else { "servers" };
-            let reason = format!(
-                "without {nodes}, the {noun} {id} accepts no writes: it needs {needed} {servers}"
-            );
+            let reason =
+                format!("without {nodes}, {title} accepts no writes: it needs {needed} {servers}");
             return Some(Objection::new(Rule::Copies { may_pass }, reason));
         }
 
@@ -175,9 +174,9 @@ impl Checker {
         ready.extend(service.primary().filter(|node| !service.has(node, |own| own.lacks_data)));
         ready.retain(|node| !stopped.contains(node));
         if has_reports && service.servers_among(&ready) < needed {
-            let reason = format!(
-                "without {nodes}, the {noun} {id} accepts no writes until a standby has caught up"
-            );
+            let other = if service.lack_of_copies.is_some() { "another copy" } else { "a standby" };
+            let reason =
+                format!("without {nodes}, {title} accepts no writes until {other} has caught up");
             return Some(Objection::new(Rule::Replication, reason));
         }
         None

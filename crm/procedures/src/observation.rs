@@ -112,11 +112,11 @@ impl Observation<'_> {
         }
 
         for service in &self.services {
-            let Service { id, noun, needed, .. } = service;
+            let Service { id, needed, .. } = service;
             let nodes = self.instances_of(id).map(|one| one.node.as_str()).collect();
             let running = service.servers_among(&nodes);
             if self.is_at_rest(id) && running < *needed && baseline.running(id) >= *needed {
-                return Some(format!("the {noun} {id} accepts no writes"));
+                return Some(format!("{} accepts no writes", service.title()));
             }
         }
         None

@@ -14,6 +14,8 @@ pub const UNREADY: &str = "#database-unready-";
 pub struct Service {
     /// The id of its primitive.
     pub id: String,
+    /// The name that users know it by, if that is not its id.
+    pub name: Option<String>,
     /// What messages call it, such as `database`.
     pub noun: &'static str,
     /// The remedy that leads to its details.
@@ -104,6 +106,11 @@ pub enum Writes {
 }
 
 impl Service {
+    /// How messages refer to it, such as `the database pg`.
+    pub fn title(&self) -> String {
+        format!("the {} {}", self.noun, self.name.as_ref().unwrap_or(&self.id))
+    }
+
     /// Whether a node has a member with this property.
     pub fn has(&self, node: &str, property: impl FnOnce(&Member) -> bool) -> bool {
         self.members.get(node).is_some_and(property)

@@ -16,6 +16,7 @@ pub(crate) fn summarize(cib: &Doc, replicated: &Replicated) -> Service {
 
     let mut service = Service {
         id: replicated.id.clone(),
+        name: Some(name.to_owned()),
         noun: "volume",
         see_also: subject.see_also(),
         instances: replicated.instances,
