@@ -24,6 +24,9 @@ pub fn split_brain_marker(name: &str) -> String {
 ///
 /// With the default `ping-timeout` of 0.5 s, a busy host loses the link. The 3 s here are part of each failover.
 ///
+/// By default, a sync slows down to 250 KiB/s while the service writes, and has only 50 KiB in flight. A busy volume of
+/// 20 GiB would have a single copy for a day.
+///
 /// The constraint is removed by `unfence-peer`, on the node that has placed it. With `after-resync-target`, the other
 /// node could remove it just after the link has failed again.
 ///
@@ -51,7 +54,9 @@ resource "{name}" {{
     disk {{
         on-io-error detach;
         disk-flushes yes;
-        md-flushes yes;{disk_fencing}
+        md-flushes yes;
+        c-min-rate 20M;
+        c-fill-target 1M;{disk_fencing}
     }}
     net {{
         protocol C;
