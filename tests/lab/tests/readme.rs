@@ -34,6 +34,8 @@ fn prepare(db: &Database, command: &str) -> String {
     match words[..] {
         ["status", "--watch"] => format!("timeout 3 {command} | grep vip"),
         ["app", "deploy", file] => format!("printf '{COMPOSE_FILE}' >{file}; {command} --yes"),
+        // These hosts have no DRBD. `volumes.rs` runs the command in guests.
+        ["volume", "create", ..] => format!("{command} 2>&1 | grep 'install drbd-utils'"),
         ["resource", "update", id, ..] => {
             db.must(
                 "node1",
