@@ -79,6 +79,7 @@ mod traces;
 mod verbs;
 mod vip;
 mod vip_links;
+mod volumes;
 mod votes_only;
 mod watchdog;
 mod web;

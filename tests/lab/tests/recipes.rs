@@ -1,17 +1,12 @@
 //! Runs the commands in the manual's recipes and other pages. The PostgreSQL and container recipes are run by
-//! `postgresql` and `container`; some commands for emergencies, a witness and the journal by `running`,
-//! `witness` and `journal`; and the general pages by `pages`.
+//! `postgresql` and `container`; MariaDB, NFS and LVM by `volumes`; some commands for emergencies, a witness and
+//! the journal by `running`, `witness` and `journal`; and the general pages by `pages`.
 
-use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::time::Instant;
 
-use tests_lab::{
-    BMC_USER, Bmc, CLIENT, Cluster, Guest, Lab, ONE_NODE, SharedDisk, UNPACKED, commands, section,
-    systole,
-};
+use tests_lab::{BMC_USER, Bmc, CLIENT, Cluster, Lab, UNPACKED, commands, section};
 
 const CONF: &str = "/etc/corosync/corosync.conf";
 
@@ -191,79 +186,6 @@ fn a_node_is_fenced_with_redfish_before_its_power_strips_are_tried() {
 }
 
 #[test]
-fn a_database_moves_with_its_disk_and_keeps_its_commits_after_a_fence() {
-    let page = include_str!("../../../manual/src/mariadb.md");
-    let disk = SharedDisk::with_size(512 << 20).unwrap();
-    let conf = fs::read_to_string("/etc/mysql/mariadb.conf.d/50-server.cnf").unwrap();
-    let mut lab = Cluster::lab("mariadb", 2);
-    for directory in ["/srv", "/var/log/mysql", "/etc/mysql/mariadb.conf.d"] {
-        lab = lab.persistent(directory);
-    }
-    let conf = conf.replace("127.0.0.1", "0.0.0.0");
-    let lab = lab.content("/etc/mysql/mariadb.conf.d/50-server.cnf", conf);
-    let cluster = Cluster::start_lab(lab.build().unwrap());
-    cluster.make_fence_devices();
-    cluster.sh("node1", &format!("mkfs.ext4 -q {}", disk.path())).unwrap();
-    cluster.nodes().iter().for_each(|node| _ = cluster.sh(node, "mkdir /srv/db").unwrap());
-
-    let mount = commands(page, 1).replace("/dev/disk/by-id/wwn-0x6001405a", disk.path());
-    cluster.follow("node1", &mount);
-    let home = wait_home(&cluster, "a node has mounted the disk", "test -d /srv/db/lost+found");
-    cluster.follow(home, &commands(page, 2));
-    cluster.follow(home, &commands(page, 3));
-    let socket = "mariadb --socket=/run/mysqld/mysqld.sock -e";
-    let home = wait_home(&cluster, "the server runs", &format!("{socket} 'select 1'"));
-    let fill = "create user app identified by 'secret'; create table test.t select 7 as n; \
-                grant all on test.* to app";
-    cluster.sh(home, &format!("{socket} \"create database if not exists test; {fill}\"")).unwrap();
-    cluster.settle();
-    let ask = "mariadb -h 10.77.0.101 -u app -psecret -Ne 'select n from test.t'";
-    assert_eq!(cluster.sh(CLIENT, ask).unwrap().trim(), "7");
-    cluster.must(home, &format!("node standby {home} --wait=90"));
-    assert_eq!(cluster.sh(CLIENT, ask).unwrap().trim(), "7");
-    cluster.sh(home, "pgrep mariadbd").unwrap_err();
-
-    cluster.must(home, &format!("node unstandby {home} --wait=90"));
-    let home = wait_home(&cluster, "the server runs", &format!("{socket} 'select 1'"));
-    fence_mariadb_during_writes(&cluster, home);
-}
-
-/// Freezes the server's node, which keeps the disk mounted until it is fenced.
-fn fence_mariadb_during_writes(cluster: &Cluster, home: &str) {
-    let client = "mariadb -h 10.77.0.101 -u app -psecret test -Ne";
-    cluster.sh(CLIENT, &format!("{client} 'create table done (n int primary key)'")).unwrap();
-    let write = format!(
-        "for n in $(seq 1000000); do
-             timeout 2 {client} \"insert into done values ($n)\" && echo $n >>/run/acknowledged
-             sleep 0.05
-         done"
-    );
-    cluster.spawn(CLIENT, &["sh", "-c", &write]).unwrap();
-
-    let acknowledged = || cluster.sh(CLIENT, "cat /run/acknowledged").unwrap_or_default();
-    let wait_for_writes = || {
-        let before = acknowledged().lines().count();
-        cluster.wait("rows are acknowledged", || acknowledged().lines().count() > before + 20);
-    };
-    wait_for_writes();
-
-    let since = Instant::now();
-    cluster.freeze(home).unwrap();
-    let successor = cluster.another(&[home]);
-    cluster.wait("the other node mounts the disk", || {
-        cluster.sh(successor, "test -d /srv/db/lost+found").is_ok()
-    });
-    assert!(cluster.fenced(since).contains(home), "{}", cluster.consoles());
-    wait_for_writes();
-
-    let acknowledged = acknowledged();
-    let stored = cluster.sh(CLIENT, &format!("{client} 'select n from done'")).unwrap();
-    let stored = BTreeSet::from_iter(stored.lines());
-    let lost = Vec::from_iter(acknowledged.lines().filter(|number| !stored.contains(number)));
-    assert!(lost.is_empty(), "acknowledged rows are lost: {lost:?}");
-}
-
-#[test]
 fn a_database_runs_only_at_the_site_with_the_ticket() {
     let page = include_str!("../../../manual/src/two-sites.md");
     let cluster = Cluster::start("site", 1);
@@ -309,51 +231,6 @@ fn an_iscsi_target_moves_with_its_disk_and_its_address() {
     cluster.must(home, &format!("node standby {home} --wait=60"));
     assert!(offers(cluster.another(&[home])) && !offers(home));
     cluster.sh(CLIENT, connect).unwrap();
-}
-
-const EMPTY: &str = r#"<cib validate-with="pacemaker-4.0" admin_epoch="0" epoch="1" num_updates="0">
-<configuration><crm_config/><nodes/><resources/><constraints/></configuration><status/></cib>"#;
-
-/// Runs in a guest, because this machine's kernel has no NFS server. Process startup is slow there, so the
-/// configuration is created outside, and only the first monitors are run.
-#[test]
-fn an_nfs_server_is_started_and_stopped_with_its_disk_and_its_address() {
-    let page = include_str!("../../../manual/src/nfs.md");
-    let directory = tempfile::Builder::new().prefix("nfs-").tempdir().unwrap();
-    let path = directory.path();
-    // The guest already has all packages.
-    let on_each = commands(page, 0);
-    let on_each = on_each.lines().filter(|line| !line.starts_with(['a', 's']));
-    let once = commands(page, 1);
-    let (disk, create) = once.split_at(once.find("systole ").unwrap());
-    let prepare = on_each.chain(disk.lines()).collect::<Vec<_>>().join("\n");
-    let files = [("corosync.conf", ONE_NODE), ("prepare", &prepare), ("cib.xml", EMPTY)];
-    files.iter().for_each(|(name, text)| fs::write(path.join(name), text).unwrap());
-    let create = ["5s", "10s", "20s"].iter().fold(create.to_owned(), |text, interval| {
-        text.replace(&format!("monitor interval={interval}"), "monitor interval=1h")
-    });
-    let create =
-        create.replace("timeout=40s", "timeout=300s").replace("timeout=60s", "timeout=300s");
-    let script = format!(
-        "systole() {{ {} \"$@\"; }}; systole property set stonith-enabled=false; \
-         systole resource op defaults timeout=300s; {create}",
-        systole().display()
-    );
-    let mut configure = Command::new("sh");
-    configure.args(["-ec", &script]).env("CIB_file", path.join("cib.xml"));
-    assert!(configure.status().unwrap().success());
-
-    let disk = path.join("disk");
-    File::create(&disk).unwrap().set_len(64 << 20).unwrap();
-    let arguments = [format!("packages={UNPACKED}"), format!("ubd0={}", disk.display())];
-    let arguments = arguments.each_ref().map(String::as_str);
-    let guest = Guest::start(include_str!("../guests/nfs.sh"), path, "512M", &arguments);
-    let console = guest.unwrap().wait().unwrap();
-    let read = |name: &str| fs::read_to_string(path.join(name)).unwrap_or_default();
-    let (story, log) = (read("story"), read("log"));
-    for step in ["the disk has: from a client", "the disk is free for another node"] {
-        assert!(story.contains(step), "{step}\n{story}\n{console}\n{log}");
-    }
 }
 
 /// A virtual machine without an operating system.

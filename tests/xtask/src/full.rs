@@ -95,6 +95,11 @@ const GROUPS: &[Group] = &[
         tests: Tests::Modules(&["life_cycle"]),
     },
     Group {
+        name: "volumes",
+        contents: "replicated volumes and their recipes, with DRBD in guests",
+        tests: Tests::Modules(&["volumes"]),
+    },
+    Group {
         name: "partners",
         contents: "Pacemaker, Corosync and its libraries, pcs, crmsh, booth and qnetd",
         tests: Tests::Modules(&[

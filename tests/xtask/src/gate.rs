@@ -17,7 +17,7 @@ use crate::{conda, deny, packages};
 pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 10] = [
+const SCRIPTS: [&str; 14] = [
     ".ci/run",
     "cli/systole/package/selinux.sh",
     "tests/fixtures/record.sh",
@@ -25,14 +25,21 @@ const SCRIPTS: [&str; 10] = [
     "tests/lab/guests/drbd.sh",
     "tests/lab/guests/emulated.sh",
     "tests/lab/guests/fallback.sh",
+    "tests/lab/guests/install.sh",
+    "tests/lab/guests/pacemaker.sh",
+    "tests/lab/guests/server.sh",
+    "tests/lab/guests/shop_image.sh",
     "tests/lab/tests/container/role.sh",
     "tests/oracle/agents/alert",
     "tests/oracle/agents/resource",
 ];
 
 /// The Python scripts that are linted.
-const PYTHON_SCRIPTS: [&str; 2] =
-    ["tests/conformance/scheduler.py", "tests/lab/src/shop_images.py"];
+const PYTHON_SCRIPTS: [&str; 3] = [
+    "tests/conformance/scheduler.py",
+    "tests/lab/guests/ledger.py",
+    "tests/lab/src/shop_images.py",
+];
 
 /// The end-to-end tests of the gate. The others only run with `--full`.
 const SMOKE: [&str; 10] = [

@@ -1,0 +1,25 @@
+#!/bin/sh
+# Replaces Systole with Pacemaker and Corosync on a server, from its next boot on. Takes the directory of the unpacked
+# packages.
+set -eu
+cd "$1"
+for package in pacemaker pacemaker-cli-utils pacemaker-common libcib27 libcrmcluster29 libcrmcommon34 \
+    libcrmservice28 liblrmd28 libpacemaker1 libpe-rules26 libpe-status28 libstonithd26; do
+    cp -a --remove-destination "$package/usr/." /usr
+done
+
+# Systole's links hide the host's Corosync.
+mount -t hostfs -o ro,/usr/sbin none /mnt
+cp --remove-destination /mnt/corosync* /usr/sbin
+
+rm -rf /var/lib/pacemaker/cib /var/lib/corosync/*
+for directory in cib pengine cores blackbox; do
+    install -d -o hacluster -g haclient -m 750 /var/lib/pacemaker/$directory
+done
+
+cat >/var/lib/lab/daemon <<'END'
+corosync -f &
+until corosync-quorumtool -s >/dev/null 2>&1; [ $? != 1 ]; do sleep 1; done
+exec pacemakerd
+END
+sync

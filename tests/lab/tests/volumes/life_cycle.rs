@@ -1,0 +1,111 @@
+//! One volume, from its creation to its deletion.
+
+use tests_lab::{ServerOptions, Servers};
+
+use super::client::{Client, ledger_resource, write_to_any_node};
+use super::{
+    SYNC_AT_FULL_SPEED, begin_slow_sync, fail_over, home_of, is_ready, start, switch_over,
+    wait_healthy,
+};
+
+const DIRECTORY: &str = "/srv/data";
+
+#[test]
+fn a_volume_keeps_its_writes_from_creation_to_deletion() {
+    let servers = &start(Servers::lab("volume", 2), &ServerOptions::default());
+    refuses_a_used_device(servers);
+
+    println!("{}", servers.run("node1", "systole volume create data --size 64M"));
+    let create = format!("systole resource create {} --volume data", ledger_resource(DIRECTORY));
+    servers.run("node1", &create);
+
+    let write = |number| write_to_any_node(servers, number);
+    Client::during(write, |client| {
+        let check = |step: &str| {
+            wait_healthy(servers);
+            client.wait_for_writes(servers);
+            let home = home_of(servers, DIRECTORY);
+            client.assert_nothing_lost(|| servers.run(home, "cat /srv/data/ledger"));
+            println!("{step}:\n{}", servers.run(home, "systole volume status data"));
+        };
+
+        check("create");
+        switch_over(servers, client, DIRECTORY);
+        check("switchover");
+        fail_over(servers, client, DIRECTORY);
+        check("power cut");
+        is_degraded_during_a_sync(servers);
+        check("sync");
+        grows(servers);
+        check("resize");
+        let device = moves_the_active_copy_to_a_device(servers);
+        check("replace");
+        assert_eq!(servers.power_cuts(), 1, "no other node is fenced");
+
+        delete(servers);
+        let read = "mount -o ro -t ext4 /dev/ubdc /mnt; cat /mnt/ledger";
+        client.assert_nothing_lost(|| servers.run(device, read));
+    });
+}
+
+fn refuses_a_used_device(servers: &Servers) {
+    servers.run("node2", "mkswap /dev/ubdc");
+    let create = "systole volume create data --size 64M --device /dev/ubdc";
+    let refusal = servers.try_run("node1", create).unwrap_err().to_string();
+    assert!(refusal.contains("swap") && refusal.contains("--wipe"), "{refusal}");
+
+    assert_eq!(servers.run("node1", "wipefs /dev/ubdc"), "");
+    assert!(servers.run("node2", "wipefs --all /dev/ubdc").contains("swap"));
+}
+
+fn is_degraded_during_a_sync(servers: &Servers) {
+    let home = home_of(servers, DIRECTORY);
+    let target = servers.another(&[home]);
+    servers.until("the volume is ready", || is_ready(servers, home, "data").unwrap());
+
+    begin_slow_sync(servers, target);
+    servers.until("the status shows the sync", || {
+        servers.run(home, "systole volume status data").contains("syncing")
+    });
+    let health = servers.try_run(home, "systole health").unwrap_err().to_string();
+    assert!(health.contains(&format!("a current copy only on {home}")), "{health}");
+    for resource in ["data", "ledger"] {
+        assert!(!is_ready(servers, home, resource).unwrap(), "{resource}");
+    }
+    let refusal = servers.try_run(home, &format!("systole node standby {home}")).unwrap_err();
+    assert!(refusal.to_string().contains("nothing was changed"), "{refusal}");
+
+    servers.run(target, SYNC_AT_FULL_SPEED);
+}
+
+fn grows(servers: &Servers) {
+    let home = home_of(servers, DIRECTORY);
+    let fill = "fallocate --length 80M /srv/data/large";
+    servers.try_run(home, fill).unwrap_err();
+    servers.run(home, "rm /srv/data/large");
+
+    println!("{}", servers.run(home, "systole volume resize data --size 128M"));
+    servers.run(home, fill);
+}
+
+/// Returns the node with the device.
+fn moves_the_active_copy_to_a_device(servers: &Servers) -> &str {
+    let home = home_of(servers, DIRECTORY);
+    let replace = format!("systole volume replace data {home} --device /dev/ubdc");
+    println!("{}", servers.run(home, &replace));
+
+    assert!(servers.run(home, "wipefs /dev/systole/data").contains("ext4"), "the old disk is kept");
+    home
+}
+
+fn delete(servers: &Servers) {
+    let refusal = servers.try_run("node1", "systole volume delete data").unwrap_err();
+    assert!(refusal.to_string().contains("ledger"), "{refusal}");
+
+    servers.run("node1", "systole resource delete ledger --wait=500");
+    println!("{}", servers.run("node1", "systole volume delete data"));
+    for node in servers.nodes() {
+        let left = servers.run(node, "cat /proc/drbd; ls /etc/drbd.d");
+        assert!(!left.contains("cs:") && !left.contains("systole"), "{left}");
+    }
+}
