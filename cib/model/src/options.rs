@@ -493,6 +493,21 @@ impl Options {
         Some(if eq_ci(device, "auto") { "auto" } else { device })
     }
 
+    /// Whether the majority may count a node without quorum as fenced by its watchdog. A watchdog that is only
+    /// armed counts too: the majority can begin to rely on it without that node's knowledge.
+    pub fn has_watchdog_fencing(&self) -> bool {
+        self.flag("fencing-enabled")
+            && (self.watchdog_timeout().is_some() || self.watchdog_device().is_some())
+    }
+
+    /// The policy of a running cluster. A partition that may count as fenced cannot ignore its lack of quorum.
+    pub fn effective_no_quorum_policy(&self) -> NoQuorumPolicy {
+        match self.no_quorum_policy() {
+            NoQuorumPolicy::Ignore if self.has_watchdog_fencing() => NoQuorumPolicy::Freeze,
+            policy => policy,
+        }
+    }
+
     /// `no-quorum-policy` as configured.
     pub fn no_quorum_policy(&self) -> NoQuorumPolicy {
         match self.get("no-quorum-policy").map(str::to_ascii_lowercase).as_deref() {

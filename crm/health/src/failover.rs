@@ -77,7 +77,7 @@ pub fn fence(cluster: &ClusterState, node: &str) -> Option<Obstacle> {
 pub fn quorum(cluster: &ClusterState, node: &str) -> Option<Obstacle> {
     // Only a file and a user whom ACLs restrict have no votes, and the health says so.
     let membership = cluster.membership.as_ref()?;
-    let is_ignored = cluster.model.options.no_quorum_policy() == NoQuorumPolicy::Ignore;
+    let is_ignored = cluster.model.options.effective_no_quorum_policy() == NoQuorumPolicy::Ignore;
     if is_ignored || membership.has_quorum_without(&[node]) || mutant(Mutant::ReadyWithoutQuorum) {
         return None;
     }

@@ -125,7 +125,7 @@ pub(crate) fn controller_options(set: &cib_model::Options) -> Options {
     let number = |name: &str| set.get(name).and_then(|text| text.trim().parse::<u32>().ok());
     let percentage = set.get("load-threshold").and_then(cib_model::scan_int);
     let percentage = percentage.and_then(|percent| u32::try_from(percent).ok());
-    let policy = set.no_quorum_policy();
+    let policy = set.effective_no_quorum_policy();
     let pending = ms("node-pending-timeout");
     let joining = [ms("join-integration-timeout"), ms("election-timeout"), pending];
     let joining = joining.into_iter().filter(|limit| *limit > 0);

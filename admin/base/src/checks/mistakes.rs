@@ -47,6 +47,7 @@ impl Mistakes {
         let mut found = Mistakes::default();
 
         settings::check(cib, &mut found);
+        settings::check_quorum_policy(&model.options, &mut found);
         rules::check(cib, model.now, &mut found);
         resources::check(&resources, &mut found);
         operations::check(&resources, &mut found);

@@ -47,6 +47,8 @@ pub(crate) struct Config {
     pub(crate) fencing_enabled: bool,
     /// Whether there is any fencing device.
     pub(crate) have_fencing: bool,
+    /// Whether the other nodes may count a partition without quorum as fenced, once it has been idle.
+    pub(crate) watchdog_fencing: bool,
     pub(crate) unfencing: bool,
     pub(crate) concurrent_fencing: bool,
     pub(crate) stop_all: bool,
@@ -80,7 +82,9 @@ pub(crate) struct Config {
 pub(super) fn read_config(model: &Model, now: Time, flags: PlanFlags) -> Config {
     let o = &model.options;
     let fencing_enabled = o.flag("fencing-enabled");
-    let no_quorum = match o.no_quorum_policy() {
+    let policy =
+        if flags.production_mode { o.effective_no_quorum_policy() } else { o.no_quorum_policy() };
+    let no_quorum = match policy {
         NoQuorumPolicy::Fence if !fencing_enabled => NoQuorumPolicy::Stop,
         NoQuorumPolicy::Fence if !model.no_quorum_panic && !model.have_quorum => {
             NoQuorumPolicy::Stop
@@ -99,6 +103,7 @@ pub(super) fn read_config(model: &Model, now: Time, flags: PlanFlags) -> Config 
         quorate: model.have_quorum,
         fencing_enabled,
         have_fencing: o.flag("have-watchdog"),
+        watchdog_fencing: flags.production_mode && o.has_watchdog_fencing(),
         unfencing: model.unfencing,
         concurrent_fencing: o.flag("concurrent-fencing"),
         stop_all: o.flag("stop-all-resources"),

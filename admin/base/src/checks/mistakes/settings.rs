@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use cib_model::{
-    ALERT_META, CLONE_META, FENCE_DEVICE, META, OPERATION, OPTIONS, OptionDef, parse_bool, scan_int,
+    ALERT_META, CLONE_META, FENCE_DEVICE, META, OPERATION, OPTIONS, OptionDef, Options, parse_bool,
+    scan_int,
 };
 use cib_schema::similar;
 use cib_xml::{Doc, Node};
@@ -28,6 +29,15 @@ enum Section<'a> {
     OperationDefaults,
     ClusterOptions,
     Other,
+}
+
+pub(super) fn check_quorum_policy(options: &Options, found: &mut Mistakes) {
+    if options.effective_no_quorum_policy() != options.no_quorum_policy() {
+        let text = "no-quorum-policy=ignore acts as freeze while watchdogs are enabled, because a node \
+                    without quorum counts as fenced: choose another policy, or run 'systole stonith \
+                    watchdog disable'";
+        found.impossible.push(text.to_owned());
+    }
 }
 
 pub(super) fn check(cib: &Doc, found: &mut Mistakes) {

@@ -111,3 +111,20 @@ fn only_a_recent_agent_must_list_its_promotion() {
     assert_eq!(found("1.0").refusals().len(), 0);
     assert_eq!(found("1.0").warnings().len(), 1);
 }
+
+#[test]
+fn ignoring_quorum_is_refused_together_with_watchdogs() {
+    let refusals = |name: &str, value: &str| {
+        let xml = format!(
+            "<cib validate-with='pacemaker-4.0'><configuration><crm_config><cluster_property_set id='o'>\
+             <nvpair id='q' name='no-quorum-policy' value='ignore'/><nvpair id='w' name='{name}' \
+             value='{value}'/></cluster_property_set></crm_config></configuration></cib>"
+        );
+        Mistakes::of(&Doc::parse(&xml).unwrap()).refusals().concat()
+    };
+
+    assert!(refusals("fencing-watchdog-timeout", "-1").contains("acts as freeze"));
+    assert!(refusals("stonith-watchdog-timeout", "10s").contains("acts as freeze"));
+    assert!(refusals("fencing-watchdog-device", "auto").contains("acts as freeze"));
+    assert_eq!(refusals("fencing-watchdog-timeout", "0"), "");
+}

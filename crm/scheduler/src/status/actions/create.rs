@@ -228,7 +228,12 @@ impl Status {
                     let grows = self[rsc].next_role > self[rsc].orig_role;
                     // Another partition may draw the same conclusion from a failure of its own.
                     let is_unconfirmed = self[rsc].is(RscFlags::UNCONFIRMED);
-                    if grows || is_unconfirmed || !self.is_active(rsc, true) {
+                    // A node without resources keeps feeding its watchdog, so what it started then would
+                    // outlast the time for which the others wait.
+                    let outlasts_watchdog = self.config.watchdog_fencing
+                        && matches!(self[action].task, task::START | task::PROMOTE)
+                        && !self[action].is(ActionFlags::OPTIONAL);
+                    if grows || is_unconfirmed || outlasts_watchdog || !self.is_active(rsc, true) {
                         self[action].clear(ActionFlags::RUNNABLE);
                         self.set_reason(action, Some("quorum freeze"), true);
                     }
