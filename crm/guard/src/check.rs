@@ -13,9 +13,13 @@ use crm_procedures::guard::{Disruption, Guard, Interruption, Objection, Rule};
 use crm_procedures::kinds::NEVER;
 use crm_procedures::pause::Pause;
 use crm_procedures::{Facts, Workloads, edit};
+use crm_scheduler::overview::NodeSort;
 use crm_scheduler::{Change, PlanFlags, disruption, schedule_model};
 use crm_service::{Mode, Service};
 use membership_base::mutant::{Mutant, mutant};
+
+/// How long a node is expected back after a fence has rebooted it. A server with much memory needs minutes to boot.
+const REBOOT_S: u64 = 600;
 
 /// The result of [`check_change`].
 #[derive(Default)]
@@ -251,7 +255,28 @@ impl Checker {
         let mut objections = self.check_model(&drained).objections;
         let outage = self.stranded_on(node).or_else(|| self.outage(&drained, node));
         objections.extend(outage.map(|reason| Objection::new(Rule::Outage, reason)));
+        objections.extend(self.rebooting_node());
         objections
+    }
+
+    /// A node that is still booting after its fence, as after a cancelled drill. No procedure claims it any more,
+    /// and a drain would take a second node out.
+    fn rebooting_node(&self) -> Option<Objection> {
+        let now_s = self.facts.now.seconds.unsigned_abs();
+        let cluster_nodes = self.view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster);
+
+        for node in cluster_nodes.filter(|node| !self.is_online(node)) {
+            let mut fences = self.facts.fences.iter();
+            let Some(last) = fences.rfind(|fence| *fence.target == *node.name) else { continue };
+            if last.action == "reboot"
+                && last.state == crm_fencer::State::Done
+                && now_s.abs_diff(last.at_s) < REBOOT_S
+            {
+                let reason = format!("{} has not rejoined since it was fenced", node.name);
+                return Some(Objection::new(Rule::Rebooting, reason));
+            }
+        }
+        None
     }
 
     /// Describes a service on a node for which no other node is ready.

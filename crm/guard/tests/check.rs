@@ -286,3 +286,38 @@ fn a_new_dc_continues_a_step_that_has_taken_hours() {
         record::read(workloads_list::ALL, &facts.cib).next().expect("it is still in progress");
     assert_eq!(record.unwrap().failure, None);
 }
+
+#[test]
+fn no_node_is_drained_while_another_one_boots_after_its_fence() {
+    let rules_after = |action: &str, age_s: u64| {
+        let mut facts = database(0, "");
+        let xml = facts.cib.root().to_xml(Style::Compact);
+        let (before, rest) = xml.split_once("<node_state id=\"3\"").unwrap();
+        let (_, after) = rest.split_once("</node_state>").unwrap();
+        let fenced = "<node_state id='3' uname='c' in_ccm='false' crmd='offline' join='down' expected='down'/>";
+        facts.cib = Arc::new(Doc::parse(&[before, fenced, after].concat()).unwrap());
+        facts.info.nodes[2].2 = false;
+        facts.fences.push(crm_fencer::Record {
+            id: crm_fencer::OperationId {
+                owner: "a".to_owned(),
+                incarnation: membership_base::Incarnation(1),
+                asked_by: "a".to_owned(),
+                number: 1,
+            },
+            target: "c".to_owned(),
+            action: action.to_owned(),
+            incarnation: None,
+            client: "drill".to_owned(),
+            state: crm_fencer::State::Done,
+            cause: None,
+            device: Some("bmc".to_owned()),
+            executor: Some("a".to_owned()),
+            at_s: NOW.seconds.unsigned_abs() - age_s,
+        });
+        rules(&facts, &Disruption::Drain { node: "b".to_owned() })
+    };
+
+    assert!(rules_after("reboot", 5).contains(&Rule::Rebooting));
+    assert!(!rules_after("reboot", 3600).contains(&Rule::Rebooting));
+    assert!(!rules_after("off", 5).contains(&Rule::Rebooting));
+}

@@ -47,6 +47,8 @@ pub enum Rule {
     Node,
     /// It is not yet known whether a missing node returns.
     Membership,
+    /// Another node is still booting after its fence.
+    Rebooting,
     Hold,
     /// `disruption-min-running`. There may be enough instances once all are running.
     Limit {
@@ -75,7 +77,8 @@ impl Objection {
     /// Whether waiting may help.
     pub fn may_pass(&self) -> bool {
         match self.rule {
-            Rule::Claim | Rule::Membership | Rule::Hold | Rule::Replication => true,
+            Rule::Claim | Rule::Membership | Rule::Rebooting => true,
+            Rule::Hold | Rule::Replication => true,
             Rule::Limit { may_pass } | Rule::Copies { may_pass } => may_pass,
             Rule::Node | Rule::Outage => false,
         }

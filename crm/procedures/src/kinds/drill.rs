@@ -30,6 +30,8 @@ const TAG: &str = "drill";
 const FENCE_S: u64 = 900;
 /// How long the result waits for the resources to return, so that the next drill finds them running.
 const SETTLE_S: u64 = 60;
+/// How long the members may need to notice the loss of a fenced node. On Corosync, that takes the token timeout.
+const LOSS_NOTICED_S: u64 = 30;
 const UNSETTLED: &str = "the resources did not return";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -277,6 +279,8 @@ impl Kind for Drill {
             // A fence cannot be withdrawn, and resources must not return just before it.
             let limit_s = match self.fences(seen).last().map(|fence| &fence.state) {
                 Some(State::Pending) => FENCE_S,
+                // The next procedure must see that the node is down.
+                Some(State::Done) if seen.facts.ring == self.ring => LOSS_NOTICED_S,
                 Some(_) => 0,
                 None => 3,
             };
