@@ -4,9 +4,13 @@
 
 use std::time::{Duration, Instant};
 
+use cib_model::RecordedNode;
 use cib_store::Operation;
 use cib_xml::Doc;
+use crm_api::Info;
 use crm_guard::Verdict;
+use crm_procedures::Facts;
+use crm_procedures::edit::if_same_status;
 use crm_procedures::guard::{self, Objection, Rule, listed};
 use crm_scheduler::disruption;
 
@@ -18,6 +22,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a change waits for a standby to catch up without being told to. That is enough for one that has just
 /// started, and keeps the refusal prompt if one is broken.
 const BRIEF_WAIT: Duration = Duration::from_secs(5);
+/// Maximum attempts of a conditional write.
+const ATTEMPTS_MAX: u32 = 50;
+/// The delay after a conflict grows by this much each time, to about 10 s in total. That outlasts a burst of
+/// status updates.
+const BACKOFF: Duration = Duration::from_millis(8);
 
 /// The policy for a disruptive change.
 #[derive(Clone, Copy)]
@@ -77,6 +86,18 @@ impl Waiter {
         std::thread::sleep(POLL_INTERVAL);
         Ok(())
     }
+}
+
+/// Delays the next attempt of a conditional write, or gives up.
+pub(crate) fn back_off(conflicts: u32) -> anyhow::Result<()> {
+    if conflicts >= ATTEMPTS_MAX {
+        return Err(ErrorKind::Contended.error(
+            "the cluster status is changing too quickly to apply a conditional change; nothing was changed, \
+             so try again later",
+        ));
+    }
+    std::thread::sleep(BACKOFF * conflicts);
+    Ok(())
 }
 
 /// The objections, and the way to skip the wait if there is one.
@@ -178,41 +199,96 @@ pub(crate) fn refused(reasons: &str) -> anyhow::Error {
 /// # Errors
 /// Lists the objections.
 pub fn ensure_may_leave(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Result<()> {
+    wait_for_leave(cluster, node, &mut Waiter::new(DisruptionPolicy::NOW)).map(drop)
+}
+
+/// As [`ensure_may_leave`], and records the node's shutdown in the CIB that was checked. Of two nodes that are
+/// stopped at the same moment, the second is thus checked against the first. The caller still has to ask the
+/// node to leave. Returns whether the shutdown was recorded, after which the node may leave at any moment.
+///
+/// # Errors
+/// Lists the objections; [`ErrorKind::Contended`] after too many conflicts.
+pub fn begin_to_leave(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Result<bool> {
     let mut waiter = Waiter::new(DisruptionPolicy::NOW);
+    let mut conflicts = 0;
+
+    while let Some(shutdown) = wait_for_leave(cluster, node, &mut waiter)? {
+        match cluster.write(shutdown) {
+            Err(error) if ErrorKind::of(&error) == Some(ErrorKind::NotFound) => conflicts += 1,
+            // A node may also leave if the CIB cannot be written.
+            result => return Ok(result.is_ok()),
+        }
+        back_off(conflicts)?;
+    }
+    Ok(false)
+}
+
+/// Returns [`Leaving::shutdown`] once there is no objection.
+fn wait_for_leave(
+    cluster: &mut Cluster,
+    node: Option<&str>,
+    waiter: &mut Waiter,
+) -> anyhow::Result<Option<Operation>> {
     loop {
         // A node may always leave if the cluster state cannot be read.
-        let found = objections_to_leaving(cluster, node).unwrap_or_default();
-        if found.is_empty() {
-            return Ok(());
+        let leaving = read_leaving(cluster, node).unwrap_or_default();
+        if leaving.objections.is_empty() {
+            return Ok(leaving.shutdown);
         }
-        waiter.wait_or_refuse(&found)?;
+        waiter.wait_or_refuse(&leaving.objections)?;
     }
 }
 
-fn objections_to_leaving(
-    cluster: &mut Cluster,
-    node: Option<&str>,
-) -> anyhow::Result<Vec<Objection>> {
+/// The verdict on a node's shutdown.
+#[derive(Default)]
+struct Leaving {
+    objections: Vec<Objection>,
+    /// Records the shutdown, unless the CIB has changed since the check. `None` if no other check depends on it.
+    shutdown: Option<Operation>,
+}
+
+fn read_leaving(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Result<Leaving> {
     let cib = cluster.cib()?;
-    let info = cluster.info()?;
-    let node = node.unwrap_or(&info.name);
-    let stop = node::recorded(&cib, &info, node, &[node::shutdown(node)])?;
-    let stopped = after(&cib, &stop).map_err(crate::edit::refused)?;
-    let mut found = objections(cluster, &cib, &stopped)?;
+    if cib.root().attr("epoch").is_none() || !crm_guard::may_object(workloads_list::ALL, &cib) {
+        return Ok(Leaving::default());
+    }
+    check_leaving(&facts::with_cib(cluster, cib)?, node)
+}
+
+fn check_leaving(facts: &Facts, node: Option<&str>) -> anyhow::Result<Leaving> {
+    let node = node.unwrap_or(&facts.info.name);
+    let stop = node::recorded(&facts.cib, &facts.info, node, &[node::shutdown(node)])?;
+    let stopped = after(&facts.cib, &stop).map_err(crate::edit::refused)?;
+    let verdict = crm_guard::check_change(workloads_list::ALL, facts.clone(), &stopped);
+    let mut objections = verdict.objections;
 
     // Whoever gives up quorum is shutting the cluster down, and its databases with it.
-    if !found.is_empty() && !cluster.membership().is_ok_and(|ring| ring.has_quorum_without(&[node]))
-    {
-        found
+    let leaving = leaving_nodes(&stopped, &facts.info);
+    if !facts.membership.as_ref().is_some_and(|ring| ring.has_quorum_without(&leaving)) {
+        objections
             .retain(|objection| !matches!(objection.rule, Rule::Copies { .. } | Rule::Replication));
     }
-    Ok(found)
+
+    // Without quorum, the write would be refused. Only a member's departure clears the record.
+    let is_member = facts.info.nodes.iter().any(|(_, name, is_member)| name == node && *is_member);
+    let shutdown = (facts.info.quorate && is_member).then(|| if_same_status(&facts.cib, stop));
+    Ok(Leaving { objections, shutdown })
+}
+
+fn leaving_nodes<'a>(cib: &Doc, info: &'a Info) -> Vec<&'a str> {
+    let is_leaving = |state: &RecordedNode<'_>| {
+        state.transient_values().any(|(name, value)| name == "shutdown" && value != "0")
+    };
+    let leaving = RecordedNode::all(cib.root()).filter(is_leaving);
+    let ids: Vec<&str> = leaving.filter_map(RecordedNode::id).collect();
+
+    let nodes = info.nodes.iter().filter(|(id, _, _)| ids.contains(&id.to_string().as_str()));
+    nodes.map(|(_, name, _)| name.as_str()).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use admin_base::dates::Date;
-    use crm_api::Info;
     use membership_base::NodeId;
 
     use super::*;
@@ -225,8 +301,8 @@ mod tests {
         assert_eq!(reasons_to_wait(&[hold(), claim]), "held; claimed");
     }
 
-    #[test]
-    fn disruptive_change_is_rejected_with_reason() {
+    /// Nodes `a` and `b`, and a resource with `disruption-min-running=1`. It is a clone if it also runs on `b`.
+    fn limited(runs_on_both: bool) -> (String, Info) {
         let state = |id: &str, name: &str, history: &str| {
             format!(
                 "<node_state id=\"{id}\" uname=\"{name}\" in_ccm=\"true\" crmd=\"online\" join=\"member\" \
@@ -241,18 +317,47 @@ mod tests {
              transition-magic=\"0:0;1:1:0:a\" call-id=\"1\" rc-code=\"0\" op-status=\"0\" interval=\"0\" \
              op-digest=\"f2317cad3d54cec5d7d7aa7d0bf35cf8\"/></lrm_resource>"
         );
+        let (open, close) = if runs_on_both { ("<clone id='all'>", "</clone>") } else { ("", "") };
+        let limit = "<meta_attributes id=\"m\"><nvpair id=\"n\" name=\"disruption-min-running\" \
+                     value=\"1\"/></meta_attributes>";
+        let (outer, inner) = if runs_on_both { (limit, "") } else { ("", limit) };
         let text = format!(
             "<cib validate-with=\"pacemaker-4.0\" admin_epoch=\"0\" epoch=\"1\" num_updates=\"0\" \
              have-quorum=\"1\"><configuration><crm_config><cluster_property_set id=\"o\"><nvpair id=\"f\" \
              name=\"stonith-enabled\" value=\"false\"/></cluster_property_set></crm_config><nodes>\
-             <node id=\"1\" uname=\"a\"/><node id=\"2\" uname=\"b\"/></nodes><resources><primitive id=\"db\" \
-             {db}><meta_attributes id=\"m\"><nvpair id=\"n\" name=\"disruption-min-running\" value=\"1\"/>\
-             </meta_attributes></primitive></resources><constraints/></configuration><status>{}{}</status></cib>",
+             <node id=\"1\" uname=\"a\"/><node id=\"2\" uname=\"b\"/></nodes><resources>{open}{outer}\
+             <primitive id=\"db\" {db}>{inner}</primitive>{close}</resources><constraints/></configuration><status>{}{}</status></cib>",
             state("1", "a", &started),
-            state("2", "b", ""),
+            state("2", "b", if runs_on_both { &started } else { "" }),
         );
         let nodes = [(1, "a"), (2, "b")].map(|(id, name)| (NodeId(id), name.to_owned(), true));
-        let info = Info { nodes: nodes.to_vec(), ..Info::default() };
+        (text, Info { nodes: nodes.to_vec(), quorate: true, ..Info::default() })
+    }
+
+    #[test]
+    fn of_two_nodes_that_are_stopped_at_once_the_second_is_checked_against_the_first() {
+        let (text, info) = limited(true);
+        let check = |cib: &Doc, node: &str| {
+            let facts = Facts::new(info.clone(), cib.clone().into(), Date::now().time());
+            check_leaving(&facts, Some(node)).unwrap()
+        };
+        let cib = Doc::parse(&text).unwrap();
+        let first = check(&cib, "a");
+        let second = check(&cib, "b");
+        assert!(first.objections.is_empty() && second.objections.is_empty());
+
+        let cib = after(&cib, &first.shutdown.unwrap()).unwrap();
+        let conflict = after(&cib, &second.shutdown.unwrap()).unwrap_err();
+        assert_eq!(conflict.kind, cib_store::ErrorKind::NoSuchItem, "{conflict}");
+        assert_eq!(leaving_nodes(&cib, &info), ["a"]);
+
+        let reasons = listed(&check(&cib, "b").objections);
+        assert!(reasons.contains("0 instances"), "{reasons}");
+    }
+
+    #[test]
+    fn disruptive_change_is_rejected_with_reason() {
+        let (text, info) = limited(false);
         let standby = |text: &str, node: &str| {
             let before = Doc::parse(text).unwrap();
             let operation = node::set(&before, &info, node, "standby", "on").unwrap();

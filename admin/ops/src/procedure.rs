@@ -12,9 +12,8 @@ use crm_procedures::kinds::{Restore, Work};
 use crm_procedures::step::{Cause, Failure};
 use crm_procedures::{Intent, Progress, State, engine, orders, registry};
 
-use crate::disruption::{self, DisruptionPolicy, Waiter};
+use crate::disruption::{self, DisruptionPolicy, Waiter, back_off};
 pub use crate::procedure_list::{Procedure, ProcedureState, list};
-use crate::transaction::back_off;
 use crate::{Cluster, ErrorKind, facts, procedure_list};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::edit::{self, no_such};
-use crate::transaction::back_off;
 use crate::{Cluster, ErrorKind, change, disruption, facts, node, now_ms};
 
 /// The default time limit of each phase, in seconds.
@@ -235,7 +234,7 @@ fn create_record(cluster: &mut Cluster, reboot: &Reboot) -> anyhow::Result<()> {
             Err(error) if ErrorKind::of(&error) == Some(ErrorKind::NotFound) => conflicts += 1,
             result => return result,
         }
-        back_off(conflicts)?;
+        disruption::back_off(conflicts)?;
     }
 }
 

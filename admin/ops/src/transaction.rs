@@ -6,23 +6,15 @@
 //! for a change that stops a server of a replicated service. Other writes are unconditional, so that they succeed
 //! however often the status changes.
 
-use std::time::Duration;
-
 use admin_base::checks::{Agents, Installed};
 use cib_store::{Operation, StoreError, Version};
 use cib_xml::Doc;
 
 use crate::change::{self, Changed, after};
 use crate::deletion::{self, Stops};
-use crate::disruption::{self, DisruptionPolicy, Waiter};
+use crate::disruption::{self, DisruptionPolicy, Waiter, back_off};
 use crate::edit::{self, refused};
 use crate::{Cluster, ErrorKind};
-
-/// Maximum attempts of a conditional write.
-const ATTEMPTS_MAX: u32 = 50;
-/// The delay after a conflict grows by this much each time, to about 10 s in total. That outlasts a burst of
-/// status updates.
-const BACKOFF: Duration = Duration::from_millis(8);
 
 /// Builds an edit from the current CIB. It is called again whenever the CIB has been read again.
 pub type Plan<'a> = &'a mut dyn FnMut(&mut Cluster, &Doc) -> anyhow::Result<Operation>;
@@ -266,18 +258,6 @@ impl Transaction {
         changed.version = version(if changed.applied { &after } else { before });
         Ok(changed)
     }
-}
-
-/// Delays the next attempt of a conditional write, or gives up.
-pub(crate) fn back_off(conflicts: u32) -> anyhow::Result<()> {
-    if conflicts >= ATTEMPTS_MAX {
-        return Err(ErrorKind::Contended.error(
-            "the cluster status is changing too quickly to apply a conditional change; nothing was changed, \
-             so try again later",
-        ));
-    }
-    std::thread::sleep(BACKOFF * conflicts);
-    Ok(())
 }
 
 /// Rejects a change that would restart or delete the instances of a rolling update.

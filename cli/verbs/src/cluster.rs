@@ -110,7 +110,6 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Status => status(session).map(|_| ()),
         Verb::Stop(args) => {
             service::refuse_all(args.all)?;
-            stop::ensure_may_leave(session, None)?;
             stop::run(session, &args, &crm_ipc::socket_path())
         }
         Verb::Reload => conf::reload(session, None, false, ""),

@@ -33,7 +33,7 @@ pub fn if_same_configuration(cib: &Doc, operation: Operation) -> Operation {
 }
 
 /// As [`if_same_configuration`], but also if the status has changed.
-pub(crate) fn if_same_status(cib: &Doc, operation: Operation) -> Operation {
+pub fn if_same_status(cib: &Doc, operation: Operation) -> Operation {
     let updates = Version::of(cib).num_updates;
     if_same_configuration(cib, only_if(&format!("@num_updates='{updates}'"), operation))
 }

@@ -325,6 +325,27 @@ fn planned_changes_leave_enough_running_and_respect_holds() {
     cluster.must("node1", "cluster stop --force");
 }
 
+#[test]
+fn of_nodes_that_are_stopped_at_once_only_as_many_leave_as_the_limit_allows() {
+    let cluster = Cluster::start("stops", 4);
+    cluster.must("node1", "property set stonith-enabled=false");
+    cluster.must("node1", "resource create web ocf:systole:dummy --clone --wait=60");
+    cluster.must("node1", "resource meta web-clone disruption-min-running=3");
+    cluster.settle();
+
+    let results = std::thread::scope(|scope| {
+        let cluster = &cluster;
+        let stop = |node| scope.spawn(move || cluster.ok(node, "cluster stop"));
+        ["node2", "node3", "node4"].map(stop).map(|thread| thread.join().unwrap())
+    });
+
+    assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1, "{results:?}");
+    for error in results.iter().filter_map(|result| result.as_ref().err()) {
+        assert!(format!("{error:#}").contains("2 instances of web-clone"), "{error:#}");
+    }
+    assert_eq!(instances(&cluster, "web-clone").0.len(), 3);
+}
+
 /// Verbs that need no cluster are checked in `cli/systole/tests/json.rs`.
 #[test]
 fn results_of_a_running_cluster_match_the_schema() {

@@ -10,8 +10,7 @@ use crm_procedures::step::Cause;
 use crm_procedures::{Intent, Progress, Record};
 
 use super::Follower;
-use crate::disruption::DisruptionPolicy;
-use crate::transaction::back_off;
+use crate::disruption::{DisruptionPolicy, back_off};
 use crate::{Cluster, ErrorKind, facts};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -15,7 +15,7 @@ use crm_api::Request;
 use super::conf::{change_file, reload};
 use super::invitation::InvitationOptions;
 use super::remote::{self, AddGuest, AddRemote};
-use super::stop::ensure_may_leave;
+use super::stop::begin_to_leave;
 use crate::session::Session;
 use crate::{note, print_done};
 
@@ -167,7 +167,7 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
         "{name} is the local node; run the command on another node, which will stop it"
     );
     if is_member(session, name)? {
-        ensure_may_leave(session, Some(name))?;
+        begin_to_leave(session, Some(name))?;
         progress!(session.json, "Stopping {name}: its resources move to other nodes or stop.");
         session.ask(Request::UpdateAttributes(vec![shutdown(name)]))?;
         let until = Instant::now() + STOP_TIME;

@@ -8,10 +8,11 @@ use admin_bootstrap::files::local_node_name;
 use admin_bootstrap::service::is_unit_stopping;
 use admin_ops::disruption;
 use admin_ops::edit::refusal;
+use cib_store::Requester;
 use crm_api::{Request, exit};
 use nix::sys::signal::kill;
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, Uid, User};
 
 use crate::session::Session;
 use crate::{note, print_done};
@@ -38,8 +39,24 @@ pub(crate) struct Args {
 /// Stops the session's daemon, which listens on `socket`.
 pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::Result<()> {
     let daemon = Daemon::at(socket);
+    let has_begun = begin_to_leave(session, None)?;
+    request_and_wait(session, args, &daemon, has_begun)
+}
+
+/// If the shutdown `has_begun`, an idle node may have left before it gets the request.
+fn request_and_wait(
+    session: &mut Session,
+    args: &Args,
+    daemon: &Daemon,
+    has_begun: bool,
+) -> anyhow::Result<()> {
     // Send this first: a disconnected remote node can answer no other request.
-    session.ask(Request::Shutdown)?;
+    if let Err(error) = session.ask(Request::Shutdown)
+        && !has_begun
+    {
+        return Err(error);
+    }
+
     let (name, began) = (local_node_name(), Instant::now());
     let text = "Stopping: this node will leave once its resources have moved or stopped.";
     if args.no_wait {
@@ -111,13 +128,24 @@ fn is_zombie(pid: Pid) -> bool {
 }
 
 /// Fails if stopping `node` (default: the local node) would violate a hold or disruption limit, or block commits.
-pub(super) fn ensure_may_leave(session: &Session, node: Option<&str>) -> anyhow::Result<()> {
+/// Otherwise, the checks of other commands count the node as stopped from now on, if this returns true.
+pub(super) fn begin_to_leave(session: &Session, node: Option<&str>) -> anyhow::Result<bool> {
     if session.force || !session.is_live() {
-        return Ok(());
+        return Ok(false);
     }
     // Use a separate connection: a timeout breaks it, and the node must still be able to leave.
-    let Ok(mut other) = Session::connect(session.json) else { return Ok(()) };
-    disruption::ensure_may_leave(&mut other, node)
+    let Ok(mut other) = Session::connect(session.json) else { return Ok(false) };
+
+    // The recorded shutdown would stop the node, even if the request that follows is refused.
+    if session.must_not_preview().is_err() || !may_stop_nodes() {
+        return disruption::ensure_may_leave(&mut other, node).map(|()| false);
+    }
+    disruption::begin_to_leave(&mut other, node)
+}
+
+fn may_stop_nodes() -> bool {
+    let Ok(Some(user)) = User::from_uid(Uid::effective()) else { return false };
+    !cib_store::acl::required(&Requester { user: user.name, ..Requester::default() })
 }
 
 #[cfg(test)]
@@ -145,7 +173,8 @@ mod tests {
             tool.write_all(&encode(&crm_api::Response::Done).unwrap()).unwrap();
             decode::<Request>(&body).unwrap()
         });
-        let result = run(&mut session, &Args { wait, no_wait, all: false }, &path);
+        let args = Args { wait, no_wait, all: false };
+        let result = request_and_wait(&mut session, &args, &Daemon::at(&path), false);
         assert_eq!(daemon.join().unwrap(), Request::Shutdown);
         result
     }
