@@ -78,7 +78,7 @@ impl Stops {
 }
 
 /// The top-level resources to stop before the change: active ones being deleted that have several members,
-/// are promotable, use notifications, or are ordered relative to each other.
+/// are promotable, use notifications, connect a remote node, or are ordered relative to each other.
 fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
     let deleted = deleted(before, after);
     if deleted.is_empty() {
@@ -120,9 +120,15 @@ fn instances<'a>(view: &'a Overview, id: &str) -> Vec<&'a RscView> {
     primitives(view, top)
 }
 
-/// Whether any part of the resource is running and the cluster may stop it.
+/// Whether any part of the resource is running and the cluster may stop it. The connection of a remote node is
+/// also needed until that node's resources have stopped.
 fn is_running(view: &Overview, id: &str) -> bool {
-    instances(view, id).iter().any(|rsc| rsc.managed && !rsc.nodes.is_empty())
+    let is_in_use = |rsc: &RscView| {
+        let mut nodes = view.nodes.iter().filter(|node| node.name == rsc.id);
+        rsc.def.is_remote_connection()
+            && nodes.any(|node| node.running.iter().any(|at| view.resources[*at].managed))
+    };
+    instances(view, id).iter().any(|rsc| rsc.managed && (!rsc.nodes.is_empty() || is_in_use(rsc)))
 }
 
 fn needing_stop(cib: &Doc, view: &Overview, deleted: &[Node<'_>]) -> BTreeSet<String> {
@@ -135,8 +141,11 @@ fn needing_stop(cib: &Doc, view: &Overview, deleted: &[Node<'_>]) -> BTreeSet<St
         };
         let is_replicated = |rsc: &&RscView| has(rsc, "promotable") || has(rsc, "notify");
         let primitives = top.descendants().filter(|part| part.name() == "primitive").count();
-        if primitives > 1 || top.name() == "bundle" || instances(view, id).iter().any(is_replicated)
-        {
+        // A deleted connection could not be started again if its host failed before the node is empty.
+        let is_connection = |rsc: &&RscView| rsc.def.is_remote_connection();
+        let needs_definition =
+            instances(view, id).iter().any(|rsc| is_replicated(rsc) || is_connection(rsc));
+        if primitives > 1 || top.name() == "bundle" || needs_definition {
             ids.insert(id.to_owned());
         }
     }
@@ -253,6 +262,16 @@ mod tests {
             let found = stopped_first(&before, &without(&before, deleted));
             assert_eq!(Vec::from_iter(found), expected, "{deleted:?}");
         }
+    }
+
+    #[test]
+    fn the_connection_of_a_remote_node_is_stopped_first() {
+        let xml = cib(true).root().to_xml(cib_xml::Style::Compact).replace(
+            r#"id="web" class="ocf" provider="x" type="y""#,
+            r#"id="web" class="ocf" provider="pacemaker" type="remote""#,
+        );
+        let before = Doc::parse(&xml).unwrap();
+        assert_eq!(Vec::from_iter(stopped_first(&before, &without(&before, &["web"]))), ["web"]);
     }
 
     #[test]

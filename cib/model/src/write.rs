@@ -47,6 +47,9 @@ pub enum RemotePresence {
     Connected,
     /// No member is connected. Resources may still be running on the node.
     Disconnected,
+    /// The node's resources were stopped, and then its connection. Like a fenced node, it needs no fence until
+    /// it is connected again, and is recorded as one. Its history stays, with the shutdown locks.
+    ShutDown,
     /// The node is confirmed fenced and runs nothing.
     Fenced,
 }
@@ -405,7 +408,9 @@ fn remote_edits(name: &str, presence: RemotePresence) -> Vec<Edit> {
     let state: &[(&str, &str)] = match presence {
         RemotePresence::Connected => &[("in_ccm", "true"), ("node_fenced", "0")],
         RemotePresence::Disconnected => &[("in_ccm", "false")],
-        RemotePresence::Fenced => &[("in_ccm", "false"), ("node_fenced", "1")],
+        RemotePresence::ShutDown | RemotePresence::Fenced => {
+            &[("in_ccm", "false"), ("node_fenced", "1")]
+        }
     };
     let mut doc = remote_state(name);
     doc.set_attrs(doc.root_id(), state);

@@ -66,7 +66,7 @@ impl Controller {
             .map(|history| history.record(&node, &wire, traits.as_ref()))
             .unwrap_or_default();
         if let Some(change) = Connected::by(&wire) {
-            updates.extend(self.connection_changed(&wire.operation.resource, change));
+            updates.extend(self.connection_changed(&wire.operation, change));
         }
         if !updates.is_empty() {
             self.effects.push_back(Effect::Cib(updates));

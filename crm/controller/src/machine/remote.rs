@@ -9,10 +9,18 @@ use crate::history::{FENCE_HELD, History};
 use crate::remotes::Connected;
 use crate::{Effect, Level, Message, WireReport};
 
+/// The scheduler sets this on the stop of a connection that follows all stops and probes on its node.
+const ENDS_SHUTDOWN: &str = "CRM_meta_ends_shutdown";
+
 impl Controller {
     /// Handles a local connection to a remote node that was established or closed. Returns the CIB updates to
     /// write together with the operation's result, so that no plan is made in between.
-    pub(super) fn connection_changed(&mut self, node: &str, change: Connected) -> Vec<Update> {
+    pub(super) fn connection_changed(
+        &mut self,
+        operation: &Operation,
+        change: Connected,
+    ) -> Vec<Update> {
+        let node = operation.resource.as_str();
         let name = node.to_owned();
         let started = self.cluster.remotes.started_on(node);
         match change {
@@ -45,7 +53,12 @@ impl Controller {
                     return Vec::new(); // it has moved, or broke earlier
                 }
                 let prefix = String::new();
-                self.effects.push_back(Effect::ClearAttributes { node: name, prefix });
+                self.effects.push_back(Effect::ClearAttributes { node: name.clone(), prefix });
+
+                let is_last = operation.params.iter().any(|(name, _)| name == ENDS_SHUTDOWN);
+                if is_last && started.is_empty() {
+                    return vec![Update::Remote(name, RemotePresence::ShutDown)];
+                }
                 // Resources there may keep running; only a broken connection is recorded.
                 Vec::new()
             }

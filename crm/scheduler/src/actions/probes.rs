@@ -14,8 +14,8 @@ impl Scheduled {
         let candidates = self.probe_candidates();
         for node in self.node_order.clone() {
             if !self[node].online {
-                // Nothing has been started there since it was fenced, and fencing it again would only
-                // interrupt its boot.
+                // Nothing has been started there since it was fenced or shut down. A fence would only
+                // interrupt its boot, or power it on.
                 let n = &self[node];
                 let is_fenced = self.config.production_mode && n.remote_fenced && !n.connected;
                 if self.is_failed_remote(node) && !is_fenced {

@@ -83,6 +83,9 @@ impl Scheduled {
                 self.order_action_then_key(action, rsc, task::START, OrderFlags::ORDERED);
                 continue;
             }
+            if self[action].task == task::STOP && self.is_shutting_down_in_order(rsc) {
+                self[action].meta.set("ends_shutdown", "true");
+            }
             let Some(node) = self[action].node else { continue };
             if !self.is_remote_kind(node) || self[action].is(ActionFlags::PSEUDO) {
                 continue;
@@ -100,6 +103,23 @@ impl Scheduled {
                 None => self.order_with_remote(action, node, remote),
             }
         }
+    }
+
+    /// Whether this is the connection of a remote node on which nothing is left once it has been stopped. The
+    /// controller records that, so that the node is not fenced for staying off.
+    fn is_shutting_down_in_order(&self, rsc: RscIx) -> bool {
+        if !self.config.production_mode || !self[rsc].is(RscFlags::REMOTE_CONNECTION) {
+            return false;
+        }
+        let Some(node) = self.find_node(&self[rsc].id) else { return false };
+
+        let n = &self[node];
+        self.is_remote(node)
+            && n.online
+            && !n.unclean
+            && !n.maintenance
+            && n.running.iter().all(|running| self[*running].is(RscFlags::MANAGED))
+            && self.is_disconnecting(node, rsc)
     }
 
     fn order_with_remote(&mut self, action: ActionIx, node: NodeIx, remote: RscIx) {

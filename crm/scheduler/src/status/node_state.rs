@@ -26,6 +26,11 @@ impl Status {
             if !self.is_remote_kind(node) {
                 continue;
             }
+            if let Some(connection) = self.connection_needed_for_stops(node) {
+                self.set_next_role(connection, Role::Started);
+                self.node_mut(node).shutdown = false;
+                self.node_mut(node).standby = true;
+            }
             if self.was_leaving(node) {
                 self.node_mut(node).shutdown = false;
             }
@@ -239,10 +244,29 @@ impl Status {
     fn was_leaving(&self, node: NodeIx) -> bool {
         let asked = self.config.production_mode && self.shutdown_requested(node);
         let Some(connection) = self[node].remote.filter(|_| asked) else { return false };
+        !self.is_working(connection) && self[connection].next_role != Role::Stopped
+    }
+
+    /// A disabled connection that has ended with its host before the remote node's resources have stopped. It is
+    /// started once more, because the node would have to be fenced otherwise.
+    fn connection_needed_for_stops(&mut self, node: NodeIx) -> Option<RscIx> {
+        if !self.config.production_mode || !self.is_remote(node) {
+            return None;
+        }
+        let connection = self[node].remote?;
+
+        let is_disabled = self.target_role(connection) == Some(Role::Stopped);
+        let may_start =
+            self[connection].is(RscFlags::MANAGED) && !self[connection].is(RscFlags::FAILED);
+        let has_resources = self[node].running.iter().any(|rsc| self[*rsc].is(RscFlags::MANAGED));
+        (is_disabled && may_start && has_resources && !self.is_working(connection))
+            .then_some(connection)
+    }
+
+    fn is_working(&self, connection: RscIx) -> bool {
         let mut hosts = self[connection].active.iter();
-        let works = !self[connection].is(RscFlags::FAILED)
-            && hosts.any(|host| self[*host].online && !self[*host].unclean);
-        !works && self[connection].next_role != Role::Stopped
+        !self[connection].is(RscFlags::FAILED)
+            && hosts.any(|host| self[*host].online && !self[*host].unclean)
     }
 
     fn unpack_remote_state(&mut self, state: &NodeState, node: NodeIx) {
