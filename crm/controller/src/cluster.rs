@@ -649,6 +649,8 @@ mod tests {
             client: String::new(),
             incarnation: incarnation.map(Incarnation),
             outdated: false,
+            is_left_off: false,
+            is_by_watchdog: false,
         }
     }
 

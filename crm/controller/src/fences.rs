@@ -9,7 +9,7 @@ use membership_base::{Incarnation, Instant};
 
 use crate::cluster::Cluster;
 use crate::fence_limit::{FenceLimiter, PRESENT, Verdict};
-use crate::{Effect, Level, MemberFence, Message, NEVER, Rival, Subject};
+use crate::{Effect, Fenced, Level, MemberFence, Message, NEVER, Rival, Subject};
 
 /// Maximum backoff between attempts to fence the same node.
 const FENCE_PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -336,20 +336,23 @@ impl Fences {
     /// incarnation may have been killed by the fencing or started after it; either way, the node is or was
     /// rejoining. Fencing it again immediately would hit the next incarnation, in a loop. A node that is lost
     /// by then therefore gets a grace period: at least the duration of the operation, and longer each time.
-    /// Returns the grace period.
+    /// A node that was left off is not booting, so the first time it is fenced again at once. Returns the grace
+    /// period.
     pub(crate) fn too_late(
         &mut self,
         now: Instant,
-        target: &str,
+        fenced: &Fenced,
         request: Option<&Request>,
     ) -> Duration {
+        let target = fenced.target.as_str();
         let key = (target.to_owned(), false);
         self.failures.remove(&key);
         let count = self.returns.get(target).map_or(0, |known| known.count);
         let took = request.map_or(Duration::ZERO, |request| now.since(request.at));
         let pause = took.max(RETURN_PAUSE_MIN).saturating_mul(1 << count.min(10));
         let pause = pause.min(RETURN_PAUSE_MAX);
-        let pause = if mutant(Mutant::NoGracePeriod) { Duration::ZERO } else { pause };
+        let is_waived = (fenced.is_left_off && count == 0) || mutant(Mutant::NoGracePeriod);
+        let pause = if is_waived { Duration::ZERO } else { pause };
         self.returns.insert(target.to_owned(), Return { count: count + 1, until: now + pause });
         match self.fences.get_mut(&key) {
             Some(fence) if fence.action_id.is_some() => fence.not_before = now + pause,

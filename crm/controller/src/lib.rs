@@ -426,6 +426,10 @@ pub struct Fenced {
     pub incarnation: Option<Incarnation>,
     /// The node rejoined from another view while the operation was in flight.
     pub outdated: bool,
+    /// The device has only powered the node off, and it is not booting yet.
+    pub is_left_off: bool,
+    /// The node's watchdog has fenced it.
+    pub is_by_watchdog: bool,
 }
 
 /// The kinds of CIB change that affect plans.

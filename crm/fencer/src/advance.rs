@@ -1,5 +1,6 @@
 //! Carries out the steps of the operations that this node owns.
 
+use cib_model::WATCHDOG_AGENT;
 use membership_base::Instant;
 
 use crate::operation::{Known, Operation, Step, Usage};
@@ -54,7 +55,6 @@ impl Fencer {
         while let Some(operation) = self.owned.get_mut(id) {
             let id = id.clone();
             let target = operation.target().to_owned();
-            let was_finishing = operation.is_finishing();
             let step = operation.next(now, &usage);
             self.effects.extend(operation.pending_logs().into_iter().map(Effect::Log));
 
@@ -93,11 +93,8 @@ impl Fencer {
                         self.start_run(purpose, &device, &action, Some(&target), timeout_ms);
                     }
                 }
-                Step::End { state, .. } if was_finishing => self.retire(&id, &state),
                 Step::End { state, cause, device, executor } => {
-                    if !operation.is_finishing() {
-                        self.retire(&id, &state);
-                    }
+                    self.retire(now, &id, &state);
                     self.report_end(now, &id, (state, cause), device, executor);
                 }
             }
@@ -105,11 +102,11 @@ impl Fencer {
     }
 
     /// Drops an operation that has no more runs.
-    fn retire(&mut self, id: &OperationId, state: &State) {
+    fn retire(&mut self, now: Instant, id: &OperationId, state: &State) {
         if let Some(operation) = self.owned.remove(id)
             && *state == State::Done
         {
-            self.power_on_later(id, &operation);
+            self.power_on_later(now, id, &operation);
         }
     }
 
@@ -132,21 +129,16 @@ impl Fencer {
         self.effects.push_back(Effect::Broadcast(Message::End(record)));
     }
 
-    /// Ends the attempts on these nodes that have outlasted their watchdogs. They must not hit a node that has
-    /// rejoined, or race with another operation.
-    pub(crate) fn end_late_attempts(&mut self, targets: &[String]) {
-        let mut late = Vec::new();
-        for (id, operation) in &self.owned {
-            if operation.is_finishing() && targets.iter().any(|name| name == operation.target()) {
-                late.push(id.clone());
-            }
-        }
-        for id in late {
-            self.cancel(&id);
+    /// Ends this member's agents for a fence that a watchdog has completed. A BMC that answers later must not get
+    /// a power-off for a node that is booting, or has rejoined.
+    pub(crate) fn end_late_attempts(&mut self, record: &Record) {
+        let device = record.device.as_ref().and_then(|id| self.config.devices.get(id));
+        if record.state == State::Done && device.is_some_and(|it| it.agent == WATCHDOG_AGENT) {
+            self.cancel(&record.id);
         }
     }
 
-    /// Drops an operation that has no record, and ends its agent if that runs on this node.
+    /// Drops an operation, and ends its agent if that runs on this node.
     pub(crate) fn cancel(&mut self, own: &OperationId) {
         self.owned.remove(own);
         for (run, purpose) in &self.running {

@@ -286,7 +286,7 @@ impl Fencer {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let active = self.owned.iter().filter(|(id, _)| self.may_advance(id));
         let deadlines = active.filter_map(|(_, operation)| operation.deadline());
-        deadlines.chain(self.verification_due()).min()
+        deadlines.chain(self.verification_due()).chain(self.next_power_on()).min()
     }
 
     /// Finished operations, oldest first, followed by pending ones.
@@ -366,7 +366,7 @@ impl Fencer {
         }
 
         self.outdate_operations_on(names);
-        self.end_late_attempts(names);
+        self.end_precautions(names);
         self.send_checks(names);
         self.report_lockouts(names);
     }
@@ -626,7 +626,6 @@ impl Fencer {
     fn add_pending(&mut self, record: Record) {
         self.begun += 1;
         self.order.insert(record.id.clone(), self.begun);
-        self.end_late_attempts(std::slice::from_ref(&record.target));
         self.pending.insert(record.id.clone(), record);
         self.interrupt_verification();
     }
@@ -750,9 +749,8 @@ impl Fencer {
         let has_target_returned = self.outdated.remove(&record.id);
         self.order.remove(&record.id);
         self.shared.remove(&record.id);
-        if !self.owned.get(&record.id).is_some_and(Operation::is_finishing) {
-            self.owned.remove(&record.id);
-        }
+        self.owned.remove(&record.id);
+        self.end_late_attempts(&record);
 
         // If this node joined after the operation began, it may have missed a return of the target.
         let outdated = has_target_returned || (!was_pending && record.is_by_device());

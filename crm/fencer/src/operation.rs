@@ -254,6 +254,9 @@ impl Operation {
 
     /// Devices that must power the target back on after the operation has succeeded.
     pub(crate) fn left_off(&self) -> &[String] {
+        if self.fallback == Fallback::Expired {
+            return &[];
+        }
         self.levels.front().map_or(&[], |level| &level.left_off)
     }
 
@@ -831,10 +834,6 @@ impl Operation {
     }
 
     fn end(&mut self, state: State) -> Step {
-        if self.fallback == Fallback::Expired {
-            self.keep_running_attempt();
-        }
-
         let cause = match state {
             State::Failed(_) => Some(self.cause.unwrap_or(Cause::Missing)),
             State::Done | State::Pending => None,

@@ -18,7 +18,8 @@ use crate::verify::TIMEOUT_MS;
 use crate::{Effect, Fencer, RunFor, RunId};
 
 /// Agents whose `status` reports the last command sent to the node rather than its actual state.
-const STATUS_ECHOES_COMMAND: [&str; 3] = ["external/sbd", "fence_sbd", "fence_systole_sbd"];
+pub(crate) const STATUS_ECHOES_COMMAND: [&str; 3] =
+    ["external/sbd", "fence_sbd", "fence_systole_sbd"];
 
 /// The wait that an "off" reading would end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,9 @@
 //! host on. The owner does that afterwards, in an operation that is recorded in the history only if it fails:
 //! a successful `on` entry would mean that the node is unfenced.
 //!
+//! The same follows a reboot that a watchdog has completed while an agent was running. That agent is ended, but
+//! its device may have accepted the power-off, so the power-on is repeated as a precaution.
+//!
 //! Invariants:
 //! - a power-on is suspended while other fencing of the node is pending, and dropped if that succeeds, so a
 //!   node that is fenced with `off` stays off;
@@ -22,6 +25,16 @@ use crate::{Cause, Effect, Fencer, Message, OperationId, Record, State};
 const WATCH_TIME: Duration = Duration::from_secs(120);
 /// The timeout of the agent after a takeover, unless the device sets one.
 const TAKEOVER_TIMEOUT_MS: u64 = 60_000;
+/// How long a power-on is repeated as a precaution. This outlasts a slow power-off, and the minute for which a
+/// BMC keeps the session of an agent that was ended.
+const PRECAUTION_TIME: Duration = Duration::from_secs(90);
+/// The time before the first of those power-ons, in which the agent of the power-off ends and logs out.
+const FIRST_PRECAUTION: Duration = Duration::from_secs(2);
+/// The pause between those power-ons, in which the device is free for its verification.
+const PRECAUTION_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a node stays off if it has rejoined during its fence. The DC then requests another fence within the
+/// default grace period, which must not interrupt a boot.
+const SECOND_FENCE_WAIT: Duration = Duration::from_secs(10);
 
 /// A node and the device that powered it off.
 pub(crate) type Supply = (String, String);
@@ -32,11 +45,15 @@ pub(crate) struct PowerOn {
     fence: OperationId,
     timeout_ms: u64,
     stage: Stage,
+    /// If it is unknown whether the node is off: until when the power-on is repeated. Its result is not reported.
+    precaution_until: Option<Instant>,
 }
 
 enum Stage {
     /// Another member is responsible.
     Watching { director: String, until: Instant },
+    /// This member is responsible from then on.
+    Waiting { until: Instant },
     /// This member is responsible.
     Due,
     /// In flight as this operation.
@@ -45,16 +62,54 @@ enum Stage {
 
 impl Fencer {
     /// Schedules power-ons for the devices that a successful local operation left off.
-    pub(crate) fn power_on_later(&mut self, fence: &OperationId, operation: &Operation) {
+    pub(crate) fn power_on_later(
+        &mut self,
+        now: Instant,
+        fence: &OperationId,
+        operation: &Operation,
+    ) {
+        let mut schedule = |device: &str, stage, precaution_until| {
+            let timeout_ms = operation.timeout_ms();
+            let power_on = PowerOn { fence: fence.clone(), timeout_ms, stage, precaution_until };
+            self.power_ons.insert((operation.target().to_owned(), device.to_owned()), power_on);
+        };
+
         for device in operation.left_off() {
-            let supply = (operation.target().to_owned(), device.clone());
-            let power_on = PowerOn {
-                fence: fence.clone(),
-                timeout_ms: operation.timeout_ms(),
-                stage: Stage::Due,
-            };
-            self.power_ons.insert(supply, power_on);
+            if operation.is_for_missing() && self.outdated.contains(fence) {
+                schedule(device, Stage::Waiting { until: now + SECOND_FENCE_WAIT }, None);
+            } else {
+                schedule(device, Stage::Due, None);
+            }
         }
+        for device in operation.interrupted_devices() {
+            let stage = Stage::Waiting { until: now + FIRST_PRECAUTION };
+            schedule(&device, stage, Some(now + PRECAUTION_TIME));
+        }
+    }
+
+    /// Whether a successful operation has left its target off, so that another one would interrupt no boot.
+    pub fn has_left_off(&self, record: &Record) -> bool {
+        let device = record.device.as_ref().and_then(|id| self.config.devices.get(id));
+        device.is_some_and(|device| device.powers_on_later(self.agents.get(&device.agent)))
+    }
+
+    /// These nodes have rejoined. One more power-on is enough for a second supply that was left off.
+    pub(crate) fn end_precautions(&mut self, nodes: &[String]) {
+        for ((target, _), power_on) in &mut self.power_ons {
+            if let Some(until) = &mut power_on.precaution_until
+                && nodes.contains(target)
+            {
+                *until = Instant(0);
+            }
+        }
+    }
+
+    pub(crate) fn next_power_on(&self) -> Option<Instant> {
+        let times = self.power_ons.values().filter_map(|power_on| match power_on.stage {
+            Stage::Waiting { until } => Some(until),
+            Stage::Watching { .. } | Stage::Due | Stage::Running(_) => None,
+        });
+        times.min()
     }
 
     /// Starts watching for the power-on after the owner reports the end of an operation.
@@ -74,8 +129,12 @@ impl Fencer {
             let known = self.config.devices.get(&device);
             if known.is_some_and(|known| known.powers_on_later(self.agents.get(&known.agent))) {
                 let stage = Stage::Watching { director: id.owner.clone(), until: now + WATCH_TIME };
-                let power_on =
-                    PowerOn { fence: id.clone(), timeout_ms: TAKEOVER_TIMEOUT_MS, stage };
+                let power_on = PowerOn {
+                    fence: id.clone(),
+                    timeout_ms: TAKEOVER_TIMEOUT_MS,
+                    stage,
+                    precaution_until: None,
+                };
                 self.power_ons.insert((target.clone(), device), power_on);
             }
         }
@@ -89,7 +148,7 @@ impl Fencer {
     pub(crate) fn stop_watching(&mut self, is_meant: impl Fn(&Supply) -> bool) {
         self.power_ons.retain(|supply, power_on| match power_on.stage {
             Stage::Watching { .. } => !is_meant(supply),
-            Stage::Due | Stage::Running(_) => true,
+            Stage::Waiting { .. } | Stage::Due | Stage::Running(_) => true,
         });
     }
 
@@ -97,7 +156,7 @@ impl Fencer {
     pub(crate) fn take_over_power_ons(&mut self, now: Instant, is_lost: impl Fn(&String) -> bool) {
         self.power_ons.retain(|_, power_on| match power_on.stage {
             Stage::Watching { until, .. } => now < until,
-            Stage::Due | Stage::Running(_) => true,
+            Stage::Waiting { .. } | Stage::Due | Stage::Running(_) => true,
         });
 
         for ((target, _), power_on) in &mut self.power_ons {
@@ -158,6 +217,12 @@ impl Fencer {
 
     /// Returns whether an operation was started.
     pub(crate) fn begin_power_ons(&mut self, now: Instant) -> bool {
+        for power_on in self.power_ons.values_mut() {
+            if matches!(power_on.stage, Stage::Waiting { until } if until <= now) {
+                power_on.stage = Stage::Due;
+            }
+        }
+
         let mut due = Vec::new();
         for (supply, power_on) in &self.power_ons {
             if matches!(power_on.stage, Stage::Due) && !self.is_contested(supply, power_on) {
@@ -194,9 +259,18 @@ impl Fencer {
     ) {
         let is_it =
             |_: &Supply, it: &mut PowerOn| matches!(&it.stage, Stage::Running(own) if own == id);
-        let Some(((target, device), _)) = self.power_ons.extract_if(.., is_it).next() else {
+        let Some((supply, power_on)) = self.power_ons.extract_if(.., is_it).next() else {
             return;
         };
+        if let Some(until) = power_on.precaution_until {
+            if now < until {
+                let stage = Stage::Waiting { until: now + PRECAUTION_INTERVAL };
+                self.power_ons.insert(supply, PowerOn { stage, ..power_on });
+            }
+            return;
+        }
+
+        let (target, device) = supply;
         let message = match state {
             State::Failed(reason) => Message::End(Record {
                 id: id.clone(),

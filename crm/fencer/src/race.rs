@@ -2,7 +2,7 @@
 //!
 //! Both compute the same two schedules from the configuration: when each would send its first and its last
 //! power-off. The node with the earlier first one goes ahead. The other waits until the last one has had the
-//! margin to take effect. If a device reads the first node as off, the other one waits less, or not at all.
+//! margin to take effect. The wait ends if an outlet or a hypervisor reads the first node as off.
 //!
 //! This assumes that both have the same configuration and resource priorities, notice the split at about the same
 //! time, and that a power-off which works at all takes less than the margin.
@@ -25,10 +25,6 @@ const LISTENS_FOR: Duration = Duration::from_secs(60);
 const RESERVATIONS: [&str; 3] = ["fence_mpath", "fence_scsi", "fence_systole_scsi"];
 /// The margin for those agents: it only has to let the expected node win.
 const RESERVATION_MARGIN: Duration = Duration::from_secs(5);
-
-/// The margin that remains if a BMC reads the rival as off. The reading may be false, and this covers a login and
-/// an ordinary power-off. A stock agent takes about as long to reboot a host that is off.
-const DOUBT_MARGIN: Duration = Duration::from_secs(7);
 
 /// A missing node that may have quorum too, and may be fencing this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,16 +130,13 @@ fn wait_in_agent(device: &Device) -> Duration {
 impl Fencer {
     /// Returns the delay to request for fencing `rival`. It includes [`Race::own_delay`].
     pub fn enter_race(&mut self, rival: &str, race: Race) -> Duration {
-        let mut least = self.race_delay(rival, race, race.margin.min(DOUBT_MARGIN));
-        if mutant(Mutant::ReadingEndsRace) {
-            least = Duration::ZERO;
-        }
+        let delay = self.race_delay(rival, race);
+        let least = if mutant(Mutant::ReadingEndsRace) { Duration::ZERO } else { delay };
         self.least_delays.insert(rival.to_owned(), least);
-
-        self.race_delay(rival, race, race.margin)
+        delay
     }
 
-    fn race_delay(&self, rival: &str, race: Race, mut margin: Duration) -> Duration {
+    fn race_delay(&self, rival: &str, race: Race) -> Duration {
         let own = self.config.schedule(rival, &self.agents, race.own_delay);
         let theirs = self.config.schedule(&self.local, &self.agents, race.rival_delay);
         let (Some(own), Some(theirs)) = (own, theirs) else { return race.own_delay };
@@ -158,6 +151,7 @@ impl Fencer {
         }
 
         let configured = race.grace_left + race.own_delay;
+        let mut margin = race.margin;
         if margin.is_zero() || mutant(Mutant::NoRaceMargin) {
             return configured;
         }
@@ -168,7 +162,7 @@ impl Fencer {
     }
 
     /// The part of the requested delay that remains while `target` is read as off. A BMC reports a software
-    /// state, which can be wrong after its restart. An outlet or a hypervisor knows.
+    /// state, which can be wrong after its restart, so a rival gets its whole time. An outlet or a hypervisor knows.
     pub(crate) fn delay_if_off(&self, target: &str) -> Duration {
         let is_bmc =
             |id: &String| self.config.devices.get(id).is_some_and(|d| is_bmc_agent(&d.agent));

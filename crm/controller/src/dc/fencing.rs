@@ -12,6 +12,11 @@ use crate::fence_limit::FenceLimiter;
 use crate::fences::Request;
 use crate::{Effect, Fenced, Level, Message, Options, Subject};
 
+/// What shows that a node is fenced.
+fn means(fenced: &Fenced) -> &'static str {
+    if fenced.is_by_watchdog { "by its watchdog" } else { "confirmed by its device" }
+}
+
 impl Dc {
     /// Requests the fencing that is due, subject to the rate limit.
     pub(super) fn request_fences(
@@ -123,10 +128,11 @@ impl Dc {
         if action == "on" {
             return self.want("a node rejoined before its unfencing was confirmed");
         }
-        let pause = self.fences.too_late(now, target, request);
+        let pause = self.fences.too_late(now, fenced, request);
         self.want("a node was fenced");
         let consequence = match cluster.node_id(target).is_some_and(|id| cluster.is_member(id)) {
             true => ": it stays a member unless it is lost again".to_owned(),
+            false if pause.is_zero() => " and was lost again: it will be fenced again".to_owned(),
             false => format!(
                 " and was lost again, possibly because of this fencing: it will be fenced again unless it \
                  returns within {} s",
@@ -134,8 +140,8 @@ impl Dc {
             ),
         };
         let text = format!(
-            "node {target} is fenced ({action}), confirmed by its device, but it had already \
-             rejoined{consequence}"
+            "node {target} is fenced ({action}), {}, but it had already rejoined{consequence}",
+            means(fenced)
         );
         self.log(Level::Notice, text);
     }
@@ -156,7 +162,7 @@ impl Dc {
         }
         let text = match action.as_str() {
             "on" => format!("node {target} is unfenced, confirmed by its devices"),
-            _ => format!("node {target} is fenced ({action}), confirmed by its device"),
+            _ => format!("node {target} is fenced ({action}), {}", means(fenced)),
         };
         let subject = Subject::fence(target, action);
         self.effects.push_back(Effect::LogAbout(Level::Notice, text, subject));

@@ -264,6 +264,8 @@ fn is_fenced(node: u32, outdated: bool) -> Input {
         client: "x".into(),
         incarnation: Some(Incarnation(u64::from(node))),
         outdated,
+        is_left_off: false,
+        is_by_watchdog: false,
     })
 }
 

@@ -7,6 +7,7 @@ use cib_model::WATCHDOG_AGENT;
 use membership_base::mutant::{Mutant, mutant};
 
 use super::{Operation, Step};
+use crate::power::STATUS_ECHOES_COMMAND;
 use crate::{AgentFailure, State};
 
 /// The state of the wait for the watchdog.
@@ -22,10 +23,8 @@ pub(super) enum Fallback {
     Waiting {
         device: String,
     },
-    /// The watchdog has fenced the target, and the operation is about to end.
+    /// The watchdog has fenced the target.
     Expired,
-    /// The operation has ended, but still completes the level that was running then.
-    Finishing,
 }
 
 impl Operation {
@@ -77,22 +76,23 @@ impl Operation {
         self.outcome = Some(State::Done);
     }
 
-    /// A slow device may still power the target off. Somebody must then power it on again, so the attempt and
-    /// the rest of its level go on, without retries.
-    pub(super) fn keep_running_attempt(&mut self) {
-        let switches_power = self
-            .device_in_use()
-            .is_some_and(|device| !self.is_watchdog(device) && !self.listens_for_dumps(device));
+    /// The devices that may yet leave the target off, because its watchdog has ended a reboot during their level.
+    pub(crate) fn interrupted_devices(&self) -> Vec<String> {
+        let Some(level) = self.levels.front() else { return Vec::new() };
+        let has_begun = self.run.is_some() || level.split.as_ref().is_some_and(|split| split.begun);
+        if self.fallback != Fallback::Expired || self.order.action != "reboot" || !has_begun {
+            return Vec::new();
+        }
 
-        self.levels.truncate(usize::from(switches_power));
-        self.executors.clear();
-        self.questions.clear();
-        self.capable.clear();
-        self.fallback = if switches_power { Fallback::Finishing } else { Fallback::None };
-    }
-
-    /// Whether the result has been reported, and only a level that was running then goes on.
-    pub(crate) fn is_finishing(&self) -> bool {
-        self.fallback == Fallback::Finishing
+        let can_power_on = |id: &&String| {
+            let device = &self.config.devices[*id];
+            let agent = self.agents.get(&device.agent);
+            !self.is_watchdog(id)
+                && !device.listens_for_dumps()
+                && !device.must_unfence(agent)
+                && !STATUS_ECHOES_COMMAND.contains(&device.agent.as_str())
+                && device.stays_off(agent).is_none()
+        };
+        level.devices.iter().filter(can_power_on).cloned().collect()
     }
 }

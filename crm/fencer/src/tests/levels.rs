@@ -62,36 +62,45 @@ fn with_watchdog() -> (Bench, RunId, RunId) {
 }
 
 #[test]
-fn the_watchdog_fences_a_lost_node_while_its_bmc_is_still_being_tried() {
+fn the_watchdog_fences_a_lost_node_and_ends_the_attempt_on_its_bmc() {
     let (mut bench, watchdog, bmc) = with_watchdog();
     bench.finish(watchdog, 0);
-    assert_eq!(bench.started(), []);
+    assert_eq!(bench.started(), [(bmc, "end".to_owned())]);
     let [(_, record)] = &bench.ended[..] else { panic!("{:?}", bench.ended) };
     assert_eq!((&record.state, record.device.as_deref()), (&State::Done, Some("second")));
 
     bench.finish(bmc, 1);
-    assert_eq!(bench.started(), [], "nothing is retried or powered on");
-    assert_eq!(bench.ended.len(), 1);
+    assert_eq!(bench.started(), [], "nothing is retried");
     assert!(bench.fencers[0].owned.is_empty());
 }
 
-#[test]
-fn a_node_that_a_slow_bmc_powers_off_after_its_watchdog_is_powered_on() {
+/// A node that its watchdog has fenced at time 0, during an attempt on its BMC.
+fn fenced_by_watchdog() -> Bench {
     let (mut bench, watchdog, bmc) = with_watchdog();
     bench.finish(watchdog, 0);
     bench.started();
-    bench.finish(bmc, 0);
-    assert_eq!(described(&bench.started()), ["bmc on"]);
-    assert_eq!(bench.ended.len(), 1);
+    bench.finish(bmc, 1);
+    bench
 }
 
 #[test]
-fn a_late_attempt_ends_when_the_node_rejoins() {
-    let (mut bench, watchdog, bmc) = with_watchdog();
-    bench.finish(watchdog, 0);
-    bench.started();
+fn a_bmc_that_may_have_accepted_the_power_off_gets_power_ons_for_a_while() {
+    for result in [Ok(String::new()), Err("no answer".to_owned())] {
+        let mut bench = fenced_by_watchdog();
+        bench.settle(|_, _| result.clone());
+
+        assert!(bench.log.iter().all(|line| line.contains("action=on")), "{:?}", bench.log);
+        assert!((90_000..110_000).contains(&bench.now), "{}", bench.now);
+        assert_eq!(bench.ended.len(), 1, "the node may well be on, so no failure is recorded");
+    }
+}
+
+#[test]
+fn those_power_ons_end_when_the_node_rejoins() {
+    let mut bench = fenced_by_watchdog();
     bench.fencers[0].handle(at(0), Input::Newcomers(vec!["n9".into()]));
-    assert_eq!(bench.started(), [(bmc, "end".to_owned())]);
+    bench.settle(|_, _| Ok(String::new()));
+    assert_eq!(runs(&bench), ["n1 bmc"]);
 }
 
 #[test]

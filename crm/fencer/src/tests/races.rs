@@ -135,9 +135,9 @@ fn a_bmc_that_reads_the_rival_as_off_leaves_it_time_to_fence_first() {
     };
 
     for (race, expected) in [
-        (second, 7),
-        (Race { grace_left: seconds(29), ..second }, 36),
-        (Race { own_delay: seconds(15), ..second }, 15),
+        (second, 25),
+        (Race { grace_left: seconds(29), ..second }, 54),
+        (Race { own_delay: seconds(15), ..second }, 25),
         (Race { own_delay: seconds(15), grace_left: seconds(3), margin: seconds(0), ..second }, 18),
         (Race { margin: seconds(4), ..second }, 4),
         (Race { rival_wins_ties: false, grace_left: seconds(3), ..second }, 0),

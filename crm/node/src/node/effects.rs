@@ -278,7 +278,11 @@ impl Node {
                     device: record.device.clone(),
                     error: error.clone(),
                 }));
+                let devices = &self.fencer.configuration().devices;
+                let device = record.device.as_ref().and_then(|id| devices.get(id));
                 let fenced = Fenced {
+                    is_left_off: self.fencer.has_left_off(&record),
+                    is_by_watchdog: device.is_some_and(|it| it.agent == cib_model::WATCHDOG_AGENT),
                     tickets: own,
                     target: record.target,
                     action: record.action,
@@ -472,8 +476,8 @@ impl Node {
         let delay = self.fencer.enter_race(target, race);
         if delay > race.own_delay {
             let text = format!(
-                "node {target} may have quorum too, and fences first: its fence waits {} s, or less if its \
-                 device reports it as off (fencing-race-margin)",
+                "node {target} may have quorum too, and fences first: its fence waits {} s, or less if an \
+                 outlet or a hypervisor reports it as off (fencing-race-margin)",
                 delay.as_secs()
             );
             self.log(Level::Notice, text);

@@ -323,8 +323,17 @@ impl Cluster {
                     self.checker.begins(Step::fence(&target, &action), &self.active);
                     let (tickets, client) = (vec![ticket], String::new());
                     let (error, outdated) = (None, false);
-                    let fence =
-                        Fenced { tickets, target, action, error, client, incarnation, outdated };
+                    let fence = Fenced {
+                        tickets,
+                        target,
+                        action,
+                        error,
+                        client,
+                        incarnation,
+                        outdated,
+                        is_left_off: false,
+                        is_by_watchdog: false,
+                    };
                     self.in_flight.push(InFlight::Fence(fence));
                 }
                 Effect::Note(Note::Begun { .. }) if self.has_faults => {

@@ -101,8 +101,8 @@ fn split_after_false_reading(scenario: &Scenario) -> World {
     world.strike(&Fault::Bmc(NodeId(1), Quirk::PowersOffAfter(slow)));
     world.strike(&Fault::Bmc(NodeId(1), Quirk::ReadsOffUntilCommand));
 
-    let ordinary = world.rng.between(ms(1000), ms(5500));
-    world.strike(&Fault::Bmc(NodeId(2), Quirk::PowersOffAfter(ordinary)));
+    let within_margin = world.rng.between(ms(1000), ms(20_000));
+    world.strike(&Fault::Bmc(NodeId(2), Quirk::PowersOffAfter(within_margin)));
 
     world.require_survivor_of_split();
     world

@@ -38,6 +38,8 @@ fn a_dc_that_is_being_fenced_leaves_the_others_to_the_next_one() {
         client: "x".into(),
         incarnation: Some(Incarnation(1)),
         outdated: false,
+        is_left_off: false,
+        is_by_watchdog: false,
     };
     let effects = test.handle(Input::Fenced(fenced));
     assert_eq!(fences(&effects).first().map(|f| f.0), Some("n2"), "{effects:?}");
@@ -108,6 +110,8 @@ fn third_is_fenced(ticket: u64) -> Input {
         client: "controller".into(),
         incarnation: Some(Incarnation(3)),
         outdated: true,
+        is_left_off: false,
+        is_by_watchdog: false,
     })
 }
 
@@ -337,6 +341,8 @@ fn dc_being_unfenced_also_unfences_others_and_records_the_devices() {
         client: "controller".into(),
         incarnation: Some(Incarnation(1)),
         outdated: false,
+        is_left_off: false,
+        is_by_watchdog: false,
     };
     let effects = test.handle(Input::Fenced(fenced));
     let written = effects.iter().find_map(|effect| match effect {

@@ -248,6 +248,8 @@ fn fence_limit_applies_to_failed_stops_on_a_remote_node() {
             client: "controller".into(),
             incarnation: None,
             outdated: false,
+            is_left_off: false,
+            is_by_watchdog: false,
         }));
     };
     assert_eq!(fences, 2, "{effects:?}");
