@@ -13,6 +13,7 @@ const LOGGED_STEP_MS: u64 = 2_000;
 
 /// Monotonic nanoseconds since the daemon's start. Includes time in suspend, so timers that expired meanwhile
 /// fire on resume.
+#[derive(Clone)]
 pub(crate) struct Clock {
     start: Duration,
     /// The wall clock at the start, in milliseconds since the epoch.

@@ -50,7 +50,7 @@ pub use driver::{Driver, Exit, RESERVED_RECORDS, execute, unrecorded_start};
 pub use node::{DiskTimeouts, Node, SelfFencing};
 pub use query::{Answer, Query};
 pub use secret_job::{SecretFiles, SecretJob, fill_in_secrets};
-pub use watchdog::lease::WatchdogOrder;
+pub use watchdog::lease::{Feeder, WatchdogOrder};
 
 /// A node's startup parameters.
 pub struct Setup {

@@ -27,6 +27,7 @@ pub use handle::{Membership, SubmitError, Transport, begin_incarnation};
 pub use keyfile::{Key, KeyError, keygen, load_key};
 pub use liveness::Pulse;
 pub use membership_totem::{Fault, Guarantee, Liveness, Phase, Reason, Reject, RingId};
+pub use realtime::raise_priority;
 pub use shared::{
     Event, LinkStatus, Options, Reload, ReloadAnswer, ReloadError, SilenceLimit, StartError, Status,
 };

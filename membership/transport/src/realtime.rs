@@ -8,7 +8,10 @@ use membership_base::Instant;
 const PRIORITY: i32 = 50;
 
 /// Round-robin real-time scheduling for the calling thread; children do not inherit it.
-pub(crate) fn raise_priority() -> io::Result<()> {
+///
+/// # Errors
+/// If the process is not permitted to.
+pub fn raise_priority() -> io::Result<()> {
     let param = libc::sched_param { sched_priority: PRIORITY };
     // SAFETY: `param` lives through the call; 0 is the calling thread.
     let rc = unsafe {

@@ -39,13 +39,27 @@ impl Daemon {
     }
 
     fn follow_watchdog_order(&mut self) {
-        match (self.node.watchdog_order(self.clock.now()), &mut self.watchdog) {
-            (WatchdogOrder::Feed(timeout), Some(Watchdog::Armed(armed))) => armed.renew(timeout),
+        let order = self.node.watchdog_order(self.clock.now());
+        let is_arming = matches!(order, WatchdogOrder::Arm { .. });
+        self.carry_out_watchdog_order(order);
+
+        // The thread feeds nothing before its first order, and the next iteration may be seconds away.
+        if is_arming && self.watchdog.is_some() {
+            let order = self.node.watchdog_order(self.clock.now());
+            self.carry_out_watchdog_order(order);
+        }
+        self.execute();
+        self.handle_internal_events();
+    }
+
+    fn carry_out_watchdog_order(&mut self, order: WatchdogOrder) {
+        match (order, &mut self.watchdog) {
+            (WatchdogOrder::Feed(until), Some(Watchdog::Armed(armed))) => armed.feed_until(until),
             (WatchdogOrder::Warn(left), Some(Watchdog::Armed(armed))) => armed.warn(left),
             (WatchdogOrder::Arm { device: Some(selection), timeout }, None) => {
                 self.arm_selected_watchdog(&selection, timeout);
             }
-            (WatchdogOrder::Arm { device: None, .. }, Some(own)) => match own.arm() {
+            (WatchdogOrder::Arm { device: None, .. }, Some(own)) => match own.arm(&self.clock) {
                 Ok(device) => self.node.watchdog_armed(self.clock.now(), Ok(device)),
                 Err(error) => self.fail_without_watchdog(&error),
             },
@@ -57,8 +71,6 @@ impl Daemon {
             }
             _ => {}
         }
-        self.execute();
-        self.handle_internal_events();
     }
 
     fn arm_selected_watchdog(&mut self, selection: &str, timeout: Duration) {
@@ -66,11 +78,11 @@ impl Daemon {
         if self.exit.is_some() {
             return;
         }
-        let result = self.watchdog_search.arm(selection, timeout).map(|mut armed| {
-            let device = armed.describe();
+        let result = self.watchdog_search.arm(selection, timeout).and_then(|mut armed| {
+            let device = armed.lease(&self.clock).map_err(|error| error.to_string())?;
             info!("{} restarts this host if it is not fed for {} s", device.path, device.timeout_s);
             self.watchdog = Some(Watchdog::Armed(armed));
-            device
+            Ok(device)
         });
         self.node.watchdog_armed(self.clock.now(), result);
     }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use crm_api::watchdog::Device as Description;
-use crm_node::Exit;
+use crm_node::{Exit, Feeder};
 use crm_settings::environment::Environment;
 use fence_agents_sbd::Timeouts;
 use membership_base::timers;
@@ -23,6 +23,8 @@ use nix::errno::Errno;
 use nix::sys::stat;
 use tracing::{error, info, warn};
 
+use crate::clock::Clock;
+use crate::self_fence::feed_thread::FeedThread;
 use crate::self_fence::host::{self, TimeoutAction};
 
 /// The shortest timeout: a busy daemon may not feed the device for a second or two.
@@ -271,19 +273,19 @@ pub(crate) enum Watchdog {
 }
 
 impl Watchdog {
-    /// Arms the watchdog if necessary, and describes it.
+    /// Arms the watchdog if necessary, and continues as [`Armed::lease`].
     ///
     /// # Errors
     /// If it cannot be armed.
-    pub(crate) fn arm(&mut self) -> anyhow::Result<Description> {
+    pub(crate) fn arm(&mut self, clock: &Clock) -> anyhow::Result<Description> {
         match self {
             Watchdog::Unused(device) => {
                 let mut armed = device.arm()?;
-                let description = armed.describe();
+                let description = armed.lease(clock)?;
                 *self = Watchdog::Armed(armed);
                 Ok(description)
             }
-            Watchdog::Armed(armed) => Ok(armed.describe()),
+            Watchdog::Armed(armed) => armed.lease(clock),
         }
     }
 
@@ -330,6 +332,8 @@ pub(crate) struct Armed {
     /// Whether the effective timeout is shorter than `timeout`, and whether the driver supports that.
     is_shortened: bool,
     is_exact: bool,
+    /// Without SBD disks, this thread has a duplicate of `device`, and does all the feeding.
+    thread: Option<FeedThread>,
 }
 
 /// The remaining timeout in whole seconds.
@@ -350,6 +354,7 @@ impl Armed {
             is_logged: false,
             is_shortened: false,
             is_exact: true,
+            thread: None,
         })
     }
 
@@ -417,9 +422,38 @@ impl Armed {
         }
     }
 
+    /// Describes the watchdog, and hands its feeding over to a thread that follows [`Armed::feed_until`].
+    ///
+    /// # Errors
+    /// If the thread cannot be started. The watchdog is then disarmed.
+    pub(crate) fn lease(&mut self, clock: &Clock) -> anyhow::Result<Description> {
+        self.thread = None;
+        let description = self.describe();
+        let feeder = Feeder::new(clock.now(), &description);
+
+        let thread = self.device.try_clone().and_then(|device| {
+            let mut own = Armed { device, name: self.name.clone(), thread: None, ..*self };
+            FeedThread::start(clock.clone(), feeder, move |timeout| own.renew(timeout))
+        });
+        match thread {
+            Ok(thread) => self.thread = Some(thread),
+            Err(error) => {
+                self.disarm();
+                bail!("cannot start the thread that feeds {}: {error}", self.name);
+            }
+        }
+        Ok(description)
+    }
+
+    pub(crate) fn feed_until(&self, reset_by: membership_base::Instant) {
+        if let Some(thread) = &self.thread {
+            thread.feed_until(reset_by);
+        }
+    }
+
     /// Restarts the countdown with the regular or the short timeout. Feeding with a longer one than that would
     /// break the node's promise.
-    pub(crate) fn renew(&mut self, timeout: Duration) {
+    fn renew(&mut self, timeout: Duration) {
         let is_short = timeout < self.timeout;
         if is_short != self.is_shortened {
             match self.request_timeout(timeout) {
@@ -458,6 +492,7 @@ impl Armed {
     }
 
     fn expire_soon(&mut self) -> Duration {
+        self.thread = None;
         let mut seconds = 1;
         let set = self.set_timeout(&mut seconds);
         // Some drivers do not restart the countdown by themselves.
@@ -502,6 +537,8 @@ impl Armed {
     }
 
     pub(crate) fn disarm(&mut self) {
+        // A later feed would cancel the magic character.
+        self.thread = None;
         if let Err(error) = self.write(b"V") {
             error!("{} cannot be disarmed and will restart this host: {error}", self.name);
         }
@@ -564,6 +601,7 @@ mod tests {
             is_logged: false,
             is_shortened: false,
             is_exact: true,
+            thread: None,
         }))
     }
 

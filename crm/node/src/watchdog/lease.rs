@@ -31,8 +31,8 @@ pub enum WatchdogOrder {
         /// The preferred timeout.
         timeout: Duration,
     },
-    /// Restart the countdown with one of the device's timeouts.
-    Feed(Duration),
+    /// Let the device's [`Feeder`] go on. The host must be reset by this time.
+    Feed(Instant),
     /// Log that the host will be reset after about this time, and write files to disk.
     Warn(Duration),
     Disarm,
@@ -52,9 +52,42 @@ enum Withdrawal {
     Delivered,
 }
 
+/// Feeds a watchdog for as long as the last [`WatchdogOrder::Feed`] allows. It needs nothing else of the node, so
+/// the driver runs it at real-time priority: a stalled main loop resets the host only when the lease ends.
+#[derive(Clone, Copy, Debug)]
+pub struct Feeder {
+    timeout: Duration,
+    short_timeout: Option<Duration>,
+    expires_at: Instant,
+}
+
+impl Feeder {
+    /// For a device that has just been fed with its full timeout.
+    pub fn new(now: Instant, device: &Device) -> Feeder {
+        let seconds = |seconds: u32| Duration::from_secs(seconds.into());
+        let timeout = seconds(device.timeout_s);
+        Feeder {
+            timeout,
+            short_timeout: device.short_timeout_s.map(seconds),
+            expires_at: now + timeout,
+        }
+    }
+
+    /// The timeout with which to restart the countdown now. Once the full one no longer fits, the short one gives
+    /// the node time to stop its resources.
+    pub fn feed(&mut self, now: Instant, reset_by: Instant) -> Option<Duration> {
+        for timeout in [Some(self.timeout), self.short_timeout].into_iter().flatten() {
+            if now + 2 * timeout <= reset_by && now + timeout > self.expires_at {
+                self.expires_at = now + timeout;
+                return Some(timeout);
+            }
+        }
+        None
+    }
+}
+
 struct Armed {
     device: Device,
-    expires_at: Instant,
     has_warned: bool,
 }
 
@@ -63,8 +96,9 @@ impl Armed {
         Duration::from_secs(self.device.timeout_s.into())
     }
 
-    fn short_timeout(&self) -> Option<Duration> {
-        self.device.short_timeout_s.map(|seconds| Duration::from_secs(seconds.into()))
+    /// The timeout of the last feeds before a reset.
+    fn last_timeout(&self) -> Duration {
+        Duration::from_secs(self.device.short_timeout_s.unwrap_or(self.device.timeout_s).into())
     }
 }
 
@@ -179,8 +213,7 @@ impl Lease {
         let earlier = self.failure.take().map(|(reason, _)| reason);
         match result {
             Ok(device) => {
-                let expires_at = now + Duration::from_secs(device.timeout_s.into());
-                self.armed = Some(Armed { device, expires_at, has_warned: false });
+                self.armed = Some(Armed { device, has_warned: false });
                 true
             }
             Err(reason) => {
@@ -191,7 +224,6 @@ impl Lease {
         }
     }
 
-    /// Once the full timeout no longer fits, the short one gives the node time to stop its resources.
     fn feed(&mut self, now: Instant) -> WatchdogOrder {
         let within = self.reset_within().unwrap_or_default();
         let grace_period = self.terms.as_ref().map_or(Duration::ZERO, |terms| terms.grace_period);
@@ -202,17 +234,13 @@ impl Lease {
 
         let is_overdue = now.since(renewed_at) > grace_period.max(WARNING_MIN);
         if std::mem::replace(&mut armed.has_warned, is_overdue) != is_overdue && is_overdue {
-            let last_timeout = armed.short_timeout().unwrap_or(armed.timeout());
-            return WatchdogOrder::Warn(reset_by.since(now).saturating_sub(last_timeout));
+            return WatchdogOrder::Warn(reset_by.since(now).saturating_sub(armed.last_timeout()));
         }
 
-        for timeout in [Some(armed.timeout()), armed.short_timeout()].into_iter().flatten() {
-            if now + 2 * timeout <= reset_by && now + timeout > armed.expires_at {
-                armed.expires_at = now + timeout;
-                return WatchdogOrder::Feed(timeout);
-            }
+        if now + 2 * armed.last_timeout() > reset_by {
+            return WatchdogOrder::Wait;
         }
-        WatchdogOrder::Wait
+        WatchdogOrder::Feed(reset_by)
     }
 }
 
@@ -242,18 +270,44 @@ mod tests {
 
     /// When the watchdog of an isolated node expires, and the latest time if its daemon hangs and then crashes.
     fn resets(lease: &mut Lease, grace_period: Duration) -> (Duration, Duration) {
+        resets_with_stall(lease, grace_period, Duration::MAX)
+    }
+
+    /// The same if the main loop gives no more orders after some time.
+    fn resets_with_stall(
+        lease: &mut Lease,
+        grace_period: Duration,
+        stalls_after: Duration,
+    ) -> (Duration, Duration) {
+        let mut feeder = Feeder::new(Instant(0), &lease.armed.as_ref().unwrap().device);
+        let mut reset_by = Instant(0);
         let mut expiry = lease.timeout().unwrap();
         let mut latest = 2 * expiry;
         let mut elapsed = Duration::ZERO;
         while elapsed < expiry {
-            let order = lease.order(Instant(0) + elapsed, terms(grace_period));
-            if let WatchdogOrder::Feed(timeout) = order {
+            let now = Instant(0) + elapsed;
+            if elapsed <= stalls_after
+                && let WatchdogOrder::Feed(at) = lease.order(now, terms(grace_period))
+            {
+                reset_by = at;
+            }
+            if let Some(timeout) = feeder.feed(now, reset_by) {
                 expiry = elapsed + timeout;
                 latest = latest.max(expiry + timeout);
             }
             elapsed += Duration::from_millis(50);
         }
         (expiry, latest)
+    }
+
+    #[test]
+    fn a_stall_of_the_main_loop_does_not_bring_the_reset_forward() {
+        let undisturbed = resets(&mut armed(GRACE, device(5, Some(2))), GRACE);
+        for seconds in 0..9 {
+            let mut lease = armed(GRACE, device(5, Some(2)));
+            let stalled = resets_with_stall(&mut lease, GRACE, Duration::from_secs(seconds));
+            assert_eq!(stalled, undisturbed, "after {seconds} s");
+        }
     }
 
     #[test]
@@ -307,7 +361,7 @@ mod tests {
         for wanted in [None, terms(10 * GRACE)] {
             let mut lease = armed(GRACE, device(5, None));
             let order = lease.order(Instant(1), wanted.clone());
-            assert_eq!(order, WatchdogOrder::Feed(Duration::from_secs(5)));
+            assert_eq!(order, WatchdogOrder::Feed(Instant(0) + Duration::from_secs(11)));
             assert_eq!(lease.promise(), None);
 
             assert!(matches!(lease.order(later, wanted.clone()), WatchdogOrder::Warn(_)));

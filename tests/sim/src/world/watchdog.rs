@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crm_api::EventKind;
 use crm_api::watchdog::Device;
-use crm_node::{DiskTimeouts, SelfFencing, WatchdogOrder};
+use crm_node::{DiskTimeouts, Feeder, SelfFencing, WatchdogOrder};
 use fence_agents_sbd::Timeouts;
 use membership_base::timers::{DRIFT_PERCENT, FEED_INTERVAL};
 use membership_base::{Instant, NodeId};
@@ -28,11 +28,32 @@ pub(crate) struct Countdown {
     timeout: Duration,
     /// By the host's clock.
     expires_at: Instant,
+    /// The daemon's thread, and the time of its last order.
+    feeder: Option<(Feeder, Instant)>,
 }
 
 impl Host {
     fn feed(&mut self, now: Instant, timeout: Duration) {
-        self.watchdog = Some(Countdown { timeout, expires_at: self.local(now) + timeout });
+        let expires_at = self.local(now) + timeout;
+        self.watchdog = Some(Countdown { timeout, expires_at, feeder: None });
+    }
+
+    fn set_feeder(&mut self, feeder: Feeder, reset_by: Instant) {
+        if let Some(countdown) = &mut self.watchdog {
+            countdown.feeder = Some((feeder, reset_by));
+        }
+    }
+
+    /// A round of the thread that feeds the watchdog. It also runs while the main loop hangs.
+    fn run_feeder(&mut self, now: Instant) {
+        let Some((mut feeder, reset_by)) = self.watchdog.and_then(|it| it.feeder) else { return };
+        if self.daemon.is_some()
+            && now >= self.paused_until
+            && let Some(timeout) = feeder.feed(self.local(now), reset_by)
+        {
+            self.feed(now, timeout);
+            self.set_feeder(feeder, reset_by);
+        }
     }
 
     /// The kernel feeds a watchdog whose device is closed without disarming it.
@@ -98,6 +119,7 @@ impl World {
             self.confirm_view(id);
             self.feed_watchdog(id);
         }
+        self.host(id).run_feeder(now);
 
         let host = &self.hosts[&id];
         let expiry = host.watchdog.map(|countdown| host.global(countdown.expires_at));
@@ -136,8 +158,13 @@ impl World {
             WatchdogOrder::Arm { timeout, .. } => {
                 daemon.node.watchdog_armed(local, Ok(device(timeout)));
                 host.feed(now, timeout);
+                host.set_feeder(Feeder::new(local, &device(timeout)), local);
             }
-            WatchdogOrder::Feed(timeout) => host.feed(now, timeout),
+            WatchdogOrder::Feed(reset_by) => {
+                if let Some((feeder, _)) = host.watchdog.and_then(|countdown| countdown.feeder) {
+                    host.set_feeder(feeder, reset_by);
+                }
+            }
             WatchdogOrder::Disarm => host.watchdog = None,
             WatchdogOrder::Wait | WatchdogOrder::Warn(_) => {}
         }
