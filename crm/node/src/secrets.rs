@@ -351,6 +351,7 @@ impl Secrets {
                 wanted.extend(newest.map(|at_ms| (place.clone(), *at_ms)));
             }
         }
+        self.warn_of_outdated_values(cx);
         self.compared = true;
         self.sync_deadline = (!lacking.is_empty()).then(|| cx.now + FILL_TIME);
         self.lacking = lacking;
@@ -358,6 +359,31 @@ impl Secrets {
             self.effects.push_back(Effect::Run(SecretJob::Read { places: wanted }));
         }
         self.report_synced();
+    }
+
+    /// A change was stored by nodes with a majority of the votes. If the members that can read a secret have
+    /// fewer, an absent node may be the only one with its newest value.
+    fn warn_of_outdated_values(&mut self, cx: &Context<'_>) {
+        let absent = cx.setup.nodes.iter().filter(|(id, _)| !cx.view.members.contains(id));
+        let absent: Vec<&str> = absent.map(|(_, name)| name.as_str()).collect();
+        if absent.is_empty() {
+            return;
+        }
+
+        let places: BTreeSet<&Place> = self.had.values().flat_map(BTreeMap::keys).collect();
+        for place in places {
+            let holders = self.had.iter().filter(|(_, has)| has.contains_key(place));
+            let votes: u32 = holders.clone().filter_map(|(id, _)| cx.setup.votes.get(id)).sum();
+            if holders.count() == self.had.len() || 2 * votes > cx.setup.expected_votes {
+                continue;
+            }
+            let text = format!(
+                "the secret value of {place} may be outdated, because a member has no intact copy: start {}, \
+                 or set the secret again",
+                absent.join(", ")
+            );
+            self.effects.push_back(Effect::Log(Level::Warning, text));
+        }
     }
 
     /// Handles one result of [`SecretJob::Read`].

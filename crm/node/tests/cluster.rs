@@ -36,6 +36,8 @@ struct Cluster {
     now: u64,
     planner: Planner,
     log: Vec<String>,
+    /// The log messages of all nodes.
+    messages: Vec<String>,
     replies: Vec<(NodeId, Response)>,
     ended: Vec<(NodeId, String)>,
     planned: usize,
@@ -105,6 +107,7 @@ impl Cluster {
             now: 0,
             planner,
             log: Vec::new(),
+            messages: Vec::new(),
             replies: Vec::new(),
             ended: Vec::new(),
             planned: 0,
@@ -284,6 +287,7 @@ impl Cluster {
                     let state = crm_api::watchdog::State::Unusable(format!("{id} has none"));
                     self.input(id, Input::WatchdogTested { asker, client, state });
                 }
+                Effect::Log(_, text) => self.messages.push(text),
                 Effect::LeaveRing => self.log.push(format!("{id}: leaves the ring")),
                 _ => {}
             }

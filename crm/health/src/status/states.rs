@@ -75,7 +75,7 @@ string_enum! {
     Note {
         Removed = "no longer in the configuration",
         Disabled = "disabled",
-        Blocked = "blocked: a stop failed and its node cannot be fenced",
+        Blocked = "blocked: a failure has on-fail=block, or a stop failed on a node that cannot be fenced",
         Failed = "failed",
         Maintenance = "in maintenance",
         Unmanaged = "not managed",

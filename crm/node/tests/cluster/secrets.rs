@@ -263,3 +263,28 @@ fn a_joining_node_gets_a_secret_that_the_cib_does_not_name_yet() {
     rejoin_wiped(&mut cluster);
     assert_eq!(cluster.kept[&NodeId(3)].secrets.len(), 1);
 }
+
+#[test]
+fn a_value_that_may_be_older_than_that_of_an_absent_node_causes_a_warning() {
+    for is_damaged in [false, true] {
+        let mut cluster = with_a_secret();
+        cluster.set_secret_to("root", "old");
+        cluster.run(300);
+        cluster.crash(3);
+        cluster.view(&[1, 2]);
+        cluster.run(400);
+        cluster.set_secret_to("root", "new");
+        cluster.run(500);
+
+        cluster.crash(1);
+        if is_damaged {
+            cluster.kept.remove(&NodeId(2));
+        }
+        cluster.boot(3);
+        cluster.view(&[2, 3]);
+        cluster.run(2000);
+
+        let is_warned = cluster.messages.iter().any(|line| line.contains("may be outdated"));
+        assert_eq!(is_warned, is_damaged, "{:?}", cluster.messages);
+    }
+}
