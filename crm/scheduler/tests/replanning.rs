@@ -60,21 +60,25 @@ fn is_selected(name: &str) -> bool {
     std::env::var("ONLY").ok().is_none_or(|only| only == name)
 }
 
-/// Which violations are accepted, of those that also occur with the plans of compatibility mode.
+/// Which violations are accepted.
 #[derive(Clone, Copy)]
 enum Accepted<'a> {
-    All,
-    /// Each line has the name of a case, and its rules.
-    Listed(&'a str),
+    /// Those in `pinned.txt`.
+    Pinned,
+    /// Each line has the name of a conformance case, and its rules. The plans of compatibility mode, which are
+    /// Pacemaker's for these cases, must have the violation too.
+    Inherited(&'a str),
 }
 
-impl Accepted<'_> {
-    fn contains(self, name: &str, rule: Rule) -> bool {
-        let Accepted::Listed(list) = self else { return true };
-        let rule = format!("{rule:?}");
-        let mut cases = list.lines().filter_map(|line| line.split_once(' '));
-        cases.any(|(case, rules)| case == name && rules.split(' ').any(|listed| listed == rule))
-    }
+fn is_pinned(name: &str, violation: &Violation) -> bool {
+    let line = format!("{name}: {:?} of {}", violation.rule, violation.subject);
+    include_str!("replanning/pinned.txt").lines().any(|pinned| pinned == line)
+}
+
+fn is_listed(list: &str, name: &str, rule: Rule) -> bool {
+    let rule = format!("{rule:?}");
+    let mut cases = list.lines().filter_map(|line| line.split_once(' '));
+    cases.any(|(case, rules)| case == name && rules.split(' ').any(|listed| listed == rule))
 }
 
 /// Runs a CIB whose running resources are `active`. Returns the undisturbed run, and appends violations to
@@ -125,7 +129,7 @@ fn show(name: &str, log: &[String], cib: &Doc) {
     }
 }
 
-/// The violations of a run, without the accepted ones that compatibility mode has as well.
+/// The violations of a run, without the accepted ones.
 fn own_violations(
     name: &str,
     cib: &Doc,
@@ -136,10 +140,17 @@ fn own_violations(
     if run.violations.is_empty() {
         return Vec::new();
     }
+    let Accepted::Inherited(list) = accepted else { return unpinned(name, run) };
+
     let mut reference = inherited_at_rest(run);
     reference.extend(cluster::run(cib, active, PlanFlags::default(), None).violations);
-    reference.retain(|violation| accepted.contains(name, violation.rule));
+    reference.retain(|violation| is_listed(list, name, violation.rule));
     subtract(name, run, &reference)
+}
+
+fn unpinned(name: &str, run: &Run) -> Vec<String> {
+    let own = run.violations.iter().filter(|violation| !is_pinned(name, violation));
+    own.map(ToString::to_string).collect()
 }
 
 /// The faults of a run's final state that compatibility mode would not repair either.
@@ -199,7 +210,7 @@ fn files(directory: &Path) -> Vec<(String, String)> {
 #[test]
 fn rule_files() {
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/rules");
-    check_all(&rules, 250, Accepted::All, |text| {
+    check_all(&rules, 250, Accepted::Pinned, |text| {
         let input = text.lines().take_while(|line| *line != "----");
         let input = input.filter(|line| !line.starts_with('#') && !line.starts_with("expect "));
         small::cib(&input.collect::<Vec<_>>().join("\n"))
@@ -213,7 +224,7 @@ fn conformance_cases() {
     let beside = root.join("../../../shared/conformance/scheduler/xml");
     let cases = std::env::var_os("SCHEDULER_INPUTS").map_or(beside, Into::into);
     let list = std::fs::read_to_string(root.join("tests/replanning/inherited.txt")).unwrap();
-    check_all(&cases, 600, Accepted::Listed(&list), |xml| Doc::parse(xml).unwrap());
+    check_all(&cases, 600, Accepted::Inherited(&list), |xml| Doc::parse(xml).unwrap());
 }
 
 /// The seeds in `SEEDS`, or else the usual ones.
@@ -222,10 +233,6 @@ fn seeds(usual: impl Iterator<Item = u64>) -> Vec<u64> {
     let (from, to) = range.split_once("..").expect("SEEDS is FROM..TO");
     (from.parse().unwrap()..to.parse().unwrap()).collect()
 }
-
-/// The seeds in which a dependent is not restarted when its dependency returns: in the first it is still being probed,
-/// and in the second it migrates. `crm_simulate` of Pacemaker 3.0.0 plans the same for both situations.
-const MISSED_RESTARTS: [u64; 2] = [2968, 3835];
 
 #[test]
 fn clusters_with_faults() {
@@ -236,14 +243,10 @@ fn clusters_with_faults() {
     {
         let run = cluster::run_with_faults(seed);
         show(&seed.to_string(), &run.log, &run.cib);
-        let mut inherited = inherited_at_rest(&run);
-        if MISSED_RESTARTS.contains(&seed) {
-            inherited.extend(run.violations.iter().find(|one| one.rule == Rule::Restart).cloned());
-        }
 
-        let violations = subtract(&seed.to_string(), &run, &inherited);
-        if let Some(violation) = violations.first() {
-            println!("{seed}: {violation}");
+        let name = format!("{seed} (with faults)");
+        if let Some(violation) = unpinned(&name, &run).first() {
+            println!("{name}: {violation}");
             failing.push(seed);
         }
     }
@@ -257,7 +260,7 @@ fn generated_clusters() {
         if is_selected(&seed.to_string()) {
             generate::live(seed, |name, cib, active| {
                 let known = faults.len();
-                let run = check(name, cib, active, Accepted::All, &mut faults);
+                let run = check(name, cib, active, Accepted::Pinned, &mut faults);
                 Some(run).filter(|_| faults.len() == known)
             })
             .unwrap_or_else(|fault| faults.push(fault));
