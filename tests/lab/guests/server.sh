@@ -45,8 +45,8 @@ start_systemd() {
 }
 
 serve() {
-    # DRBD's handlers write to the system log.
-    [ -e /run/systemd/system ] || busybox syslogd -S -O /dev/console
+    # DRBD's handlers write to the system log. With systemd, they fail without one.
+    busybox syslogd -S -O /dev/console
     sh /var/lib/lab/daemon &
     # The test sends its scripts to this port.
     busybox nc -ll -p 99 -e /bin/sh &
