@@ -308,6 +308,8 @@ impl Assigned {
     fn prefer_matching(&mut self, dependent: RscIx, clone: RscIx, node: NodeIx, coloc: usize) {
         let (attr, score) = (self.colocs[coloc].attr.clone(), self.colocs[coloc].score);
         let value = self.coloc_attr(node, &attr, Some(clone)).map(str::to_owned);
+        let why = Reason::Colocation(self.colocs[coloc].id.clone());
+
         let nodes: Vec<NodeIx> = self[dependent].allowed.nodes().collect();
         for n in nodes {
             let own = self.coloc_attr(n, &attr, Some(dependent));
@@ -318,6 +320,7 @@ impl Assigned {
             };
             if same {
                 self[dependent].allowed.add(n, score);
+                self.reasons.score(dependent, n, score, &why);
             }
         }
     }
