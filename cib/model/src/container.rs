@@ -40,6 +40,9 @@ pub const NETWORKS: &str = "networks";
 /// The volumes that the agent prepares, as JSON.
 pub const VOLUMES: &str = "volumes";
 
+/// In the exit reason of a start that the restart policy forbids. A cleanup does not lift that limit.
+pub const NO_FURTHER_TRY: &str = "its restart policy allows no further try";
+
 /// The agent's internal action that runs a command for `systole app exec` or `run`.
 pub const COMMAND: &str = "command";
 /// The parameter of that action with its id, which consists of letters, digits and `-`.

@@ -10,7 +10,7 @@ use std::process::{Command as Process, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use cib_model::container::{APPLICATION, BUNDLE, PAYLOAD, VOLUMES};
+use cib_model::container::{APPLICATION, BUNDLE, NO_FURTHER_TRY, PAYLOAD, VOLUMES};
 use cib_model::exit;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -84,8 +84,7 @@ impl Exits {
         {
             let Exits { container, application, .. } = self;
             let reason = format!(
-                "Container {container} has failed, and its restart policy allows no further try; run 'systole app \
-                 restart {application}'"
+                "Container {container} has failed, and {NO_FURTHER_TRY}; run 'systole app restart {application}'"
             );
             return Err(Failure::new(ExitCode::Configured, reason));
         }

@@ -138,10 +138,13 @@ fn monitors(resource: &Resource<'_>, found: &mut Mistakes) {
     };
     let ordinary = if resource.is_promotable { Role::Unpromoted } else { Role::Started };
 
+    let is_disabled = resource.def.ops.iter().any(|op| &*op.name == "monitor" && op.disabled());
+    let enable = if is_disabled { " enabled=true" } else { "" };
+
     let mut report = |subject: &str, options: &str| {
         let text = format!(
             "resource {id}: {subject} not monitored, so a failure goes unnoticed; use 'systole resource \
-             op add {id} monitor {options}'"
+             op add {id} monitor {options}{enable}'"
         );
         found.unmonitored.push((id.to_string(), text.clone()));
         found.doubtful.push(text);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cib_model::container::NO_FURTHER_TRY;
 use cib_model::{base_name, exit, exit_status_text, not_ready, parse_op_key};
 use crm_procedures::restarts;
 
@@ -45,6 +46,15 @@ impl Fault<'_> {
         Some(format!(
             "Provide the missing {lack} on {nodes}; the cluster keeps checking, and needs no cleanup"
         ))
+    }
+
+    /// The remedy if a container's restart policy has given up.
+    fn revival(&self, id: &str) -> Option<String> {
+        self.reason.contains(NO_FURTHER_TRY).then(|| {
+            format!(
+                "See 'systole resource logs {id}', repair the cause, and use 'systole app restart'"
+            )
+        })
     }
 
     /// The remedy if the cluster tries again by itself.
@@ -187,9 +197,10 @@ fn explain(problem: &mut Problem, resource: &Resource, faults: &mut Faults<'_>) 
 
     if problem.code != Code::ResourceBlocked {
         let repair = || format!("Repair the cause, and run 'systole resource cleanup {id}'");
+        let revival = causes.iter().find_map(|fault| fault.revival(id));
         let provision = causes.iter().find_map(Fault::provision);
         let investigation = causes.iter().find_map(|fault| fault.investigation(id));
-        problem.remedy = sentence(&provision.or(investigation).unwrap_or_else(repair));
+        problem.remedy = sentence(&revival.or(provision).or(investigation).unwrap_or_else(repair));
     }
 }
 
@@ -198,7 +209,8 @@ fn by_itself(id: &str, fault: &Fault<'_>) -> Problem {
         Some(remedy) => (Code::HostNotReady, remedy),
         None => {
             let cleanup = || format!("To clear it, run 'systole resource cleanup {id}'");
-            (Code::OperationFailed, fault.investigation(id).unwrap_or_else(cleanup))
+            let remedy = fault.revival(id).or_else(|| fault.investigation(id));
+            (Code::OperationFailed, remedy.unwrap_or_else(cleanup))
         }
     };
     let mut problem = Problem::new(code, format!("{id}: {}", fault.text()), remedy).of(id);

@@ -179,8 +179,11 @@ fn unmonitored(cluster: &ClusterState) -> Vec<Problem> {
             true => (" in the promoted role", "interval=9s role=Promoted"),
             false => ("", "interval=10s"),
         };
+        let is_disabled = rsc.def.ops.iter().any(|op| &*op.name == "monitor" && op.disabled());
+        let enable = if is_disabled { " enabled=true" } else { "" };
+
         let cause = format!("{id} has no monitor{which}, so its failure would not be noticed");
-        let remedy = format!("Run 'systole resource update {id} op monitor {operation}'");
+        let remedy = format!("Run 'systole resource update {id} op monitor {operation}{enable}'");
         found
             .entry(id)
             .or_insert_with(|| Problem::new(Code::ResourceUnmonitored, cause, remedy).of(id));
