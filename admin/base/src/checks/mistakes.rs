@@ -6,6 +6,7 @@
 //! A setting is only doubtful if it has some effect, if a later command may make it work, or if a deletion can
 //! cause it. So a configuration can be built, and taken apart, one entry at a time.
 
+mod acls;
 mod agents;
 mod constraints;
 mod operations;
@@ -52,6 +53,7 @@ impl Mistakes {
         resources::check(&resources, &mut found);
         operations::check(&resources, &mut found);
         constraints::check(&model, &resources, &mut found);
+        acls::check(cib, &mut found);
         found
     }
 

@@ -128,3 +128,31 @@ fn ignoring_quorum_is_refused_together_with_watchdogs() {
     assert!(refusals("fencing-watchdog-device", "auto").contains("acts as freeze"));
     assert_eq!(refusals("fencing-watchdog-timeout", "0"), "");
 }
+
+fn with_permission(attributes: &str) -> Mistakes {
+    let xml = format!(
+        "<cib><configuration><acls><acl_role id='r'><acl_permission id='p' kind='deny' {attributes}/>\
+         </acl_role></acls></configuration></cib>"
+    );
+    Mistakes::of(&Doc::parse(&xml).unwrap())
+}
+
+#[test]
+fn a_mistyped_permission_is_reported() {
+    let warnings = with_permission("object-type='primitve'").warnings();
+    assert!(warnings.concat().contains("did you mean 'primitive'"), "{warnings:?}");
+
+    let refusals = with_permission("xpath='//[['").refusals();
+    assert!(refusals.concat().contains("denies everything"), "{refusals:?}");
+
+    for name in ["cib", "nvpair", "meta_attributes", "fencing-level", "status", "node_state"] {
+        assert_eq!(with_permission(&format!("object-type='{name}'")).warnings(), [""; 0]);
+    }
+}
+
+#[test]
+fn the_remedy_for_a_disabled_monitor_enables_it() {
+    let disabled = primitive("app", "<op id='m' name='monitor' interval='10s' enabled='false'/>");
+    let warnings = Mistakes::of(&cib(&disabled, "")).warnings();
+    assert!(warnings.concat().contains("enabled=true"), "{warnings:?}");
+}
