@@ -426,8 +426,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Promote { id } => set_role(session, &id, Role::Promoted),
         Verb::Demote { id } => set_role(session, &id, Role::Unpromoted),
-        Verb::Move { id, node: Some(node), limits } => session
-            .command(&Command::Resource(id, ResourceAction::Move { node, scope: limits.scope()? })),
+        Verb::Move { id, node: Some(node), limits } => move_to(session, &id, &node, &limits),
         // Without a destination, ban the resource from its current node.
         Verb::Move { id, node: None, limits } => {
             placement::ensure_free(&session.cib()?, &id)?;
@@ -591,6 +590,30 @@ fn make(session: &mut Session, create: &Create) -> anyhow::Result<()> {
             admin_ops::volume::use_all(cib, user, &create.volume)?,
         ]))
     })
+}
+
+fn move_to(session: &mut Session, id: &str, node: &str, limits: &Limits) -> anyhow::Result<()> {
+    let action = ResourceAction::Move { node: node.to_owned(), scope: limits.scope()? };
+    session.command(&Command::Resource(id.to_owned(), action))?;
+
+    // The move has been made, so a failure of this check is not the command's.
+    if is_ruled_out(session, id, node).unwrap_or(false) {
+        session.warn(&format!(
+            "{id} cannot run on {node} now, and moves there once it can; see 'systole explain {id} --node \
+             {node}', or undo the move with 'systole resource clear {id}'"
+        ));
+    }
+    Ok(())
+}
+
+fn is_ruled_out(session: &mut Session, id: &str, node: &str) -> anyhow::Result<bool> {
+    // Only the whole CIB of a running cluster, with the move in it, gives the real plan.
+    if !session.is_live() || session.is_dry_run() || session.failover_checks()?.is_none() {
+        return Ok(false);
+    }
+
+    let explanation = admin_ops::explain::of(session.cib()?, id, Some(node))?;
+    Ok(!explanation.nodes.iter().any(|asked| asked.chosen))
 }
 
 fn ban(

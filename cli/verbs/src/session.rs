@@ -284,6 +284,10 @@ impl Session {
         self.dry_run
     }
 
+    pub(crate) fn is_dry_run(&self) -> bool {
+        self.dry_run
+    }
+
     /// Shows what a change would do.
     fn preview(&mut self, before: &Doc, after: &Doc) -> anyhow::Result<()> {
         let wrong = change::schema_problems(after);

@@ -275,3 +275,20 @@ fn an_erased_cib_is_restored_as_far_as_possible() {
     }
     assert!(cluster.fenced(start).is_empty());
 }
+
+#[test]
+fn a_move_that_cannot_happen_gets_a_warning() {
+    let cluster = Cluster::start("move", 3);
+    cluster.must("node1", "property set fencing-enabled=false");
+    cluster.must("node1", "resource create web ocf:systole:dummy --group site");
+    cluster.must("node1", "constraint location site avoids node3 --wait");
+    let move_to = |node: &str| {
+        cluster.sh("node1", &format!("systole resource move site {node} 2>&1")).unwrap()
+    };
+
+    assert_eq!(move_to("node2").trim(), "");
+    assert_eq!(move_to("node1").trim(), "");
+
+    let warning = move_to("node3");
+    assert!(warning.contains("site cannot run on node3 now"), "{warning}");
+}
