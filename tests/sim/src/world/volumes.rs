@@ -66,6 +66,7 @@ pub fn volumes(scenario: &Scenario) -> Report {
     }
     if trial.rng.chance(150) {
         trial.lose_the_successor_of_a_move();
+        trial.ban_the_successor_of_a_move();
     }
 
     if trial.rng.chance(200) {

@@ -30,6 +30,8 @@ use crate::resources;
 const NOTE_EVERY: Duration = Duration::from_secs(STEP_S / 3);
 /// Several reports of each node, which can disagree for a moment while the roles change.
 const LOST_SOURCE_S: u64 = 10;
+/// Several monitors of a secondary, which update its promotion score.
+const NO_PROMOTION_S: u64 = 45;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replacement {
@@ -278,7 +280,7 @@ impl Replace {
 
         // A report may be two seconds old. A promotion is DRBD's own proof that a copy is current.
         if !self.order.accepts_loss && !is_primary(seen, name, survivor) {
-            return Ok(Step::wait(STEP_S, &format!("{survivor} was not promoted")));
+            return Ok(await_promotion(seen, name, survivor));
         }
         self.ensure_source(seen, survivor)?;
 
@@ -364,6 +366,16 @@ impl Replace {
         }
         Ok(Step::wait(STEP_S, "the sync made no progress"))
     }
+}
+
+/// The volume is down meanwhile, so the old copy has to return once the cluster has stopped trying.
+fn await_promotion(seen: &Observation<'_>, name: &str, survivor: &str) -> Step {
+    let [_, drbd] = resources::clones(name);
+    let reason = format!("{survivor} was not promoted; see 'systole explain {drbd}'");
+    if seen.is_at_rest(&drbd) {
+        return Step::Stalled { limit_s: NO_PROMOTION_S, failure: Cause::Failed.because(reason) };
+    }
+    Step::wait(STEP_S, &reason)
 }
 
 impl Stored for Replace {

@@ -319,27 +319,53 @@ impl Trial {
 
     /// The other node fails just as the active copy is to be given up, which leaves that as the only current one.
     pub(super) fn lose_the_successor_of_a_move(&mut self) {
-        if self.has_failed() {
-            return;
-        }
-        let Some((active, _)) = self.last_write else { return };
-        let mut successor = self.holders();
-        successor.retain(|node| *node != active);
+        let Some(successor) = self.begin_to_move_the_active_copy() else { return };
         self.world.trace(|| "event: a move loses its successor".to_owned());
+
+        self.outage(Fault::PowerOff(vec![successor]), Fault::PowerOn(vec![successor]));
+        self.await_whole();
+    }
+
+    /// The other copy stays current, but may no longer be promoted.
+    pub(super) fn ban_the_successor_of_a_move(&mut self) {
+        let Some(successor) = self.begin_to_move_the_active_copy() else { return };
+        self.world.trace(|| "event: the successor of a move is banned".to_owned());
+
+        let [_, drbd] = resources::clones(VOLUME);
+        let node = &self.world.names[&successor];
+        let xml = format!(
+            r#"<rsc_location id="ban" rsc="{drbd}" role="Promoted" node="{node}" score="-INFINITY"/>"#
+        );
+        self.change(Operation::Create { target: Target::Section("constraints".to_owned()), xml });
+
+        // The client's last write counts for a second.
+        self.run_for(2000);
+        if !self.run_until(RECOVERY_MS, |trial| trial.is_served()) {
+            self.violate("invariant 13: a move without a successor keeps the client down");
+        }
+
+        self.change(Operation::DeleteAll { xpath: "//rsc_location[@id='ban']".to_owned() });
+        self.await_whole();
+    }
+
+    /// Returns the node with the other copy, once the client has stopped. The unmount follows in the next tick.
+    fn begin_to_move_the_active_copy(&mut self) -> Option<NodeId> {
+        if self.has_failed() {
+            return None;
+        }
+        let (active, _) = self.last_write?;
+        let successor = self.holders().into_iter().find(|node| *node != active)?;
 
         let intent = Intent { work: self.replacement(active), is_forced: false, max_wait_s: 1 };
         self.ask(active, Request::OrderProcedure(orders::begin(&intent)));
 
-        // The fault has to come before the unmount, which follows in the next tick.
         for _ in 0..30_000 / TICK_MS {
             if !self.machines[&active].runs_client {
                 break;
             }
             self.run_for(TICK_MS);
         }
-        self.outage(Fault::PowerOff(successor.clone()), Fault::PowerOn(successor));
-
-        self.await_whole();
+        Some(successor)
     }
 
     fn replacement(&mut self, old: NodeId) -> Work {
