@@ -289,8 +289,17 @@ mod tests {
 
     #[test]
     fn a_volume_of_an_earlier_release_counts_as_used_and_filled() {
-        let since = include_str!("../../../../tests/fixtures/0.2.0/application/volume.since");
-        let mark = include_str!("../../../../tests/fixtures/0.2.0/application/volume.mark");
+        assert_used_and_filled(
+            include_str!("../../../../tests/fixtures/0.2.0/application/volume.since"),
+            include_str!("../../../../tests/fixtures/0.2.0/application/volume.mark"),
+        );
+        assert_used_and_filled(
+            include_str!("../../../../tests/fixtures/0.3.0/application/volume.since"),
+            include_str!("../../../../tests/fixtures/0.3.0/application/volume.mark"),
+        );
+    }
+
+    fn assert_used_and_filled(since: &str, mark: &str) {
         let root = tempfile::tempdir().unwrap();
         for directory in [".volumes/srv/shop", "data"] {
             fs::create_dir_all(root.path().join(directory)).unwrap();
