@@ -121,8 +121,8 @@ enum Ending {
     Asked { until: Instant },
     /// The cluster stops the resources, and then disconnects.
     Allowed { until: Instant },
-    /// The node must not run anything for this cluster.
-    Unfit,
+    /// The daemon stops what the cluster has left running.
+    Stopping,
 }
 
 /// See the module's documentation.
@@ -138,6 +138,8 @@ pub struct Service {
     /// Node parameters that the cluster passes with each call, such as the node name.
     about_node: Vec<(String, String)>,
     ending: Option<Ending>,
+    /// The cluster relies on a watchdog on this node, so the daemon must leave no resource behind.
+    lacks_watchdog: bool,
     effects: VecDeque<Effect>,
 }
 
@@ -155,6 +157,7 @@ impl Service {
             last_call: 0,
             about_node: Vec::new(),
             ending: None,
+            lacks_watchdog: false,
             effects: VecDeque::new(),
         }
     }
@@ -204,7 +207,7 @@ impl Service {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let ending = match self.ending {
             Some(Ending::Asked { until } | Ending::Allowed { until }) => Some(until),
-            Some(Ending::Unfit) | None => None,
+            Some(Ending::Stopping) | None => None,
         };
         let clients = self.clients.values().filter_map(|client| client.until);
         clients.chain(ending).chain(self.executor.poll_timeout()).min()
@@ -222,12 +225,13 @@ impl Service {
         }
         match self.ending {
             Some(Ending::Asked { until }) if until <= now => {
-                self.exit(
+                self.give_up_leaving(
+                    now,
                     "the cluster did not respond to the request to stop this node's resources",
                 );
             }
             Some(Ending::Allowed { until }) if until <= now => {
-                self.exit("the cluster did not stop this node's resources in time");
+                self.give_up_leaving(now, "the cluster did not stop this node's resources in time");
             }
             _ => {}
         }
@@ -344,7 +348,7 @@ impl Service {
         }
         let waits = matches!(self.ending, Some(Ending::Asked { .. } | Ending::Allowed { .. }));
         if waits && self.server().is_none() {
-            self.effects.push_back(Effect::Exit { may_restart: true });
+            self.exit(now);
         }
     }
 
@@ -356,7 +360,7 @@ impl Service {
                 self.effects.push_back(Effect::Log(text));
             }
             (Proxied::ShutdownNack, Some(Ending::Asked { .. })) => {
-                self.exit("the cluster is not currently managing this node");
+                self.give_up_leaving(now, "the cluster is not currently managing this node");
             }
             (Proxied::ShutdownAck | Proxied::ShutdownNack, _) => {}
             (proxied, _) => self.effects.push_back(Effect::Proxied(proxied)),
@@ -369,33 +373,49 @@ impl Service {
             return;
         }
         let Some(server) = self.server() else {
-            return self.effects.push_back(Effect::Exit { may_restart: true });
+            return self.exit(now);
         };
         self.ending = Some(Ending::Asked { until: now + CONSENT_TIME });
         let request = Notice::Proxied(Box::new(Proxied::ShutdownRequest));
         self.send(server.connection, Answer::Notice(request));
     }
 
-    /// Exits although resources may still be running.
-    fn exit(&mut self, why: &str) {
-        let text = format!("{why}: exiting and leaving resources running");
-        self.effects.push_back(Effect::Error(text));
-        self.effects.push_back(Effect::Exit { may_restart: true });
+    /// Exits although the cluster has not stopped the resources.
+    fn give_up_leaving(&mut self, now: Instant, why: &str) {
+        let consequence = if self.lacks_watchdog {
+            "stopping the resources without the cluster"
+        } else {
+            "exiting and leaving resources running"
+        };
+        self.effects.push_back(Effect::Error(format!("{why}: {consequence}")));
+        self.exit(now);
+    }
+
+    fn exit(&mut self, now: Instant) {
+        if !self.lacks_watchdog {
+            return self.effects.push_back(Effect::Exit { may_restart: true });
+        }
+
+        // The daemon exits when the executor reports the end of these stops.
+        self.ending = Some(Ending::Stopping);
+        let added = self.about_node.clone();
+        self.execute(now, crm_executor::Input::StopAll { added });
     }
 
     /// A cluster that relies on a watchdog would presume this node dead after the timeout, and start its
-    /// resources elsewhere.
+    /// resources elsewhere. So the node leaves as in a shutdown: only the cluster knows the order and the
+    /// timeouts of the stops, and it does not fence a node that keeps answering.
     fn check_watchdog(&mut self, now: Instant, timeout: Option<&str>) {
         let is_relied_on = timeout.and_then(cib_model::parse_ms).is_some_and(|ms| ms != 0);
-        if !is_relied_on || matches!(self.ending, Some(Ending::Unfit)) {
+        if !is_relied_on || self.lacks_watchdog {
             return;
         }
-        self.ending = Some(Ending::Unfit);
+
+        self.lacks_watchdog = true;
         let text = "the cluster sets stonith-watchdog-timeout, but this node has no watchdog: stopping its \
             resources and exiting. Configure a fence device for this node, or remove that option";
         self.effects.push_back(Effect::Error(text.to_owned()));
-        let added = self.about_node.clone();
-        self.execute(now, crm_executor::Input::StopAll { added });
+        self.end(now);
     }
 
     fn send(&mut self, connection: Connection, answer: Answer) {

@@ -34,6 +34,7 @@ start)
     ;;
 stop)
     echo stop >>/run/ledger
+    echo "$OCF_RESKEY_CRM_meta_timeout" >/run/stop-timeout
     rm -f "$file"
     ;;
 monitor)
@@ -316,4 +317,31 @@ fn a_pacemaker_cluster_uses_a_remote_node_of_systole() {
     field.remote(&format!("kill -TERM $({first})"));
     field.cluster.wait("the container has ended", || !runs());
     assert!(field.ledger().ends_with("start stop "), "{}", field.ledger());
+}
+
+#[test]
+fn a_remote_node_without_the_expected_watchdog_lets_the_cluster_stop_its_resources() {
+    let field = Field::start();
+    field.wait_on("app", REMOTE);
+    field.pacemaker("crm_attribute --type op_defaults -n timeout -v 300s");
+
+    // Pacemaker accepts the option only on a node that has a process of this name.
+    for node in field.cluster.nodes() {
+        field.cluster.sh(node, "cp /usr/bin/sleep /run/sbd").unwrap();
+        field.cluster.spawn(node, &["/run/sbd", "infinity"]).unwrap();
+        field.cluster.wait("sbd runs", || field.cluster.sh(node, "pgrep -x sbd").is_ok());
+    }
+    field.pacemaker("crm_attribute -n stonith-watchdog-timeout -v 10s");
+
+    // Pacemaker checks a remote node's watchdog when a tool connects from there.
+    field.remote("crm_mon -1 || true");
+    field.wait_near("the resource has moved");
+    field.cluster.wait("the daemon has ended", || {
+        let processes = field.cluster.processes(REMOTE).unwrap();
+        !processes.iter().any(|(_, line)| line.contains("systole remote"))
+    });
+
+    assert_eq!(field.ledger(), "start stop ");
+    assert_eq!(field.remote("cat /run/stop-timeout").trim(), "300000");
+    assert!(field.logs().contains("this node has no watchdog"), "{}", field.logs());
 }

@@ -240,19 +240,56 @@ fn shutdown_does_not_wait_for_an_absent_or_declining_cluster() {
     assert_eq!(unmanaged.exit, Some(true));
 }
 
-/// The cluster would start the resources elsewhere after the watchdog timeout.
-#[test]
-fn a_cluster_that_relies_on_a_watchdog_here_gets_its_resources_stopped() {
+/// A node with a running resource, which has learnt that its cluster relies on a watchdog.
+fn without_watchdog() -> Rig {
     let mut rig = Rig::connected();
     rig.execute("start", 0);
     rig.ends(0);
+
     rig.ask(FIRST, Command::CheckWatchdog { timeout: None });
-    assert!(rig.runs.is_empty());
+    assert_eq!(rig.notices, []);
     rig.ask(FIRST, Command::CheckWatchdog { timeout: Some("10s".into()) });
-    assert_eq!(rig.runs.last().map(|(_, action)| action.as_str()), Some("stop"));
-    assert_eq!(rig.exit, None);
+    rig
+}
+
+#[test]
+fn a_cluster_that_relies_on_a_watchdog_is_asked_to_stop_the_resources() {
+    let mut rig = without_watchdog();
+    // Pacemaker repeats the check for each tool that connects.
+    rig.ask(FIRST, Command::CheckWatchdog { timeout: Some("10s".into()) });
+    assert_eq!(rig.notices, [(FIRST, "may I end")]);
+    rig.ask(FIRST, Command::Proxied(Proxied::ShutdownAck));
+    rig.passes(600_000);
+    assert!(rig.runs.is_empty(), "the cluster decides when to stop");
+
+    rig.execute("stop", 0);
     rig.ends(0);
+    assert_eq!(rig.exit, None);
+    rig.input(Input::Disconnected(FIRST));
+    assert!(rig.runs.is_empty());
     assert_eq!(rig.exit, Some(false));
+}
+
+/// The cluster would start the resources elsewhere after the watchdog timeout.
+#[test]
+fn a_node_without_the_expected_watchdog_stops_what_the_cluster_leaves_running() {
+    let refuses = |rig: &mut Rig| _ = rig.ask(FIRST, Command::Proxied(Proxied::ShutdownNack));
+    let is_silent = |rig: &mut Rig| rig.passes(20_000);
+    let disconnects = |rig: &mut Rig| _ = rig.input(Input::Disconnected(FIRST));
+    let never_stops = |rig: &mut Rig| {
+        rig.ask(FIRST, Command::Proxied(Proxied::ShutdownAck));
+        rig.passes(30 * 60_000);
+    };
+
+    for cluster in [refuses, is_silent, disconnects, never_stops] {
+        let mut rig = without_watchdog();
+        cluster(&mut rig);
+        assert_eq!(rig.runs.last().map(|(_, action)| action.as_str()), Some("stop"));
+        assert_eq!(rig.exit, None);
+
+        rig.ends(0);
+        assert_eq!(rig.exit, Some(false));
+    }
 }
 
 #[test]
