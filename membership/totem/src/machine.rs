@@ -89,7 +89,7 @@ pub enum Input {
     /// setting, because the first to declare a member lost decides.
     ToleratePauses(bool),
     /// Whether this node's partition has quorum, which it may have without a majority of the nodes. Only a ring
-    /// without quorum splits to form a majority.
+    /// without quorum splits to form a majority, and it keeps no unreliable node out.
     Quorate(bool),
     /// Rotates the key of an encrypted ring.
     Key(KeyChange),
@@ -367,6 +367,8 @@ pub struct Totem {
     split_frames: u64,
     faults: Faults,
     regrouping: Regrouping,
+    /// The last [`Input::Quorate`].
+    is_quorate: Option<bool>,
     /// Token visits still needed to confirm that the ring did not continue without us during a pause. No
     /// messages are sent until then.
     pub(crate) doubt: u8,
@@ -451,6 +453,7 @@ impl Totem {
             split_frames: 0,
             faults: Faults::default(),
             regrouping: Regrouping::default(),
+            is_quorate: None,
             doubt: 0,
             visited_at: now,
             confirmed_at: None,
@@ -486,7 +489,7 @@ impl Totem {
             }
             Input::Configure(new) => self.configure(*new),
             Input::ToleratePauses(tolerates) => self.tolerates_pauses = tolerates,
-            Input::Quorate(is_quorate) => self.regrouping.is_quorate = is_quorate,
+            Input::Quorate(is_quorate) => self.is_quorate = Some(is_quorate),
             Input::Key(change) => self.change_key(change),
             Input::Leave => self.leave(),
             Input::PortClosed(_) if paused => {}

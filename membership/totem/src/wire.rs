@@ -81,6 +81,12 @@ pub(crate) struct Heard {
     pub(crate) links: u8,
 }
 
+impl Heard {
+    /// The `links` with which a join lists a failed node whose last frame was a [`Frame::Leave`]. Earlier
+    /// releases read that as full contact, and so accept the claim too.
+    pub(crate) const FAREWELL: u8 = u8::MAX;
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Heartbeat {
     /// The receiver should answer immediately.

@@ -18,7 +18,7 @@ use membership_base::{Incarnation, Instant, NodeId};
 
 use super::peers::{Liveness, Peer};
 use super::{Effect, Reason, Timers, Totem};
-use crate::wire::{Frame, Join, NODES_MAX, Phase};
+use crate::wire::{Frame, Heard, Join, NODES_MAX, Phase};
 
 /// Clusters of up to twice this size send joins at the shortest interval.
 const JOINS_OFTEN: u32 = 8;
@@ -242,6 +242,16 @@ impl Totem {
                 || self.gather.failed.get(&heard.node) != Some(&heard.incarnation)
         });
 
+        // This join may overtake the farewell of a leaving node, whose receivers would then defend it.
+        let leavers = self.peers.values().filter(|peer| peer.left);
+        for peer in leavers.filter(|peer| self.gather.has_declared_failed(peer.id)) {
+            heard.push(Heard {
+                node: peer.id,
+                incarnation: peer.incarnation,
+                links: Heard::FAREWELL,
+            });
+        }
+
         let join = Frame::Join(Join {
             generation: self.generation,
             ring_seq: self.ring_seq,
@@ -435,7 +445,8 @@ impl Totem {
         let suspect = self.settings.timing.suspect;
         let recent = if self.all_are_neighbours() { suspect / 2 } else { suspect };
         let heard = b.is_connected() && b.is_heard_within(self.now, recent);
-        if known || !heard || b.is_lossier_than(a, self.now) {
+        let has_left = a.hears_on_links(third) == Some(Heard::FAREWELL);
+        if known || !heard || has_left || b.is_lossier_than(a, self.now) {
             return false;
         }
 

@@ -114,9 +114,8 @@ impl Totem {
 
     /// Whether this node pretends not to hear the peer, so that no ring has both.
     pub(super) fn keeps_out(&self, peer: &Peer) -> bool {
-        peer.conduct.quarantined_for().is_some()
-            || self.awaits_pong(peer)
-            || self.regrouping.leaves_out(peer.id)
+        let is_unreliable = peer.conduct.quarantined_for().is_some() || self.awaits_pong(peer);
+        (is_unreliable && !self.lacks_quorum()) || self.regrouping.leaves_out(peer.id)
     }
 
     /// A member of our ring and one of the peer's that lack contact in at least one direction.

@@ -3,7 +3,8 @@
 //! A member omits such a node from its list of heard peers. No release merges with a node that a member does
 //! not hear, so the members need not agree. Two rules limit the harm:
 //!
-//! * Only a majority of the nodes keeps others out.
+//! * Only a majority of the nodes keeps others out, and only while it has quorum. With unequal votes, the node
+//!   outside could otherwise fence all others.
 //! * A quarantine outlasts the grace period, and so gets its node fenced. It therefore begins only once the fault
 //!   itself has lasted that long. Until then, the node may rejoin after each eviction.
 
@@ -151,6 +152,10 @@ impl Quarantine {
 impl Totem {
     pub(super) fn is_majority(&self, count: usize) -> bool {
         2 * count > self.peers.len() + 1
+    }
+
+    pub(super) fn lacks_quorum(&self) -> bool {
+        self.is_quorate == Some(false)
     }
 
     /// Records what the reason for a gather says about a peer.

@@ -22,8 +22,6 @@ const STEPS_MAX: u32 = 2000;
 
 #[derive(Default)]
 pub(crate) struct Regrouping {
-    /// See [`Input::Quorate`](super::Input::Quorate).
-    pub(super) is_quorate: bool,
     /// The pair that blocks a merge, and since when.
     blocked: Option<((NodeId, NodeId), Instant)>,
     /// The majority that this node tries to form.
@@ -38,7 +36,7 @@ impl Regrouping {
 
 impl Totem {
     pub(super) fn review_regrouping(&mut self) {
-        if self.regrouping.is_quorate || self.is_majority(self.ring.members.len()) {
+        if self.is_quorate == Some(true) || self.is_majority(self.ring.members.len()) {
             self.regrouping.blocked = None;
             self.regrouping.target = None;
             return;
@@ -105,7 +103,7 @@ impl Totem {
     /// Whether a majority exists that this node could join and one of `nodes` could not. A gather with
     /// that node would never agree with the majority's.
     pub(super) fn is_any_barred_from_majority(&self, nodes: &[NodeId]) -> bool {
-        if self.regrouping.is_quorate || self.is_majority(self.ring.members.len()) {
+        if self.is_quorate == Some(true) || self.is_majority(self.ring.members.len()) {
             return false;
         }
         let Some(members) = self.other_majority() else { return false };

@@ -181,6 +181,35 @@ fn leaving_node_is_removed_immediately() {
     assert_eq!(world.view(NodeId(1)).unwrap().left, []);
 }
 
+/// A join that names the node as failed can overtake the node's own farewell.
+#[test]
+fn members_stay_together_if_only_some_learn_that_a_node_leaves() {
+    for count in [3, 4, 5, 7] {
+        for leaving in ids(1..=count) {
+            for informed in ids(1..=count).into_iter().filter(|node| *node != leaving) {
+                let mut world = formed(5, count);
+                world.run_for(ms(500));
+                let began = world.now;
+                let staying = Vec::from_iter(world.up().into_iter().filter(|n| *n != leaving));
+
+                for node in staying.iter().filter(|node| **node != informed) {
+                    world.cut.insert((leaving, *node, 0));
+                }
+                world.leave(leaving);
+                world.run_for(ms(1000));
+
+                assert!(world.is_one_ring(&staying));
+                let entries = staying.iter().flat_map(|node| world.log(*node));
+                for (at, entry) in entries.filter(|(at, _)| *at > began) {
+                    if let Entry::View(view) = entry {
+                        assert_eq!(view.members, staying, "{at:?}: {informed:?} knows");
+                    }
+                }
+            }
+        }
+    }
+}
+
 /// The new node will be the representative but cannot reach all members yet. Once the token stops for one
 /// member, it has stopped for all.
 #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
-use membership_totem::{Fault, Guarantee, Settings};
+use membership_totem::{Fault, Guarantee, Input, Settings};
 
 use crate::world::{Entry, World, ms};
 
@@ -211,6 +211,21 @@ fn a_node_with_heavy_loss_is_kept_out() {
             assert_ne!(trial.reported(), []);
             trial.heal();
         }
+    }
+}
+
+/// With unequal votes, the node that is kept out could have quorum alone, and fence all others.
+#[test]
+fn a_majority_without_quorum_keeps_nobody_out() {
+    for mut trial in trials() {
+        trial.drop_packets((true, true), 0, 750);
+        trial.work(ms(25_000));
+        assert!(trial.world.is_one_ring(&trial.healthy));
+
+        for node in &trial.healthy {
+            trial.world.input(*node, Input::Quorate(false));
+        }
+        trial.ends_without_consequence(Duration::ZERO);
     }
 }
 
