@@ -1,10 +1,13 @@
 //! Decides who may make which request. The driver has already authenticated the user.
 
+use std::collections::BTreeSet;
+
+use cib_model::RecordedNode;
 use cib_store::Requester;
 use cib_store::acl::{self, StatePart};
 use cib_xml::Doc;
 use crm_api::{Request, Response, exit};
-use crm_attributes::Dampening;
+use crm_attributes::{Change, Dampening, Update};
 use crm_procedures::Workloads;
 
 /// Whether a user may make a request.
@@ -145,6 +148,45 @@ pub(crate) fn check_acls(
     let what = "make this request: it requires an ACL (acl_permission) that grants write access to the \
         affected part of the status section";
     if is_permitted { Ok(()) } else { Err(denial(who, what)) }
+}
+
+/// Applies the workloads' rules for node attributes to a CIB change, because the cluster adopts edits of
+/// transient attributes.
+pub(crate) fn check_attribute_edits(
+    workloads: Workloads,
+    before: &Doc,
+    after: &Doc,
+    who: &Requester,
+) -> Result<(), Response> {
+    if !is_restricted(before, who) {
+        return Ok(());
+    }
+
+    let old = transient_attributes(before);
+    let new = transient_attributes(after);
+    let mut updates = Vec::new();
+    for (node, name, value) in old.symmetric_difference(&new) {
+        updates.push(Update::new(node, name, Change::Set((*value).to_owned())));
+    }
+    if updates.is_empty() {
+        return Ok(());
+    }
+
+    let request = Request::UpdateAttributes(updates);
+    for access in workloads.access(before, who) {
+        access.check(&request).map_err(|what| denial(who, what))?;
+    }
+    Ok(())
+}
+
+/// The node's id, the name and the value of each.
+fn transient_attributes(cib: &Doc) -> BTreeSet<(&str, &str, &str)> {
+    let mut all = BTreeSet::new();
+    for state in RecordedNode::all(cib.root()) {
+        let node = state.id().unwrap_or_default();
+        all.extend(state.transient_values().map(|(name, value)| (node, name, value)));
+    }
+    all
 }
 
 fn denial(who: &Requester, what: &str) -> Response {

@@ -18,7 +18,7 @@ use crm_api::{ChangeVerdict, Request, Response};
 use crm_procedures::Workloads;
 
 use crate::acl_filter::readable_part;
-use crate::authorization::check_acls;
+use crate::authorization::{check_acls, check_attribute_edits};
 
 /// A query from a tool.
 pub struct Query {
@@ -96,9 +96,10 @@ impl Query {
                 let text = found.map(|found| found.root().to_xml(Style::Pretty));
                 Outcome::Reply(text.map_or_else(refusal, |text| Response::Cib(Some(text))))
             }
-            Asked::Cib { operation, force } => match attempt(cib, &who, &operation) {
-                Ok(_) => Outcome::Change { who, operation, force },
-                Err(error) => Outcome::Reply(refusal(error)),
+            Asked::Cib { operation, force } => match check_change(workloads, cib, &who, &operation)
+            {
+                Ok(()) => Outcome::Change { who, operation, force },
+                Err(denial) => Outcome::Reply(denial),
             },
             Asked::Act(request) => match check_rights(workloads, cib, &who, &request) {
                 Ok(()) => Outcome::Act { who, request },
@@ -121,13 +122,21 @@ fn check_rights(
     let steps = crm_procedures::orders::rights(workloads, cib, &who.user, order);
     for step in steps.map_err(|(code, reason)| Response::Failed { code, reason })? {
         match &step {
-            Request::Cib { operation, .. } => {
-                attempt(cib, who, operation).map_err(refusal)?;
-            }
+            Request::Cib { operation, .. } => check_change(workloads, cib, who, operation)?,
             other => check_acls(workloads, cib, who, other)?,
         }
     }
     Ok(())
+}
+
+fn check_change(
+    workloads: Workloads,
+    cib: &Doc,
+    who: &Requester,
+    operation: &Operation,
+) -> Result<(), Response> {
+    let after = attempt(cib, who, operation).map_err(refusal)?;
+    check_attribute_edits(workloads, cib, &after, who)
 }
 
 /// Applies a change to a copy as a dry run.

@@ -11,6 +11,7 @@
 
 #![forbid(unsafe_code)]
 
+mod access;
 pub mod copies;
 pub mod definition;
 pub mod drbd_config;
@@ -23,12 +24,13 @@ mod summary;
 
 use std::collections::BTreeMap;
 
+use cib_store::Requester;
 use cib_xml::Doc;
 use crm_api::secret::Place;
 use crm_procedures::kinds::Reader;
 use crm_procedures::replicated::Replicated;
 use crm_procedures::task::{Call, Observer};
-use crm_procedures::workload::{Replication, Workload};
+use crm_procedures::workload::{Access, Replication, Workload};
 use crm_service::Service;
 
 use self::report::Report;
@@ -39,6 +41,9 @@ pub const AGENT: &str = "volume";
 /// resource for each primitive.
 pub const OBSERVE: &str = "observe";
 pub const OBSERVED: &str = "CRM_meta_observed";
+
+/// The node attribute with a copy's report has this prefix and the id of the DRBD primitive.
+const REPORT_PREFIX: &str = "#volume-report-";
 
 /// A failed disk goes unnoticed for this long. A cut link does not: the fence handler's constraint shows it first.
 const OBSERVE_EVERY_MS: u64 = 2000;
@@ -66,6 +71,10 @@ impl Workload for Volumes {
             && cib.root().find_id(place.resource()).is_none()
     }
 
+    fn access<'a>(&self, cib: &'a Doc, who: &'a Requester) -> Option<Box<dyn Access + 'a>> {
+        Some(Box::new(access::VolumeAccess { cib, who }))
+    }
+
     fn replication(&self) -> Option<&dyn Replication> {
         Some(self)
     }
@@ -77,7 +86,7 @@ impl Replication for Volumes {
     }
 
     fn report_prefix(&self) -> &'static str {
-        "#volume-report-"
+        REPORT_PREFIX
     }
 
     fn observer(&self, cib: &Doc) -> Option<Observer> {

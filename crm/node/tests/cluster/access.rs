@@ -231,6 +231,65 @@ fn user_without_acl_permissions_is_refused_everything_that_is_not_allowed_to_all
     }
 }
 
+/// Three nodes with a stopped volume `data`. `tim` may write all transient attributes.
+fn with_volume() -> Cluster {
+    let mut cluster = with_reader();
+    let additions = "<configuration><resources>\
+        <primitive id='data-disk' class='ocf' provider='systole' type='volume'>\
+        <meta_attributes id='m1'><nvpair id='s1' name='target-role' value='Stopped'/></meta_attributes>\
+        </primitive><clone id='data-drbd-clone'><meta_attributes id='m2'>\
+        <nvpair id='s2' name='target-role' value='Stopped'/><nvpair id='p' name='promotable' value='true'/>\
+        </meta_attributes><primitive id='data-drbd' class='ocf' provider='linbit' type='drbd'>\
+        <instance_attributes id='i'><nvpair id='n' name='drbd_resource' value='data'/></instance_attributes>\
+        </primitive></clone></resources><acls><acl_role id='attributes'>\
+        <acl_permission id='sees' kind='read' xpath='/cib'/>\
+        <acl_permission id='sets' kind='write' xpath='//transient_attributes'/></acl_role>\
+        <acl_target id='tim'><role id='attributes'/></acl_target></acls></configuration>";
+    cluster.ask(1, "root", modify("configuration", additions));
+    cluster.run(1000);
+    assert!(matches!(cluster.replies[..], [(_, Response::Cib(None))]), "{:?}", cluster.replies);
+    cluster
+}
+
+/// A stale copy could be promoted with a score that its agent did not give it.
+#[test]
+fn the_right_to_set_attributes_does_not_cover_the_score_of_a_volume() {
+    let mut cluster = with_volume();
+    let mut is_permitted = |user: &str, request: Request| {
+        let who = cib_store::Requester { user: user.into(), ..cib_store::Requester::default() };
+        cluster.replies.clear();
+        cluster.input(NodeId(1), Input::Client { id: 9, who, request });
+        cluster.run(cluster.now + 500);
+        match &cluster.replies[..] {
+            [(_, Response::Failed { code, reason })] => {
+                assert_eq!(*code, exit::INSUFFICIENT_PRIVILEGES, "{reason}");
+                assert!(reason.contains("DRBD primitive"), "{reason}");
+                false
+            }
+            replies => replies.len() == 1,
+        }
+    };
+    let set = |name| Request::UpdateAttributes(vec![crm_attributes::Update::set("n1", name, "1")]);
+    let clear =
+        |prefix: &str| Request::ClearAttributes { node: "n1".into(), prefix: prefix.into() };
+    let edit = |name: &str| {
+        let operation = modify("status", &format!("<nvpair id='status-1-{name}' value='2'/>"));
+        Request::Cib { operation, force: false }
+    };
+
+    assert!(is_permitted("root", set("master-data-drbd")));
+    for name in ["master-data-drbd", "master-data-drbd:0", "#volume-report-data-drbd"] {
+        assert!(!is_permitted("tim", set(name)), "{name}");
+    }
+    assert!(!is_permitted("tim", clear("master-")));
+    assert!(!is_permitted("tim", edit("master-data-drbd")));
+
+    assert!(is_permitted("tim", set("master-r")));
+    assert!(is_permitted("tim", edit("master-r")));
+    assert!(is_permitted("tim", clear("fail-count-")));
+    assert!(is_permitted("adam", edit("master-data-drbd")));
+}
+
 fn begin_drill() -> Request {
     use crm_procedures::kinds::{Drill, Work};
     let intent = crm_procedures::Intent {
