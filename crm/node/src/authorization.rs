@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use cib_model::RecordedNode;
 use cib_store::Requester;
 use cib_store::acl::{self, StatePart};
-use cib_xml::Doc;
+use cib_xml::{Doc, Node, path_of};
 use crm_api::{Request, Response, exit};
 use crm_attributes::{Change, Dampening, Update};
 use crm_procedures::Workloads;
@@ -162,31 +161,70 @@ pub(crate) fn check_attribute_edits(
         return Ok(());
     }
 
-    let old = transient_attributes(before);
-    let new = transient_attributes(after);
-    let mut updates = Vec::new();
-    for (node, name, value) in old.symmetric_difference(&new) {
-        updates.push(Update::new(node, name, Change::Set((*value).to_owned())));
-    }
-    if updates.is_empty() {
+    let old = transient_entries(before);
+    let new = transient_entries(after);
+    let changed = Vec::from_iter(old.symmetric_difference(&new));
+    if changed.is_empty() {
         return Ok(());
     }
 
-    let request = Request::UpdateAttributes(updates);
+    // The workloads' rules depend only on the names of the attributes.
+    let mut updates = Vec::new();
+    let mut affects_all = false;
+    for entry in changed {
+        match entry {
+            Entry::Pair { name, .. } => updates.push(Update::new("", name, Change::Delete)),
+            Entry::Other { .. } => affects_all = true,
+        }
+    }
+    let mut requests = vec![Request::UpdateAttributes(updates)];
+    if affects_all {
+        requests.push(Request::ClearAttributes { node: String::new(), prefix: String::new() });
+    }
+
     for access in workloads.access(before, who) {
-        access.check(&request).map_err(|what| denial(who, what))?;
+        for request in &requests {
+            access.check(request).map_err(|what| denial(who, what))?;
+        }
     }
     Ok(())
 }
 
-/// The node's id, the name and the value of each.
-fn transient_attributes(cib: &Doc) -> BTreeSet<(&str, &str, &str)> {
-    let mut all = BTreeSet::new();
-    for state in RecordedNode::all(cib.root()) {
-        let node = state.id().unwrap_or_default();
-        all.extend(state.transient_values().map(|(name, value)| (node, name, value)));
+/// An element below `transient_attributes`. The path tells a copy in another set from the original.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Entry<'a> {
+    Pair {
+        path: String,
+        name: &'a str,
+        value: Option<&'a str>,
+    },
+    /// A reference, a rule or a set with a score, which may add or hide any attribute.
+    Other {
+        path: String,
+        attributes: Vec<(&'a str, &'a str)>,
+    },
+}
+
+fn transient_entries(cib: &Doc) -> BTreeSet<Entry<'_>> {
+    let states = cib.root().children_named("status").flat_map(Node::children);
+    let tops = states.flat_map(|state| state.children_named("transient_attributes"));
+
+    let mut entries = BTreeSet::new();
+    for element in tops.flat_map(Node::descendants).filter(|node| node.is_element()) {
+        let attributes = Vec::from_iter(element.attrs());
+        let has_only = |names: &[&str]| attributes.iter().all(|(name, _)| names.contains(name));
+        let path = path_of(element);
+
+        match (element.name(), element.attr("name")) {
+            ("transient_attributes" | "instance_attributes" | "utilization", _)
+                if has_only(&["id"]) => {}
+            ("nvpair", Some(name)) if has_only(&["id", "name", "value"]) => {
+                entries.insert(Entry::Pair { path, name, value: element.attr("value") });
+            }
+            _ => _ = entries.insert(Entry::Other { path, attributes }),
+        }
     }
-    all
+    entries
 }
 
 fn denial(who: &Requester, what: &str) -> Response {

@@ -284,6 +284,18 @@ fn the_right_to_set_attributes_does_not_cover_the_score_of_a_volume() {
     assert!(!is_permitted("tim", clear("master-")));
     assert!(!is_permitted("tim", edit("master-data-drbd")));
 
+    // The scheduler follows references, evaluates rules, and reads every set.
+    for addition in [
+        "<instance_attributes id-ref='status-1'/>",
+        "<instance_attributes id='status-1'><nvpair id-ref='s1'/></instance_attributes>",
+        "<instance_attributes id='status-1'><rule id='never' score='0'/></instance_attributes>",
+        "<instance_attributes id='x'><nvpair id='y' name='master-data-drbd' value='1'/></instance_attributes>",
+    ] {
+        let xml = format!("<transient_attributes id='1'>{addition}</transient_attributes>");
+        let request = Request::Cib { operation: modify("status", &xml), force: false };
+        assert!(!is_permitted("tim", request), "{addition}");
+    }
+
     assert!(is_permitted("tim", set("master-r")));
     assert!(is_permitted("tim", edit("master-r")));
     assert!(is_permitted("tim", clear("fail-count-")));
