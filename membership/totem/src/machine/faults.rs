@@ -91,13 +91,15 @@ impl Totem {
         {
             return Some(Fault::Mismatch(reject));
         }
-        if let Some(fault) = peer.conduct.quarantined_for() {
+        if let Some(fault) = peer.conduct.quarantined_for()
+            && !self.lacks_quorum()
+        {
             return Some(fault);
         }
         if !peer.is_present() || !self.is_majority(self.ring.members.len()) {
             return None;
         }
-        if self.awaits_pong(peer) {
+        if self.awaits_pong(peer) && !self.lacks_quorum() {
             return Some(Fault::Lossy);
         }
 

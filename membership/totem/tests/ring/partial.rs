@@ -225,6 +225,8 @@ fn a_majority_without_quorum_keeps_nobody_out() {
         for node in &trial.healthy {
             trial.world.input(*node, Input::Quorate(false));
         }
+        trial.world.run_for(ms(1500));
+        assert!(!trial.reported().contains(&Fault::Lossy));
         trial.ends_without_consequence(Duration::ZERO);
     }
 }
