@@ -190,10 +190,15 @@ impl Daemon {
     }
 
     fn end(&mut self) {
-        heartbeat::notify_manager(NotifyState::Stopping);
-        // The port is closed, so that the cluster does not connect again in the meantime.
-        self.acceptor = None;
+        self.close_port();
         self.input(Input::End);
+    }
+
+    /// Keeps the cluster from connecting again during the shutdown.
+    fn close_port(&mut self) {
+        if self.acceptor.take().is_some() {
+            heartbeat::notify_manager(NotifyState::Stopping);
+        }
     }
 
     fn input(&mut self, input: Input) {
@@ -201,6 +206,9 @@ impl Daemon {
         self.service.handle(self.clock.now(), input);
         if self.service.server() != before {
             self.tools.server_changed();
+        }
+        if self.service.is_ending() {
+            self.close_port();
         }
         self.execute_effects();
     }

@@ -404,7 +404,7 @@ impl Service {
 
     /// A cluster that relies on a watchdog would presume this node dead after the timeout, and start its
     /// resources elsewhere. So the node leaves as in a shutdown: only the cluster knows the order and the
-    /// timeouts of the stops, and it does not fence a node that keeps answering.
+    /// timeouts of the stops, and it has no reason to fence the node while they succeed.
     fn check_watchdog(&mut self, now: Instant, timeout: Option<&str>) {
         let is_relied_on = timeout.and_then(cib_model::parse_ms).is_some_and(|ms| ms != 0);
         if !is_relied_on || self.lacks_watchdog {
@@ -413,7 +413,8 @@ impl Service {
 
         self.lacks_watchdog = true;
         let text = "the cluster sets stonith-watchdog-timeout, but this node has no watchdog: stopping its \
-            resources and exiting. Configure a fence device for this node, or remove that option";
+            resources and exiting. Remove that option, or give this node a fence device and leave it out of the \
+            pcmk_host_list of a fence_watchdog device with the id 'watchdog'";
         self.effects.push_back(Effect::Error(text.to_owned()));
         self.end(now);
     }

@@ -10,6 +10,8 @@ use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Cluster, Lab};
 
 const REMOTE: &str = "remote1";
 const DIRECTORY: &str = "/var/lib/pacemaker/cib";
+/// On the hosts, this is a copy of `sleep`.
+const SBD: &str = "/usr/sbin/sbd";
 
 /// An agent that logs its actions and reports its node to the cluster.
 const AGENT: &str = r#"#!/bin/sh
@@ -93,7 +95,7 @@ impl Field {
     /// Two nodes with Pacemaker, and one with `systole remote`.
     fn start() -> Field {
         let lab = Lab::cluster("remote", 2).command(["sleep", "infinity"]).outsider(REMOTE);
-        let lab = lab.bmc(Bmc::IpmiSim);
+        let lab = lab.bmc(Bmc::IpmiSim).file(SBD, "/usr/bin/sleep");
         let lab = lab.pacemaker().unwrap().link(format!("{AGENTS}/ledger"), make_agent("remote"));
         // Pacemaker's controller runs as its own user, which must be able to read the key.
         let lab = lab.content("/etc/pacemaker/authkey", "the key of this test");
@@ -325,10 +327,9 @@ fn a_remote_node_without_the_expected_watchdog_lets_the_cluster_stop_its_resourc
     field.wait_on("app", REMOTE);
     field.pacemaker("crm_attribute --type op_defaults -n timeout -v 300s");
 
-    // Pacemaker accepts the option only on a node that has a process of this name.
+    // Pacemaker shuts down on a node that has this option without a process of that program.
     for node in field.cluster.nodes() {
-        field.cluster.sh(node, "cp /usr/bin/sleep /run/sbd").unwrap();
-        field.cluster.spawn(node, &["/run/sbd", "infinity"]).unwrap();
+        field.cluster.spawn(node, &[SBD, "infinity"]).unwrap();
         field.cluster.wait("sbd runs", || field.cluster.sh(node, "pgrep -x sbd").is_ok());
     }
     field.pacemaker("crm_attribute -n stonith-watchdog-timeout -v 10s");
