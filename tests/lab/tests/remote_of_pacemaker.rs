@@ -327,9 +327,10 @@ fn a_remote_node_without_the_expected_watchdog_lets_the_cluster_stop_its_resourc
     field.wait_on("app", REMOTE);
     field.pacemaker("crm_attribute --type op_defaults -n timeout -v 300s");
 
-    // Pacemaker shuts down on a node that has this option without a process of that program.
+    // Pacemaker shuts down on a node that has this option, unless it finds sbd by its pid file.
+    let sbd = format!("echo $$ >/run/sbd.pid; exec {SBD} infinity");
     for node in field.cluster.nodes() {
-        field.cluster.spawn(node, &[SBD, "infinity"]).unwrap();
+        field.cluster.spawn(node, &["sh", "-c", &sbd]).unwrap();
         field.cluster.wait("sbd runs", || field.cluster.sh(node, "pgrep -x sbd").is_ok());
     }
     field.pacemaker("crm_attribute -n stonith-watchdog-timeout -v 10s");
