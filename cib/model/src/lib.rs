@@ -43,6 +43,7 @@ mod settings;
 mod status;
 pub mod text;
 mod time;
+mod transient_changes;
 mod unprotected;
 mod unsupported;
 pub mod update;
@@ -103,6 +104,7 @@ pub use time::{
     Fields, IsoDuration, IsoError, Syntax, Time, ctime_text, parse_duration_seconds,
     parse_interval_ms,
 };
+pub use transient_changes::TransientChanges;
 pub use unprotected::has_unprotected_resources;
 pub use unsupported::unsupported;
 

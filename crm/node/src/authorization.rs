@@ -1,10 +1,9 @@
 //! Decides who may make which request. The driver has already authenticated the user.
 
-use std::collections::BTreeSet;
-
+use cib_model::TransientChanges;
 use cib_store::Requester;
 use cib_store::acl::{self, StatePart};
-use cib_xml::{Doc, Node, path_of};
+use cib_xml::Doc;
 use crm_api::{Request, Response, exit};
 use crm_attributes::{Change, Dampening, Update};
 use crm_procedures::Workloads;
@@ -161,24 +160,14 @@ pub(crate) fn check_attribute_edits(
         return Ok(());
     }
 
-    let old = transient_entries(before);
-    let new = transient_entries(after);
-    let changed = Vec::from_iter(old.symmetric_difference(&new));
-    if changed.is_empty() {
-        return Ok(());
-    }
-
     // The workloads' rules depend only on the names of the attributes.
-    let mut updates = Vec::new();
-    let mut affects_all = false;
-    for entry in changed {
-        match entry {
-            Entry::Pair { name, .. } => updates.push(Update::new("", name, Change::Delete)),
-            Entry::Other { .. } => affects_all = true,
-        }
+    let changes = TransientChanges::between(before.root(), after.root());
+    let mut requests = Vec::new();
+    if !changes.names.is_empty() {
+        let updates = changes.names.iter().map(|name| Update::new("", name, Change::Delete));
+        requests.push(Request::UpdateAttributes(updates.collect()));
     }
-    let mut requests = vec![Request::UpdateAttributes(updates)];
-    if affects_all {
+    if changes.affects_all {
         requests.push(Request::ClearAttributes { node: String::new(), prefix: String::new() });
     }
 
@@ -188,43 +177,6 @@ pub(crate) fn check_attribute_edits(
         }
     }
     Ok(())
-}
-
-/// An element below `transient_attributes`. The path tells a copy in another set from the original.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Entry<'a> {
-    Pair {
-        path: String,
-        name: &'a str,
-        value: Option<&'a str>,
-    },
-    /// A reference, a rule or a set with a score, which may add or hide any attribute.
-    Other {
-        path: String,
-        attributes: Vec<(&'a str, &'a str)>,
-    },
-}
-
-fn transient_entries(cib: &Doc) -> BTreeSet<Entry<'_>> {
-    let states = cib.root().children_named("status").flat_map(Node::children);
-    let tops = states.flat_map(|state| state.children_named("transient_attributes"));
-
-    let mut entries = BTreeSet::new();
-    for element in tops.flat_map(Node::descendants).filter(|node| node.is_element()) {
-        let attributes = Vec::from_iter(element.attrs());
-        let has_only = |names: &[&str]| attributes.iter().all(|(name, _)| names.contains(name));
-        let path = path_of(element);
-
-        match (element.name(), element.attr("name")) {
-            ("transient_attributes" | "instance_attributes" | "utilization", _)
-                if has_only(&["id"]) => {}
-            ("nvpair", Some(name)) if has_only(&["id", "name", "value"]) => {
-                entries.insert(Entry::Pair { path, name, value: element.attr("value") });
-            }
-            _ => _ = entries.insert(Entry::Other { path, attributes }),
-        }
-    }
-    entries
 }
 
 fn denial(who: &Requester, what: &str) -> Response {
