@@ -26,6 +26,8 @@ pub(crate) fn pack(words: &[&str], version: &str, to: &Path) {
     let mut xtask = Command::new(profile.join("tests-xtask"));
     xtask.arg("package").args(words).args(["--version", version, "--profile"]);
     xtask.arg(profile.file_name().unwrap()).arg("--to").arg(to);
+    // At the default level, each test would spend minutes on compressing the debug symbols.
+    xtask.env("DPKG_DEB_COMPRESSOR_LEVEL", "0");
     let done = xtask.env("CARGO_TARGET_DIR", profile.parent().unwrap()).output();
     let done = done.expect("tests-xtask has been built with the program");
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
