@@ -28,6 +28,9 @@ use tests_lab::{CLIENT, Database, UNPACKED, commands, section, without_packages}
 const ALLOW_REPLICATION: &str = "--hba 'host replication postgres 10.77.0.0/24 trust'";
 /// The directory of [`install_private_programs`].
 const PRIVATE_PROGRAMS: &str = "/var/lib/postgresql/programs";
+/// Lists the processes of all servers. Their name is not enough: a readiness check may run `postgres --version` at
+/// any time.
+const SERVER_PROCESSES: &str = "pgrep -f '^postgres: |^[^ ]*/postgres -D '";
 
 fn start(name: &str, nodes: usize, more: &str) -> Database {
     Database::start(Database::lab(name, nodes), more).unwrap()

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tests_lab::{CLIENT, Database, UNPACKED};
 
-use super::{assert_no_failures, bring_back, lose, problem, start};
+use super::{SERVER_PROCESSES, assert_no_failures, bring_back, lose, problem, start};
 
 const HOME: &str = Database::HOME;
 
@@ -37,11 +37,13 @@ fn a_stop_ends_all_processes_of_a_crashed_instance() {
         "pkill -STOP -f 'postgres: walwrite[r]'; pkill -KILL -f 'postgresql supervis[e]'",
     );
     db.signal_postmaster(&old, "KILL").unwrap();
+    db.must_sh(&old, SERVER_PROCESSES);
+
     db.must(&old, &format!("node standby {old}"));
     db.must(&old, "property set maintenance-mode=false");
     db.wait_for_writes();
     db.settle();
-    db.must_sh(&old, "! pgrep --runstates D,R,S,T -x postgres");
+    db.must_sh(&old, &format!("! {SERVER_PROCESSES}"));
     db.must(&old, &format!("node unstandby {old}"));
     assert_ne!(db.wait_redundant(), old);
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tests_lab::{CLIENT, Database, UNPACKED, Writers};
 
-use super::{assert_mentions, assert_no_failures, refusal};
+use super::{SERVER_PROCESSES, assert_mentions, assert_no_failures, refusal};
 
 const PAGE: &str = include_str!("../../../../manual/src/postgresql.md");
 
@@ -80,7 +80,7 @@ fn follow_the_page(name: &str, parameter: &str, version: &str) {
     for node in db.nodes() {
         db.must_sh(
             node,
-            &format!("! pgrep -x postgres; test -f {}/data/PG_VERSION", Database::HOME),
+            &format!("! {SERVER_PROCESSES} && test -f {}/data/PG_VERSION", Database::HOME),
         );
     }
     let left = db.must_sh(

@@ -2,7 +2,7 @@
 
 use tests_lab::Database;
 
-use super::assert_no_failures;
+use super::{SERVER_PROCESSES, assert_no_failures};
 
 #[test]
 fn databases_start_and_stop_independently() {
@@ -37,8 +37,9 @@ fn databases_start_and_stop_independently() {
         });
         assert_eq!(query(4).as_ref(), Some(&bystander));
     }
-    let directories =
-        "for pid in $(pgrep -x postgres); do readlink /proc/$pid/cwd || :; done | sort -u";
-    assert_eq!(db.must_sh("node1", directories).trim(), "/var/lib/postgresql/systole/pg4/data");
+    let directories = format!(
+        "for pid in $({SERVER_PROCESSES}); do readlink /proc/$pid/cwd || :; done | sort -u"
+    );
+    assert_eq!(db.must_sh("node1", &directories).trim(), "/var/lib/postgresql/systole/pg4/data");
     assert_no_failures(&db, "node1");
 }

@@ -2,7 +2,7 @@
 
 use tests_lab::Database;
 
-use super::{assert_no_failures, bring_back, lose, refusal, start};
+use super::{SERVER_PROCESSES, assert_no_failures, bring_back, lose, refusal, start};
 
 fn accepts(db: &Database, node: &str, password: &str) -> bool {
     let login = "psql -h 127.0.0.1 -p 5432 -U systole_replication -wc 'select 1' postgres";
@@ -124,7 +124,7 @@ fn special_files_do_not_make_a_stop_fail() {
     );
 
     db.must_sh("node1", "systole node standby node2 --wait=110");
-    db.must_sh("node2", "! pgrep -x postgres");
+    db.must_sh("node2", &format!("! {SERVER_PROCESSES}"));
     assert!(db.fencing_of("node1", "node2").is_empty());
     assert_no_failures(&db, "node1");
 }

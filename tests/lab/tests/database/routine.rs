@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tests_lab::{Database, REBOOTS, commands};
 
-use super::{assert_no_failures, start};
+use super::{SERVER_PROCESSES, assert_no_failures, start};
 
 const BACKUP: &str = include_str!("../../../../manual/src/backup.md");
 
@@ -19,7 +19,7 @@ fn one_command_reboots_all_nodes_and_loses_no_write() {
         .unwrap();
     let primary = db.wait_redundant();
     let (local, since) = (db.another(&[&primary]), Instant::now());
-    let command = format!("! pgrep -x postgres && echo upgrade >>{REBOOTS}");
+    let command = format!("! {SERVER_PROCESSES} && echo upgrade >>{REBOOTS}");
     let words = ["systole", "node", "reboot", "--all", "--yes", "--run", &command];
     let output = db.exec(local, &words, Duration::from_secs(600)).unwrap();
     assert!(
