@@ -11,6 +11,14 @@ use tests_lab::{Cluster, Runtime, Shop, UNPACKED};
 const COMPOSE_LIMIT: Duration = Duration::from_secs(45);
 /// Only order and state are compared, so this is generous.
 const SYSTOLE_LIMIT: Duration = Duration::from_secs(240);
+/// Gives each of Podman's bridges a fixed MAC address, as Debian's udev does and as Docker does itself. With netavark
+/// 1.4 alone, it changes when a container comes or goes, and the others then cannot resolve names for seconds.
+const FIX_BRIDGE_ADDRESSES: &str = r#"ip -o monitor link | while read -r _ name _; do
+    bridge=${name%:}
+    case $bridge in podman*) ;; *) continue ;; esac
+    [ "$(cat "/sys/class/net/$bridge/addr_assign_type")" = 3 ] ||
+        ip link set "$bridge" address "02:00:00:00:00:$(printf %02x "${bridge#podman}")"
+done 2>/dev/null"#;
 
 struct Project<'a> {
     /// The first is the Compose file. An override file adds the image and `role.sh` to each service.
@@ -194,6 +202,10 @@ fn compare(project: &Project<'_>) {
     let trials = survived_under_compose(project);
 
     let shop = Shop::start_on(Cluster::lab("same", 2), Runtime::Podman).unwrap();
+    for node in shop.nodes() {
+        shop.spawn(node, &["sh", "-c", FIX_BRIDGE_ADDRESSES]).unwrap();
+    }
+
     let mut systole = Running::start(project, shop);
     assert!(systole.serves_within(SYSTOLE_LIMIT), "it does not serve\n{}", systole.shop.consoles());
     for (service, fault) in trials {
