@@ -1,5 +1,5 @@
 //! The native OCF agents: vip, container, process, dummy, stateful. The public modules are shared with the
-//! agents `postgresql` and `volume`, which are in `database/postgresql` and `volume/drbd`.
+//! agents `postgresql` and `volume`, which are in `workloads/database/postgresql` and `workloads/volume/drbd`.
 //!
 //! Each call of an agent is a separate process with the interface of the OCF Resource Agent API
 //! 1.1: the action is the first argument, parameters are `OCF_RESKEY_*` variables, the result is

@@ -142,8 +142,8 @@ fn cib_does_not_depend_on_crm() {
 
 /// Whether a crate is in the directory of a workload, or is the list of them.
 fn belongs_to_workloads(name: &str) -> bool {
-    let (house, _) = name.split_once('-').unwrap_or_default();
-    house == "workloads" || directory(&format!("{house}-workload")).exists()
+    let Some((house, _)) = name.split_once('-') else { return false };
+    house == "workloads" || root().join("workloads").join(house).exists()
 }
 
 #[test]
@@ -361,15 +361,20 @@ const UNSAFE: [&str; 15] = [
     "tests-lab",
 ];
 
-/// A package is named by its path.
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// A package is named by the last two parts of its path.
 fn directory(name: &str) -> PathBuf {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let parts = ["fence-agents", "resource-agents"]
         .into_iter()
         .find_map(|house| Some((house, name.strip_prefix(house)?.strip_prefix('-')?)))
         .or_else(|| name.split_once('-'));
     let (house, room) = parts.expect("a package is named by its path");
-    root.join(house).join(room)
+
+    let workload = root().join("workloads").join(house);
+    if workload.exists() { workload.join(room) } else { root().join(house).join(room) }
 }
 
 /// The source files of a package.

@@ -88,7 +88,8 @@ fn cycles_are_found_regardless_of_root_imports() {
 #[test]
 fn modules_have_no_dependency_cycles() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let crates = entries(&root).into_iter().flat_map(|house| entries(&house));
+    let houses = [entries(&root), entries(&root.join("workloads"))].concat();
+    let crates = houses.into_iter().flat_map(|house| entries(&house));
     for directory in crates.filter(|directory| directory.join("Cargo.toml").exists()) {
         let found = circles(&directory.join("src"));
         assert!(found.is_empty(), "{}: {found:?}", directory.display());

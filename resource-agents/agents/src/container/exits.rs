@@ -2,7 +2,7 @@
 //! or restarts a container more often than its policy allows.
 //!
 //! Each container has one pair in its service's option block. The value has a word `DEFINITION:OUTCOME` for each of
-//! its latest definitions, the present one first, so that a rollback repeats nothing. `application/workload` reads
+//! its latest definitions, the present one first, so that a rollback repeats nothing. `workloads/application/workload` reads
 //! and prunes these pairs.
 
 use std::fmt;

@@ -1,7 +1,7 @@
 //! `ocf:systole:volume`: a node's disk and DRBD configuration for a replicated volume.
 //!
 //! It only prepares the ground for DRBD's own agent. Two internal actions serve the volume workload: one reports the
-//! state of DRBD, and one runs a job. All decisions are in `volume/workload`.
+//! state of DRBD, and one runs a job. All decisions are in `workloads/volume/workload`.
 
 #![forbid(unsafe_code)]
 

@@ -1,6 +1,6 @@
 //! PostgreSQL as a [`Workload`]: its procedures, its summary, and who may see and command it.
 //!
-//! This runs in the daemon and the tools. The servers' own decisions are in `database/replication`.
+//! This runs in the daemon and the tools. The servers' own decisions are in `workloads/database/replication`.
 
 #![forbid(unsafe_code)]
 

@@ -372,14 +372,14 @@ mod tests {
     #[test]
     fn the_state_of_an_earlier_release_opens_whole() {
         for text in [
-            include_str!("../../../tests/fixtures/d7a4b6bc/cluster/primary-state.json"),
-            include_str!("../../../tests/fixtures/d7a4b6bc/cluster/standby-state.json"),
-            include_str!("../../../tests/fixtures/0.2.0/cluster/primary-state.json"),
-            include_str!("../../../tests/fixtures/0.2.0/cluster/standby-state.json"),
-            include_str!("../../../tests/fixtures/0.2.0/restore/state.json"),
-            include_str!("../../../tests/fixtures/0.3.0/cluster/primary-state.json"),
-            include_str!("../../../tests/fixtures/0.3.0/cluster/standby-state.json"),
-            include_str!("../../../tests/fixtures/0.3.0/restore/state.json"),
+            include_str!("../../../../tests/fixtures/d7a4b6bc/cluster/primary-state.json"),
+            include_str!("../../../../tests/fixtures/d7a4b6bc/cluster/standby-state.json"),
+            include_str!("../../../../tests/fixtures/0.2.0/cluster/primary-state.json"),
+            include_str!("../../../../tests/fixtures/0.2.0/cluster/standby-state.json"),
+            include_str!("../../../../tests/fixtures/0.2.0/restore/state.json"),
+            include_str!("../../../../tests/fixtures/0.3.0/cluster/primary-state.json"),
+            include_str!("../../../../tests/fixtures/0.3.0/cluster/standby-state.json"),
+            include_str!("../../../../tests/fixtures/0.3.0/restore/state.json"),
         ] {
             let stored = checksummed::decode(text.as_bytes()).unwrap();
             let marker: Marker = serde_json::from_value(stored.clone()).unwrap();
@@ -395,8 +395,8 @@ mod tests {
 
     #[test]
     fn data_that_an_earlier_release_has_restored_keeps_its_generation() {
-        let state = include_bytes!("../../../tests/fixtures/0.2.0/restore/state.json");
-        let generation = include_str!("../../../tests/fixtures/0.2.0/restore/systole.generation");
+        let state = include_bytes!("../../../../tests/fixtures/0.2.0/restore/state.json");
+        let generation = include_str!("../../../../tests/fixtures/0.2.0/restore/systole.generation");
         let marker: Marker = serde_json::from_value(checksummed::decode(state).unwrap()).unwrap();
         let recorded = marker.system.unwrap();
         let (identifier, Some(_)) = split_system(&recorded) else { panic!("{recorded}") };
