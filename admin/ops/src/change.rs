@@ -94,5 +94,5 @@ pub fn doubtful_starts(cluster: &mut Cluster, after: &Doc) -> anyhow::Result<Vec
     }
 
     let (model, _) = model_of(after.clone());
-    Ok(crm_failover::doubtful_starts(model, &results))
+    Ok(crm_health::failover::doubtful_starts(model, &results))
 }

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use admin_base::checks::Mistakes;
 use cib_xml::Doc;
+use crm_health::ClusterState;
+use crm_health::failover::risks;
 use crm_health::status::Status;
-use crm_health::{ClusterState, risks};
 use crm_scheduler::disruption::unreadable;
 use crm_service::{Code, Problem, Severity};
 use membership_conf::Config;

@@ -1,6 +1,6 @@
 //! Checks planned changes against holds, disruption limits and the copies of replicated services.
 //!
-//! Violations are determined by [`crm_guard`].
+//! Violations are determined by [`crm_health::guard`].
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use cib_store::{Operation, Version};
 use cib_xml::Doc;
 use crm_api::{Info, Request};
 use crm_attributes::{Change, Update};
-use crm_guard::Verdict;
+use crm_health::guard::Verdict;
 use crm_procedures::Facts;
 use crm_procedures::edit::if_same_status;
 use crm_procedures::guard::{self, Objection, Rule, listed};
@@ -124,12 +124,13 @@ pub fn objections(
 
 pub(crate) fn check(cluster: &mut Cluster, before: &Doc, after: &Doc) -> anyhow::Result<Verdict> {
     // A user who sees only part of the CIB, and thus no version, cannot plan with it as it is.
-    if before.root().attr("epoch").is_none() || !crm_guard::may_object(workloads_list::ALL, before)
+    if before.root().attr("epoch").is_none()
+        || !crm_health::guard::may_object(workloads_list::ALL, before)
     {
         return Ok(Verdict::default());
     }
     let facts = facts::with_cib(cluster, before.clone())?;
-    Ok(crm_guard::check_change(workloads_list::ALL, facts, after))
+    Ok(crm_health::guard::check_change(workloads_list::ALL, facts, after))
 }
 
 /// The verdict on a change by a user whom ACLs restrict.
@@ -175,14 +176,14 @@ fn check_partial_view(
     view: &Doc,
     operation: &Operation,
 ) -> anyhow::Result<Vec<Objection>> {
-    if !crm_guard::may_object(workloads_list::ALL, view) {
+    if !crm_health::guard::may_object(workloads_list::ALL, view) {
         return Ok(Vec::new());
     }
 
     let before = plannable(view, cluster.info()?.quorate);
     let Ok(after) = after(&before, operation) else { return Ok(Vec::new()) };
     let facts = facts::with_cib(cluster, before)?;
-    Ok(crm_guard::check_change(workloads_list::ALL, facts, &after).objections)
+    Ok(crm_health::guard::check_change(workloads_list::ALL, facts, &after).objections)
 }
 
 /// A user's partial view of the CIB, for a plan. Without its quorum or its fence devices, the scheduler would stop
@@ -303,7 +304,9 @@ enum Shutdown {
 
 fn read_leaving(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Result<Leaving> {
     let cib = cluster.cib()?;
-    if cib.root().attr("epoch").is_none() || !crm_guard::may_object(workloads_list::ALL, &cib) {
+    if cib.root().attr("epoch").is_none()
+        || !crm_health::guard::may_object(workloads_list::ALL, &cib)
+    {
         return Ok(Leaving::default());
     }
     check_leaving(&facts::with_cib(cluster, cib)?, node)
@@ -313,7 +316,7 @@ fn check_leaving(facts: &Facts, node: Option<&str>) -> anyhow::Result<Leaving> {
     let node = node.unwrap_or(&facts.info.name);
     let stop = node::recorded(&facts.cib, &facts.info, node, &[node::shutdown(node)])?;
     let stopped = after(&facts.cib, &stop).map_err(crate::edit::refused)?;
-    let verdict = crm_guard::check_change(workloads_list::ALL, facts.clone(), &stopped);
+    let verdict = crm_health::guard::check_change(workloads_list::ALL, facts.clone(), &stopped);
     let mut objections = verdict.objections;
 
     let remote = RecordedNode::all(facts.cib.root())
@@ -435,7 +438,8 @@ mod tests {
             let operation = node::set(&before, &info, node, "standby", "on").unwrap();
             let after = after(&before, &operation).unwrap();
             let facts = facts::Facts::new(info.clone(), before.into(), Date::now().time());
-            let found = crm_guard::check_change(workloads_list::ALL, facts, &after).objections;
+            let found =
+                crm_health::guard::check_change(workloads_list::ALL, facts, &after).objections;
             if found.is_empty() { Ok(()) } else { Err(refusal(&found)) }
         };
         let refused = standby(&text, "a").unwrap_err();

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use cib_model::base_name;
 use cib_xml::Doc;
-use crm_failover::services::lineage;
 use crm_health::ClusterState;
+use crm_health::services::lineage;
 use crm_health::status::Status;
 use crm_scheduler::explain::{Explanation, explain};
 use crm_service::{Code, Problem, Severity};

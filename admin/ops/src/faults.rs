@@ -13,7 +13,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crm_failover::services;
+use crm_health::services;
 use crm_scheduler::overview::NodeSort;
 use serde::Serialize;
 

@@ -103,7 +103,7 @@ pub(crate) fn objections(
         return Ok(vec![conflict]);
     }
 
-    let seen = crm_guard::observe(workloads_list::ALL, &facts);
+    let seen = crm_health::guard::observe(workloads_list::ALL, &facts);
     let mut found =
         engine::first_objections(&intent(work.clone(), policy), &seen).map_err(error)?;
     found.retain(|objection| !objection.is_brief());
@@ -239,7 +239,9 @@ pub(crate) fn ensure_may_disrupt(
             claims,
             None,
         ));
-        found.extend(crm_guard::observe(workloads_list::ALL, &facts).guard.objections(disruption));
+        found.extend(
+            crm_health::guard::observe(workloads_list::ALL, &facts).guard.objections(disruption),
+        );
         if policy.is_forced() {
             found.retain(|objection| !objection.yields_to_force());
         }

@@ -6,12 +6,12 @@ pub(crate) mod tests;
 use std::time::{Duration, Instant};
 
 use crm_api::Request;
-use crm_failover::Survey;
 use crm_health::ClusterState;
+use crm_health::failover::Survey;
 
 use crate::{Cluster, ErrorKind, facts};
 
-pub use crm_health::readiness::{Effort, Node, NodeState, Report, Resource, State};
+pub use crm_health::failover::readiness::{Effort, Node, NodeState, Report, Resource, State};
 pub use crm_readiness::Results;
 
 /// How long to wait for repeated checks: longer than the timeout of one check.

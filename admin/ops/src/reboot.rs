@@ -92,7 +92,7 @@ pub fn plan(cluster: &mut Cluster, new: &New, force: bool) -> anyhow::Result<Pla
         return Err(ErrorKind::Usage.error("the timeout must be at least 1 second"));
     }
 
-    let seen = crm_guard::observe(workloads_list::ALL, &facts);
+    let seen = crm_health::guard::observe(workloads_list::ALL, &facts);
     let (nodes, mut warnings) = select(cluster, &seen, new)?;
     let mut effects = Vec::new();
     for name in &nodes {
@@ -279,7 +279,7 @@ pub fn resume(cluster: &mut Cluster, force: bool) -> anyhow::Result<u64> {
     let mut new = if has_failed { old.resumed(now_s()) } else { old.clone() };
     if force {
         new.is_forced = true;
-        new.baseline = crm_guard::observe(workloads_list::ALL, &facts).redundancy;
+        new.baseline = crm_health::guard::observe(workloads_list::ALL, &facts).redundancy;
     }
     if new != old {
         cluster.write(record::replace(&old, new))?;

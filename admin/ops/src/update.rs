@@ -88,7 +88,7 @@ fn seconds(ms: u32) -> f64 {
 }
 
 fn observe(cib: &Doc) -> Vec<Service> {
-    crm_guard::observe_update(
+    crm_health::guard::observe_update(
         workloads_list::ALL,
         &Facts::hypothetical(Arc::new(cib.clone()), Date::now().time()),
     )

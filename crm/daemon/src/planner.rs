@@ -140,7 +140,7 @@ pub(crate) fn compute(
 
 /// A round of decisions about procedures; `None` if the scheduler fails. The node requests one at a time.
 pub(crate) async fn decide_procedures(job: Job) -> Option<Round> {
-    on_thread("systole-steps", move || crm_guard::run(&job)).await
+    on_thread("systole-steps", move || crm_health::guard::run(&job)).await
 }
 
 /// Runs work that uses the scheduler on a thread with a large enough stack; `None` if it panics.

@@ -6,20 +6,21 @@
 //! | question | module |
 //! |---|---|
 //! | what runs where, and what is wrong | [`status`] |
-//! | whether the loss of a node would be recovered | [`failover`], [`readiness`], [`risks`] |
+//! | whether the loss of a node would be recovered | [`failover`] |
 //! | whether a node would serve a client | [`serving`] |
 //! | what alert agents are told | [`alerts`] |
-//! | whether a disruption is safe | `crm/guard` |
+//! | whether a disruption is safe | [`guard`] |
 
 #![forbid(unsafe_code)]
 
 pub mod alerts;
 pub mod failover;
+pub mod guard;
+mod names;
 pub mod outage;
 pub mod procedure;
-pub mod readiness;
 mod replicated;
-pub mod risks;
+pub mod services;
 pub mod serving;
 mod state;
 pub mod status;

@@ -1,11 +1,12 @@
 //! Collects what a workload needs in order to summarize a replicated service.
 
 use cib_model::Role;
-use crm_failover::parameters;
 use crm_procedures::replicated::Replicated;
 use crm_procedures::{Facts, Workloads};
 use crm_scheduler::overview::Overview;
 use crm_service::Service;
+
+use crate::services::parameters;
 
 /// The summaries of all replicated services.
 pub(crate) fn summaries(workloads: Workloads, facts: &Facts, view: &Overview) -> Vec<Service> {

@@ -4,7 +4,6 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use cib_model::Model;
-use crm_failover::services;
 use crm_procedures::replicated::Replicated;
 use crm_procedures::{Facts, Workloads, takeover};
 use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView, overview};
@@ -12,6 +11,7 @@ use crm_service::Service;
 
 use crate::outage::{self, Outage};
 use crate::replicated;
+use crate::services;
 
 /// The input of every verdict.
 pub struct ClusterState {

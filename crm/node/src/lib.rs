@@ -396,7 +396,7 @@ pub enum Effect {
         cib: Arc<Doc>,
         now: Time,
     },
-    /// Add the votes to this job, run it with `crm/guard`, then send [`Input::ProceduresDecided`].
+    /// Add the votes to this job, run it with `crm/health/src/guard.rs`, then send [`Input::ProceduresDecided`].
     DecideProcedures(Box<crm_procedures::job::Job>),
     /// Save the scheduler input of the latest plan, which is now being executed.
     KeepInput,

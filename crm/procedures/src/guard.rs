@@ -1,4 +1,4 @@
-//! The check before a disruptive step. It needs the scheduler, so `crm/guard` implements it.
+//! The check before a disruptive step. It needs the scheduler, so `crm/health/src/guard.rs` implements it.
 
 use std::fmt;
 

@@ -1,6 +1,6 @@
 //! Readiness checks: each member tests whether it could run the resources that it may have to take over.
 //!
-//! `crm/failover` derives the [`Check`]s from the CIB and interprets their results. The [`Checker`] decides
+//! `crm/health/src/failover.rs` derives the [`Check`]s from the CIB and interprets their results. The [`Checker`] decides
 //! when each check runs, and replicates the results to all members.
 //!
 //! Invariant: results are kept in memory only, outside the CIB and the node attributes. They cannot cause a

@@ -10,14 +10,13 @@ use std::path::{Path, PathBuf};
 use crm_settings::{all, find};
 
 /// The crates of the running cluster that read settings.
-const PARTS: [&str; 18] = [
+const PARTS: [&str; 17] = [
     "cib/model",
     "cib/store",
     "crm/controller",
     "crm/daemon",
     "crm/executor",
     "crm/fencer",
-    "crm/failover",
     "crm/logging",
     "crm/node",
     "crm/runner",
@@ -67,7 +66,10 @@ fn code(crates: &[&str]) -> String {
 
 #[test]
 fn every_effective_setting_is_read() {
-    let code = code(&PARTS);
+    let mut code = code(&PARTS);
+    // The rest of that crate only displays settings.
+    read(&root().join("crm/health/src/failover"), &mut code);
+
     let is_read = |name: &str| {
         let key = name.rsplit('.').next().unwrap_or(name);
         // Per-action parameter names of a device are built at runtime.

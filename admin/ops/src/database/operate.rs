@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crm_failover::promotion::Occasion;
+use crm_health::failover::promotion::Occasion;
 use crm_procedures::claims::Claims;
 use crm_procedures::guard::{Disruption, Interruption};
 use crm_procedures::kinds::Work;

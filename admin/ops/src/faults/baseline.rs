@@ -6,7 +6,7 @@ use admin_base::simulation::{Event, Failures, OpResult, SimulationResult, simula
 use cib_model::base_name;
 use cib_xml::Doc;
 use crm_api::Membership;
-use crm_failover::{Ban, Survey};
+use crm_health::failover::{Ban, Survey};
 use crm_readiness::Results;
 use crm_scheduler::overview::NodeSort;
 

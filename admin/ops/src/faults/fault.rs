@@ -5,7 +5,7 @@ use std::fmt;
 
 use cib_model::Role;
 use crm_api::Membership;
-use crm_failover::services;
+use crm_health::services;
 use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView};
 
 use super::listed;

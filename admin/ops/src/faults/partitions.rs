@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cib_model::ResourceKind;
-use crm_failover::services::{all, lineage, promoted, running};
+use crm_health::services::{all, lineage, promoted, running};
 use crm_scheduler::overview::Overview;
 
 use super::baseline::Baseline;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_xml::Doc;
-use crm_failover::services;
+use crm_health::services;
 
 use super::baseline::Baseline;
 use super::fault::{self, Fault};

@@ -36,7 +36,7 @@ pub(super) fn run(
         let now = membership_base::Instant(0) + began.elapsed();
         let (next, edit, request) = match engine::advance(
             &record,
-            &crm_guard::observe(workloads_list::ALL, &facts),
+            &crm_health::guard::observe(workloads_list::ALL, &facts),
             &mut timer,
             now,
         ) {

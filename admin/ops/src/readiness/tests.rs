@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use admin_base::simulation::{Event, Failures, simulate};
 use cib_xml::Doc;
-use crm_failover::Assessment;
+use crm_health::failover::Assessment;
 use crm_readiness::{NodeResults, Requirement, Verdict};
 use crm_scheduler::overview::Overview;
 
@@ -56,7 +56,7 @@ pub(crate) fn with(cib: &Doc, entries: &str) -> Doc {
 pub(crate) fn checked(cib: &Doc, missing: &[&str]) -> Results {
     let view = view_of(cib.clone());
     let of_node = |node: &str| {
-        let checks = crm_failover::checks(&Arc::new(cib.clone()), view.model().now, node);
+        let checks = crm_health::failover::checks(&Arc::new(cib.clone()), view.model().now, node);
         let verdicts = checks.iter().map(|check| {
             let mut own =
                 missing.iter().filter_map(|text| text.strip_prefix(node)?.strip_prefix(':'));
@@ -78,7 +78,7 @@ fn app(nodes: usize, entries: &str, missing: &[&str]) -> (Resource, Vec<String>)
     let report = assessed(cib, results.clone(), Effort::QUICK);
     assert!(report.pending.is_empty());
     let warnings =
-        crm_failover::stranded(&view, &results).iter().map(Assessment::warning).collect();
+        crm_health::failover::stranded(&view, &results).iter().map(Assessment::warning).collect();
     (report.resources.into_iter().find(|one| one.id == "app").unwrap(), warnings)
 }
 
@@ -164,8 +164,11 @@ fn agents_are_called_only_where_that_is_harmless() {
     let calls = |definition: &str, node: &str| {
         let cib =
             cluster(2, &format!("primitive app {definition}\nlocation home app node=n1 score=100"));
-        let checks =
-            crm_failover::checks(&Arc::new(cib), cib_model::Time::from_epoch(1_700_000_000), node);
+        let checks = crm_health::failover::checks(
+            &Arc::new(cib),
+            cib_model::Time::from_epoch(1_700_000_000),
+            node,
+        );
         checks.iter().any(|check| matches!(check.requirement, Requirement::Valid { .. }))
     };
     assert!(calls("ocf:site:x", "n2") && !calls("ocf:site:x", "n1"));
@@ -185,7 +188,7 @@ fn a_preview_warns_only_about_the_node_that_the_plan_chooses() {
     let moved_to = |node: &str| {
         let (model, _) =
             model_of(with(&cib, &format!("location go app node={node} score=INFINITY")));
-        crm_failover::doubtful_starts(model, &results).concat()
+        crm_health::failover::doubtful_starts(model, &results).concat()
     };
     assert!(moved_to("n2").starts_with("app will probably fail to start on n2"));
     assert_eq!(moved_to("n3"), "");

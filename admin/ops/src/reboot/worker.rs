@@ -144,7 +144,8 @@ impl Worker<'_> {
             &reboot.claims(),
             Some(registry::REBOOT),
         );
-        let seen = reboot.observe(&crm_guard::observe(workloads_list::ALL, facts), conflict);
+        let seen =
+            reboot.observe(&crm_health::guard::observe(workloads_list::ALL, facts), conflict);
         Observation { boot_id: self.boot_id.to_owned(), outcome, ..seen }
     }
 }

@@ -52,7 +52,9 @@ fn is_ready(state: &ClusterState) -> bool {
 fn allows_standby(state: &ClusterState, node: &str) -> bool {
     let standby = crm_procedures::edit::standby(&state.cib, node, true);
     let after = crm_procedures::edit::after(&state.cib, &standby).unwrap();
-    crm_guard::check_change(workloads_list::ALL, state.facts.clone(), &after).objections.is_empty()
+    crm_health::guard::check_change(workloads_list::ALL, state.facts.clone(), &after)
+        .objections
+        .is_empty()
 }
 
 #[test]

@@ -52,7 +52,9 @@ impl Daemon {
         let sender = self.sender.clone();
         let work = move || {
             let cib = Arc::clone(&facts.cib);
-            query.judge(&cib, |after| crm_guard::check_without_reasons(workloads, facts, after))
+            query.judge(&cib, |after| {
+                crm_health::guard::check_without_reasons(workloads, facts, after)
+            })
         };
 
         tasks::spawn(async move {

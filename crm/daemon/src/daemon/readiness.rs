@@ -27,7 +27,7 @@ impl ReadinessJobs {
             ReadinessJob::List { cib, now, node } => {
                 spawn_blocking(move || {
                     // A panic is logged, and leaves the node's readiness unknown.
-                    let checks = panics::contain(|| crm_failover::checks(&cib, now, &node));
+                    let checks = panics::contain(|| crm_health::failover::checks(&cib, now, &node));
                     inputs.send_from_thread(Input::ChecksListed(checks.unwrap_or_default()));
                 });
             }

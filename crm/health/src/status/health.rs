@@ -20,13 +20,12 @@ use utoipa::ToSchema;
 use super::Status;
 use crate::state::ClusterState;
 
+pub use crate::names::list;
 pub use crm_service::{Code, Problem, Severity, Subject, sentence};
 pub use nodes::failed_links;
 
 /// Maximum number of resources with the same problem at the top of the status.
 const HEADLINES_MAX: usize = 10;
-/// Maximum names listed in a sentence; the rest are counted.
-const NAMES_MAX: usize = 3;
 
 /// The health of a cluster, as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -210,16 +209,4 @@ fn summary(problems: &[Problem], status: &Status) -> String {
 
 fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
-/// `a, b and c`.
-pub fn list(names: &[&str]) -> String {
-    match names {
-        [] => String::new(),
-        [one] => (*one).to_owned(),
-        [first @ .., last] if names.len() <= NAMES_MAX => {
-            format!("{} and {last}", first.join(", "))
-        }
-        _ => format!("{} and {} more", names[..NAMES_MAX].join(", "), names.len() - NAMES_MAX),
-    }
 }

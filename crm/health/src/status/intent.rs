@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::{Constraint, INFINITY, Order, OrderKind, ResourceKind, base_name, parse_op_key};
-use crm_failover::services::lineage;
 use crm_scheduler::overview::Overview;
+
+use crate::services::lineage;
 
 /// The configured ids of the primitives that are disabled, lack a ticket, or wait for such a resource. A
 /// primitive with a failure counts only if it is disabled itself, so that no outage is hidden.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use cib_model::{Model, Time};
-use crm_failover::{Survey, stranded};
+use crm_health::failover::{Survey, stranded};
 use crm_node::{Input, Node, ReadinessJob};
 use crm_readiness::Verdict;
 use crm_scheduler::overview::{Overview, overview};
@@ -38,7 +38,7 @@ impl World {
     pub(super) fn readiness_job(&mut self, host: NodeId, incarnation: u64, job: ReadinessJob) {
         let input = match (job, self.hosts[&host].readiness.clone()) {
             (ReadinessJob::List { cib, now, node }, _) => {
-                Input::ChecksListed(crm_failover::checks(&cib, now, &node))
+                Input::ChecksListed(crm_health::failover::checks(&cib, now, &node))
             }
             (ReadinessJob::Run(id, _), Some(verdict)) => Input::Checked(id, verdict),
             _ => return,

@@ -396,7 +396,8 @@ mod tests {
     #[test]
     fn data_that_an_earlier_release_has_restored_keeps_its_generation() {
         let state = include_bytes!("../../../../tests/fixtures/0.2.0/restore/state.json");
-        let generation = include_str!("../../../../tests/fixtures/0.2.0/restore/systole.generation");
+        let generation =
+            include_str!("../../../../tests/fixtures/0.2.0/restore/systole.generation");
         let marker: Marker = serde_json::from_value(checksummed::decode(state).unwrap()).unwrap();
         let recorded = marker.system.unwrap();
         let (identifier, Some(_)) = split_system(&recorded) else { panic!("{recorded}") };

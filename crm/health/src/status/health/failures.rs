@@ -6,7 +6,8 @@ use cib_model::container::NO_FURTHER_TRY;
 use cib_model::{base_name, exit, exit_status_text, not_ready, parse_op_key};
 use crm_procedures::restarts;
 
-use super::{Code, NAMES_MAX, Problem, list, sentence};
+use super::{Code, Problem, list, sentence};
+use crate::names::NAMES_MAX;
 use crate::state::ClusterState;
 use crate::status::{Note, Resource, ResourceState, Status};
 

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use cib_model::monitor_retries::{self, Tolerated};
 use cib_model::reachability::{self, Unreachable};
 use cib_model::{OpDef, Role, Time, base_name};
-use crm_failover::{Effort, services, stranded};
 use crm_scheduler::explain::{Obstacles, obstacles};
 
 use super::{Code, HEADLINES_MAX, Problem};
+use crate::failover::{Effort, stranded};
+use crate::services;
 use crate::state::ClusterState;
 use crate::status::{Instances, Note, Resource, ResourceState, Status};
 

@@ -147,7 +147,7 @@ impl Trial {
 
     fn begin_reboot(&mut self, at: NodeId, facts: &Facts, node: NodeId) {
         let node = self.world.names[&node].clone();
-        let seen = crm_guard::observe(workloads_list::ALL, facts);
+        let seen = crm_health::guard::observe(workloads_list::ALL, facts);
         let mut objections = seen.guard.objections(&Disruption::Drain { node: node.clone() });
         objections.extend(registry::conflict(
             workloads_list::ALL,
@@ -232,7 +232,8 @@ impl Trial {
             &reboot.claims(),
             Some(registry::REBOOT),
         );
-        let mut seen = reboot.observe(&crm_guard::observe(workloads_list::ALL, facts), conflict);
+        let mut seen =
+            reboot.observe(&crm_health::guard::observe(workloads_list::ALL, facts), conflict);
         seen.boot_id = self.world.hosts[&id].outages.to_string();
 
         match reboot.step(&seen) {

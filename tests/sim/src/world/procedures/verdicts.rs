@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use crm_api::Request;
 use crm_executor::code;
 use crm_health::ClusterState;
-use crm_health::readiness::{self, Effort};
+use crm_health::failover::readiness::{self, Effort};
 use crm_health::status::Status;
 use crm_health::status::health::{Code, State};
 use crm_procedures::edit;
@@ -150,7 +150,8 @@ impl Run {
         let operation = edit::standby(&facts.cib, &self.trial.world.names[&id], true);
         let after = edit::after(&facts.cib, &operation).expect("the node is configured");
 
-        let objections = crm_guard::check_change(workloads_list::ALL, facts, &after).objections;
+        let objections =
+            crm_health::guard::check_change(workloads_list::ALL, facts, &after).objections;
         if !objections.is_empty() {
             return self.trial.world.trace(|| format!("the standby is refused: {objections:?}"));
         }

@@ -468,9 +468,10 @@ impl Trial {
         let operation = edit::standby(&cluster.cib, &self.world.names[&node], is_on);
         let after = edit::after(&cluster.cib, &operation).expect("the node is configured");
 
-        let is_accepted = crm_guard::check_change(workloads_list::ALL, cluster.facts, &after)
-            .objections
-            .is_empty();
+        let is_accepted =
+            crm_health::guard::check_change(workloads_list::ALL, cluster.facts, &after)
+                .objections
+                .is_empty();
         if is_accepted {
             self.change(operation);
         }

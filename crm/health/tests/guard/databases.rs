@@ -8,7 +8,7 @@ use cib_xml::digest::{md5_hex, on_disk};
 use cib_xml::{Doc, Style};
 use crm_api::Request;
 use crm_attributes::Change;
-use crm_failover::{Candidate, Effort, Survey, assess};
+use crm_health::failover::{Candidate, Effort, Survey, assess};
 use crm_procedures::guard::{Interruption, Rule};
 use crm_procedures::job::{Job, Timers};
 use crm_procedures::kinds::Work;
@@ -92,7 +92,7 @@ pub(super) fn report<'a>(facts: &'a mut Facts, node: &str) -> Edited<'a> {
 }
 
 fn pg(facts: &Facts) -> Database {
-    database_workload::database::find(&crm_guard::observe(workloads_list::ALL, facts), "pg")
+    database_workload::database::find(&crm_health::guard::observe(workloads_list::ALL, facts), "pg")
         .unwrap()
 }
 
@@ -121,7 +121,7 @@ impl Dc {
                 now: self.now,
                 timers: self.timers.clone(),
             };
-            let round = crm_guard::run(&job);
+            let round = crm_health::guard::run(&job);
             self.timers = round.timers;
             for write in round.writes {
                 self.facts.cib = Arc::new(edit::after(&self.facts.cib, &write.operation).unwrap());

@@ -8,8 +8,6 @@ use cib_model::{Model, Role, base_name};
 use cib_store::{Operation, Version};
 use cib_xml::Doc;
 use crm_api::ChangeVerdict;
-use crm_failover::{Candidate, services, stranded};
-use crm_health::ClusterState;
 use crm_procedures::guard::{Disruption, Guard, Interruption, Objection, Rule};
 use crm_procedures::kinds::NEVER;
 use crm_procedures::pause::Pause;
@@ -18,6 +16,10 @@ use crm_scheduler::overview::NodeSort;
 use crm_scheduler::{Change, PlanFlags, disruption, schedule_model};
 use crm_service::{Mode, Service};
 use membership_base::mutant::{Mutant, mutant};
+
+use crate::failover::{Candidate, stranded};
+use crate::services;
+use crate::state::ClusterState;
 
 /// How long a node is expected back after a fence has rebooted it. A server with much memory needs minutes to boot.
 const REBOOT_S: u64 = 600;

@@ -7,7 +7,7 @@ use cib_model::{Constraint, INFINITY, ResourceKind, Role};
 use crm_readiness::Requirement;
 use crm_scheduler::overview::Overview;
 
-use crate::requirements::{agent_name, params};
+use super::requirements::{agent_name, params};
 use crate::services::{Service, lineage};
 
 /// Maximum number of prerequisites that are examined per service.

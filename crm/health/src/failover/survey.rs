@@ -8,8 +8,8 @@ use crm_readiness::{Check, Requirement, Results, Verdict};
 use crm_scheduler::overview::{NodeSort, Overview};
 use crm_service::UNREADY;
 
-use crate::prerequisites::{PREREQUISITES_MAX, Prerequisites, may_provide};
-use crate::requirements::{self, Mode};
+use super::prerequisites::{PREREQUISITES_MAX, Prerequisites, may_provide};
+use super::requirements::{self, Mode};
 use crate::services::{self, Service, is_up, lineage};
 
 /// The state of a node with regard to a service.

@@ -12,7 +12,7 @@ use crm_scheduler::explain::{Obstacles, obstacles};
 use crm_scheduler::overview::Overview;
 use crm_scheduler::{Change, PlanFlags, schedule_model};
 
-use crate::survey::{Ban, Candidate, Survey, recorded};
+use super::survey::{Ban, Candidate, Survey, recorded};
 
 /// Maximum number of distinct reasons in a warning.
 const REASONS_MAX: usize = 3;

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crm_failover::{Assessment, Candidate, Failover, Survey, assess};
 use crm_service::Mode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::failover::{self, Kind, Obstacle};
+use crate::failover::{self, Assessment, Candidate, Failover, Kind, Obstacle, Survey, assess};
 use crate::state::ClusterState;
 
-pub use crm_failover::Effort;
+pub use crate::failover::Effort;
 
 /// The failover readiness of all running resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]

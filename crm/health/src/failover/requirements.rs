@@ -1,12 +1,12 @@
 //! A primitive's requirements on a node, according to its agent and parameters.
 
-use cib_model::{Attrs, RuleInput, is_true};
+use cib_model::{Attrs, is_true};
 use crm_executor::Agent;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_readiness::Requirement;
 use crm_scheduler::overview::{Overview, RscView};
 
-use crate::services::lineage;
+use crate::services::{lineage, parameters};
 
 /// The agents of the providers `heartbeat` and `pacemaker` whose `validate-all` only reads local state. Many
 /// others create directories, edit configuration files (`pgsql`), or call cloud APIs.
@@ -55,22 +55,6 @@ impl Mode {
 /// The parameters of a resource on a node.
 pub(crate) fn params(view: &Overview, ix: usize, node: usize) -> Attrs {
     parameters(view, ix, Some(node))
-}
-
-/// The parameters of a resource, with templates and rules applied. Without a node, no rule on a node attribute
-/// finds one.
-pub fn parameters(view: &Overview, ix: usize, node: Option<usize>) -> Attrs {
-    let blocks = || lineage(view, ix).map(|ix| &view.resources[ix].def.params);
-    let (mut attrs, mut params) = (Attrs::new(), Attrs::new());
-    if let Some(node) = node
-        && blocks().any(|blocks| blocks.have_rules())
-    {
-        view.nodes[node].attrs.iter().for_each(|(name, value)| attrs.set_str(name, value));
-    }
-    let now = Some(view.model().now);
-    let input = RuleInput { now, node_attrs: Some(&attrs), ..RuleInput::default() };
-    blocks().for_each(|blocks| blocks.unpack(&input, &mut params, &mut None));
-    params
 }
 
 /// The provider and name of a resource's agent.

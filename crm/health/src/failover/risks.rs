@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crm_service::{Code, Problem};
 
+use super::readiness::{Effort, Report, Resource, State};
 use crate::failover::{self, Kind, Need};
-use crate::readiness::{Effort, Report, Resource, State};
+use crate::names::list;
 use crate::state::ClusterState;
-use crate::status::health::list;
 
 /// The risks that the `known` problems, those of the health, do not describe already.
 pub fn problems(cluster: &ClusterState, known: &[Problem]) -> Vec<Problem> {

@@ -3,8 +3,6 @@
 //! There is one check, whichever command or procedure asks. It covers holds, disruption limits and the copies
 //! of replicated services, and for a node that goes down also quorum and failover readiness.
 
-#![forbid(unsafe_code)]
-
 mod check;
 mod observe;
 

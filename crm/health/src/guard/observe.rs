@@ -3,9 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::{ResourceKind, Role, base_name, parse_op_key, parse_score};
-use crm_failover::promotion::{self, Occasion};
-use crm_failover::services;
-use crm_health::ClusterState;
 use crm_procedures::observation::{FailedOperation, Instance, Observation};
 use crm_procedures::redundancy::{Measure, Redundancy};
 use crm_procedures::replicated::Replicated;
@@ -13,7 +10,10 @@ use crm_procedures::{Facts, Workloads};
 use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView};
 use crm_scheduler::{PlanFlags, schedule_model};
 
-use crate::check::Checker;
+use super::check::Checker;
+use crate::failover::promotion::{self, Occasion};
+use crate::services;
+use crate::state::ClusterState;
 
 /// The id of each primitive, with its own and those of the resources that contain it.
 type Lineages<'a> = BTreeMap<&'a str, Vec<String>>;

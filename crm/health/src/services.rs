@@ -1,8 +1,8 @@
-//! The cluster's services and where they run.
+//! The cluster's services, their parameters, and where they run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::Role;
+use cib_model::{Attrs, Role, RuleInput};
 use crm_scheduler::overview::{NodeView, Overview, RscView};
 
 /// The services within these resources, as name and primitive index. A bundle is one service. Fence devices
@@ -117,4 +117,20 @@ pub(crate) fn distinct(view: &Overview) -> Vec<Service<'_>> {
             .extend(view.resources[placed].nodes.iter().filter(|n| is_up(&view.nodes[**n])));
     }
     found
+}
+
+/// The parameters of a resource, with templates and rules applied. Without a node, no rule on a node attribute
+/// finds one.
+pub fn parameters(view: &Overview, ix: usize, node: Option<usize>) -> Attrs {
+    let blocks = || lineage(view, ix).map(|ix| &view.resources[ix].def.params);
+    let (mut attrs, mut params) = (Attrs::new(), Attrs::new());
+    if let Some(node) = node
+        && blocks().any(|blocks| blocks.have_rules())
+    {
+        view.nodes[node].attrs.iter().for_each(|(name, value)| attrs.set_str(name, value));
+    }
+    let now = Some(view.model().now);
+    let input = RuleInput { now, node_attrs: Some(&attrs), ..RuleInput::default() };
+    blocks().for_each(|blocks| blocks.unpack(&input, &mut params, &mut None));
+    params
 }

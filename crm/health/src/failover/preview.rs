@@ -8,7 +8,7 @@ use crm_readiness::Results;
 use crm_scheduler::overview::overview;
 use crm_scheduler::{PlanFlags, schedule_model};
 
-use crate::{Candidate, Survey};
+use super::{Candidate, Survey};
 
 /// A warning for each service that the next plan would start on a node that is not ready for it.
 pub fn doubtful_starts(model: Arc<Model>, results: &Results) -> Vec<String> {

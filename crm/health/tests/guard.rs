@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
-#[path = "check/databases.rs"]
+#[path = "guard/databases.rs"]
 mod databases;
 
 use std::sync::Arc;
@@ -78,7 +78,7 @@ fn database(copies: u32, attributes: &str) -> Facts {
 }
 
 fn rules(facts: &Facts, disruption: &Disruption) -> Vec<Rule> {
-    crm_guard::observe(workloads_list::ALL, facts)
+    crm_health::guard::observe(workloads_list::ALL, facts)
         .guard
         .objections(disruption)
         .iter()
@@ -122,9 +122,9 @@ fn the_only_streaming_standby_is_not_restarted() {
 #[test]
 fn a_plain_command_does_not_stop_the_only_streaming_standby() {
     let standby = |facts: &Facts, node: &str| -> Vec<Rule> {
-        assert!(crm_guard::may_object(workloads_list::ALL, &facts.cib));
+        assert!(crm_health::guard::may_object(workloads_list::ALL, &facts.cib));
         let after = edit::after(&facts.cib, &edit::standby(&facts.cib, node, true)).unwrap();
-        crm_guard::check_change(workloads_list::ALL, facts.clone(), &after)
+        crm_health::guard::check_change(workloads_list::ALL, facts.clone(), &after)
             .objections
             .iter()
             .map(|one| one.rule)
@@ -189,7 +189,7 @@ fn run_rounds(facts: &mut Facts, count: usize) {
             now: Instant(0),
             timers: Timers::new(),
         };
-        for write in crm_guard::run(&job).writes {
+        for write in crm_health::guard::run(&job).writes {
             facts.cib = Arc::new(edit::after(&facts.cib, &write.operation).unwrap());
             assert!(
                 edit::after(&facts.cib, &write.operation).is_err(),
@@ -257,7 +257,7 @@ fn a_switchover_that_a_constraint_prevents_is_refused_at_once() {
         facts.cib = Arc::new(Doc::parse(&xml).unwrap());
 
         let pg = database_workload::database::find(
-            &crm_guard::observe(workloads_list::ALL, &facts),
+            &crm_health::guard::observe(workloads_list::ALL, &facts),
             "pg",
         )
         .unwrap();
