@@ -26,9 +26,6 @@ const PRIVILEGED: [&str; 2] = ["root", "hacluster"];
 /// The expressions that select the root element in every CIB.
 const ROOT_PATHS: [&str; 5] = ["/cib", "//cib", "/", "/*", "//*"];
 
-/// The node protocol from which every member exempts an administrator's changes from the rules.
-pub(crate) const ADMINISTRATORS_SINCE: u8 = 14;
-
 /// How much of the CIB the rules leave to a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
@@ -663,17 +660,13 @@ mod tests {
     }
 
     #[test]
-    fn an_administrator_changes_records_once_all_members_agree() {
+    fn an_administrator_changes_records() {
         let who = ann();
         let mut doc = with_permissions(&[("write", "/cib")]);
         let seen = query(&doc, &who, &Target::Whole, false, false).unwrap();
         assert!(seen.root().find_id("systole-procedure-1").is_some());
 
         let delete = Operation::delete_xpath("//*[@id='systole-procedure-1']".into());
-        let with_older_member = Context { exempts_administrators: false, ..Context::of(&who) };
-        let _ = apply(&mut doc, &delete, &with_older_member);
-        assert!(doc.root().find_id("systole-procedure-1").is_some());
-
         apply(&mut doc, &delete, &Context::of(&who)).unwrap();
         assert!(doc.root().find_id("systole-procedure-1").is_none());
     }

@@ -60,9 +60,6 @@ pub struct Context<'a> {
     pub valid: bool,
     /// Whether to refuse CIBs with a newer feature set than ours.
     pub check_features: bool,
-    /// Whether no ACLs apply to an [administrator](acl::Scope::Administrator). Release 0.2.0 keeps the records
-    /// of procedures from them.
-    pub exempts_administrators: bool,
 }
 
 impl<'a> Context<'a> {
@@ -75,7 +72,6 @@ impl<'a> Context<'a> {
             validate: false,
             valid: false,
             check_features: false,
-            exempts_administrators: true,
         }
     }
 }

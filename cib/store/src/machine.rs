@@ -667,7 +667,6 @@ impl Store {
                 validate: true,
                 valid: self.valid,
                 check_features: true,
-                exempts_administrators: self.view.version >= crate::acl::ADMINISTRATORS_SINCE,
             };
             apply(&mut self.doc, &write.op, &context)
         };

@@ -8,7 +8,7 @@ use cib_store::{
     Effect, Input, Message, Operation, Requester, Setup, Store, Target, Version, disk,
 };
 use cib_xml::{Doc, Style};
-use membership_base::{Feature, Instant, NodeId, PROTOCOL, Rng, View};
+use membership_base::{Instant, NodeId, PROTOCOL, Rng, View};
 
 struct Host {
     store: Store,
@@ -913,21 +913,15 @@ fn newer_changes_win_over_a_stale_node_that_keeps_its_status() {
 }
 
 #[test]
-fn conflicting_changes_and_earlier_releases_leave_the_highest_term_the_winner() {
-    for (has_conflict, version) in
-        [(true, PROTOCOL.highest), (false, Feature::NEWER_CHANGES_WIN.since - 1)]
-    {
-        let mut cluster = stale_node_in_use(2, usize::MAX);
-        if has_conflict {
-            cluster.request(2, "other", create_op("other"), false);
-            cluster.deliver_all();
-        }
-        cluster.form(&[1, 2], true, version);
+fn conflicting_changes_leave_the_highest_term_the_winner() {
+    let mut cluster = stale_node_in_use(2, usize::MAX);
+    cluster.request(2, "other", create_op("other"), false);
+    cluster.deliver_all();
+    cluster.form(&[1, 2], true, PROTOCOL.highest);
 
-        assert!(!cluster.has(1, "newer"));
-        assert_eq!(cluster.has(1, "other"), has_conflict);
-        assert_eq!(cluster.host(2).store.losses().count(), 1);
-    }
+    assert!(!cluster.has(1, "newer"));
+    assert!(cluster.has(1, "other"));
+    assert_eq!(cluster.host(2).store.losses().count(), 1);
 }
 
 #[test]

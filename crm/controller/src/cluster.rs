@@ -13,9 +13,6 @@ use crate::remotes::Remotes;
 use crate::watchdogs::Watchdogs;
 use crate::{Fenced, Hello, IncarnationState, Load, Options, Seen, Setup, WatchdogOf};
 
-/// The node protocol from which nodes extend the grace period.
-const EXTENSION_SINCE: u8 = 14;
-
 /// A member's view of the cluster. The DC machine only reads it.
 pub(crate) struct Cluster {
     pub(crate) setup: Setup,
@@ -74,8 +71,6 @@ pub(crate) struct Cluster {
     pub(crate) joining: Vec<NodeId>,
     /// See [`crate::Input::GraceExtension`].
     pub(crate) grace_extension: Duration,
-    /// Whether the last view that lost members had a node without the extension.
-    has_lost_earlier_release: bool,
     /// See [`crate::Input::Unprotected`].
     pub(crate) has_unprotected: bool,
     /// The recent outages, as broadcast by the DC.
@@ -132,7 +127,6 @@ impl Cluster {
             reprieved: BTreeMap::new(),
             joining: Vec::new(),
             grace_extension: Duration::ZERO,
-            has_lost_earlier_release: false,
             has_unprotected: false,
             absences: Vec::new(),
             detained: BTreeMap::new(),
@@ -232,13 +226,11 @@ impl Cluster {
     ///
     /// * Without fencing, the node's stops only have a head start on the majority's starts.
     /// * A watchdog resets the node if its resources do not stop in time.
-    /// * In a split of two nodes, an earlier release would not wait, which would undo the delays that decide
-    ///   the fence race.
     pub(crate) fn grace_period(&self) -> Duration {
         // Any watchdog counts, so that both sides of a fence race wait equally long.
         let is_armed = |node: &NodeId| matches!(self.watchdogs.of(*node), WatchdogOf::Armed(_));
         let has_watchdog = self.setup.watchdog.is_some() || self.setup.nodes.keys().any(is_armed);
-        if !self.is_protected_by_fencing() || has_watchdog || self.has_lost_earlier_release {
+        if !self.is_protected_by_fencing() || has_watchdog {
             return self.setup.grace_period;
         }
         self.setup.grace_period + self.grace_extension
@@ -386,9 +378,6 @@ impl Cluster {
         let returned = self.missing.extract_if(.., |node, _| view.members.contains(node));
         let returned: Vec<(NodeId, Duration)> =
             returned.map(|(node, since)| (node, now.since(since))).collect();
-        if !lost.is_empty() {
-            self.has_lost_earlier_release = old.version < EXTENSION_SINCE;
-        }
         let grace_period = self.grace_period();
         self.reprieved.retain(|node, _| !view.members.contains(node));
         self.read_as_off.retain(|node, _| !view.members.contains(node));

@@ -11,7 +11,7 @@ use cib_model::write::ResourceRecord;
 use crm_executor::code::NOT_RUNNING;
 use crm_executor::{Agent, Operation, Status};
 use crm_history::{Absence, Reason};
-use membership_base::{Feature, Incarnation, Instant, NodeId, View};
+use membership_base::{Incarnation, Instant, NodeId, View};
 
 use crate::cluster::{Cluster, Difference};
 use crate::dc::{self, Dc};
@@ -444,7 +444,7 @@ impl Controller {
     /// knows all of them before it fences a node.
     fn announce_watchdogs(&mut self) {
         let cluster = &self.cluster;
-        if !cluster.watchdogs.are_used || !cluster.view.supports(Feature::WATCHDOG_ANNOUNCEMENTS) {
+        if !cluster.watchdogs.are_used {
             return;
         }
         let within = cluster.setup.watchdog;

@@ -778,7 +778,8 @@ fn failure(response: &Response) -> &str {
 #[test]
 fn message_unsupported_by_a_member_is_ignored_and_not_awaited() {
     let mut cluster = started();
-    cluster.version = PROTOCOL.lowest - 1;
+    // The messages with which members compare their CIBs are newer than this.
+    cluster.version = 12;
     cluster.view(&[1, 2, 3]);
     cluster.run(1000);
     assert!(!cluster.nodes.values().any(Node::is_synced), "nothing was read");

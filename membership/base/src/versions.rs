@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 /// The cluster protocol: ring frames and everything sent over the ring.
 ///
 /// See `CONTRIBUTING.md` for how to change a message and when to raise these numbers.
-pub const PROTOCOL: Versions = Versions::new(13, 14);
+pub const PROTOCOL: Versions = Versions::new(14, 15);
 
 /// The previous release, which added the lowest version of [`PROTOCOL`].
-const PREVIOUS_RELEASE: &str = "0.2.0";
+const PREVIOUS_RELEASE: &str = "0.3.0";
 
 /// Behaviour that members of the previous release lack. Each constant is a row of the table of fallbacks: it
 /// says what the members do until all of them [support](crate::View::supports) the feature.
@@ -31,18 +31,8 @@ macro_rules! features {
     };
 }
 
-features! {
-    /// Fallback: the CIB with the highest term wins, and a member's newer changes are reported as lost.
-    NEWER_CHANGES_WIN since 14;
-    /// Fallback: members do not announce their watchdogs, so the DC knows only the configured timeout.
-    WATCHDOG_ANNOUNCEMENTS since 14;
-    /// Fallback: a request to report or test the members' watchdogs is refused.
-    WATCHDOG_SURVEY since 14;
-    /// Fallback: an order to run a command in a container is refused.
-    CONTAINER_COMMANDS since 14;
-    /// Fallback: an order to create or change a volume is refused.
-    VOLUMES since 14;
-}
+// A row is a doc comment with the fallback, followed by `NAME since VERSION;`.
+features! {}
 
 /// An inclusive range of supported protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use crate::nextest;
 use crate::{RELEASE, built, in_repository, output, plain_cargo, quiet, run, target};
 
 /// The commit of the last release.
-pub(crate) const LAST_RELEASE: &str = "4f8884dd";
+pub(crate) const LAST_RELEASE: &str = "373f0230";
 /// The upgrade tests in `tests/lab`, as a filter.
 pub(crate) const TESTS: &str = "test(/^releases::.*_of_an_earlier_version_/)";
 

@@ -25,8 +25,7 @@ impl Limits {
     /// The limits of the requesting user, according to the access rules in `doc`.
     pub(super) fn of(doc: &Doc, cx: &super::Context<'_>) -> Limits {
         let budget = acl::required(cx.who).then(|| Budget::new(VISITS_MAX));
-        let is_exempt =
-            cx.exempts_administrators && acl::scope(doc, cx.who) == acl::Scope::Administrator;
+        let is_exempt = acl::scope(doc, cx.who) == acl::Scope::Administrator;
         let guard = if is_exempt { None } else { acl::guard(doc, cx.who) };
         Limits { guard, budget }
     }

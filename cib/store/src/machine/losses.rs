@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use membership_base::NodeId;
 use membership_base::mutant::{Mutant, mutant};
-use membership_base::{Feature, NodeId};
 
 use super::{Effect, REQUESTS_MAX, Store};
 use crate::message::{Evidence, Message, State};
@@ -83,10 +83,6 @@ impl Store {
         ranking: &[NodeId],
         states: &BTreeMap<NodeId, State>,
     ) -> Option<NodeId> {
-        if !self.view.supports(Feature::NEWER_CHANGES_WIN) {
-            return None;
-        }
-
         let (highest, others) = ranking.split_first()?;
         let mut best = highest;
         for node in others {

@@ -26,8 +26,6 @@ struct Test {
     seen: Vec<Seen>,
     nobody_new: bool,
     quorate: bool,
-    /// The node protocol of the next views.
-    version: u8,
 }
 
 impl Test {
@@ -54,7 +52,6 @@ impl Test {
             seen: Vec::new(),
             nobody_new: true,
             quorate: true,
-            version: 0,
         };
         test.view(&[(1, 1), (2, 2), (3, 3)]);
         test
@@ -91,7 +88,7 @@ impl Test {
         let view = View {
             id: self.view,
             quorate: self.quorate,
-            version: self.version,
+            version: membership_base::PROTOCOL.highest,
             exclusive: true,
             members: ids.clone(),
             transitional_members,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crm_api::watchdog::State;
 use crm_api::{Response, exit};
-use membership_base::{Feature, Instant, NodeId, timers};
+use membership_base::{Instant, NodeId, timers};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
@@ -42,11 +42,6 @@ impl Node {
     pub(super) fn begin_survey(&mut self, now: Instant, client: u64, test: Option<String>) {
         if self.view.members.is_empty() {
             return self.fail(client, exit::BUSY, "this node is not a member yet; try again");
-        }
-        if !self.view.supports(Feature::WATCHDOG_SURVEY) {
-            let reason = "a node runs an earlier release, which cannot arm or report a watchdog on request: \
-                upgrade all nodes first";
-            return self.fail(client, exit::PROTOCOL, reason);
         }
         if self.surveys.0.len() >= SURVEYS_MAX {
             let reason = "too many tools are waiting for other nodes; try again in a moment";

@@ -207,10 +207,6 @@ fn a_survey_tests_only_watchdogs_that_are_not_armed() {
     assert!(matches!(all[0].1, State::Armed { within_ms: 12_100, .. }), "{all:?}");
     assert_eq!(all[1].1, State::Unusable("2 has none".to_owned()));
     assert_eq!(all[2], ("n3".to_owned(), State::Unknown));
-
-    cluster.version = membership_base::Feature::WATCHDOG_SURVEY.since - 1;
-    cluster.view(&[1, 2]);
-    assert!(matches!(survey(&mut cluster, None), Response::Failed { code: exit::PROTOCOL, .. }));
 }
 
 #[test]

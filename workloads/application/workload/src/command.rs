@@ -11,7 +11,6 @@ use crm_procedures::kinds::Stored;
 use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use crm_procedures::update::image::{self, Image};
-use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
 /// The figure with the command's exit status.
@@ -107,10 +106,6 @@ impl Kind for Command {
 
     fn rights(&self, _: &Doc) -> Result<Vec<Request>, Failure> {
         Err(Cause::Refused.because("only full write access permits a command in a container"))
-    }
-
-    fn feature(&self) -> Option<Feature> {
-        Some(Feature::CONTAINER_COMMANDS)
     }
 
     fn is_new(&self) -> bool {

@@ -7,22 +7,20 @@ const ALL: [(u32, u64); 3] = [(1, 1), (2, 2), (3, 3)];
 const WATCHDOG: Option<Duration> = Some(Duration::from_secs(11));
 
 /// Three nodes with a grace period of 3 s, and an extension of 4 s.
-fn extended(local: u32, version: u8) -> Test {
+fn extended(local: u32) -> Test {
     let mut test = Test::with_grace_period(local, Duration::from_secs(3));
     test.seen = (1..=3).map(|n| Seen { node: NodeId(n), down: false }).collect();
-    test.version = version;
     test.view(&ALL);
     test.handle(Input::GraceExtension(Duration::from_secs(4)));
     test
 }
 
 /// How long the majority waits for node 3, and how long that node keeps its resources, in milliseconds.
-fn waits_ms(version: u8, prepare: fn(&mut Test)) -> [u128; 2] {
+fn waits_ms(prepare: fn(&mut Test)) -> [u128; 2] {
     [(1, &ALL[..2]), (3, &ALL[2..])].map(|(local, members)| {
-        let mut test = extended(local, version);
+        let mut test = extended(local);
         prepare(&mut test);
         test.quorate = members.len() > 1;
-        test.version = 14;
         test.view(members);
 
         let (_, until) = test.controller.cluster.awaited(NOW).unwrap();
@@ -32,7 +30,7 @@ fn waits_ms(version: u8, prepare: fn(&mut Test)) -> [u128; 2] {
 
 #[test]
 fn both_sides_of_a_split_wait_as_long_as_corosync() {
-    assert_eq!(waits_ms(14, |_| {}), [7000, 7000]);
+    assert_eq!(waits_ms(|_| {}), [7000, 7000]);
 }
 
 #[test]
@@ -40,8 +38,8 @@ fn stops_keep_their_head_start_without_fencing() {
     let disable = |test: &mut Test| {
         test.handle(Input::Options(Options { fences: false, ..Options::default() }));
     };
-    assert_eq!(waits_ms(14, disable), [3000, 1500]);
-    assert_eq!(waits_ms(14, |test| drop(test.handle(Input::Unprotected(true)))), [3000, 1500]);
+    assert_eq!(waits_ms(disable), [3000, 1500]);
+    assert_eq!(waits_ms(|test| drop(test.handle(Input::Unprotected(true)))), [3000, 1500]);
 }
 
 #[test]
@@ -53,17 +51,12 @@ fn a_node_with_a_watchdog_stops_its_resources_before_it_is_reset() {
         let announcement = Announcement { node: NodeId(3), view: test.view, within: WATCHDOG };
         test.hear(3, Message::Watchdogs(vec![announcement]));
     };
-    assert_eq!(waits_ms(14, arm), [3000, 3000]);
-}
-
-#[test]
-fn a_split_from_an_earlier_release_has_the_same_timing_on_both_sides() {
-    assert_eq!(waits_ms(13, |_| {}), [3000, 3000]);
+    assert_eq!(waits_ms(arm), [3000, 3000]);
 }
 
 #[test]
 fn a_node_that_is_off_is_not_awaited() {
-    let mut test = extended(1, 14);
+    let mut test = extended(1);
     test.view(&ALL[..2]);
     test.handle(Input::PoweredOff { target: "n3".into() });
     assert_eq!(test.controller.cluster.awaited(NOW), None);

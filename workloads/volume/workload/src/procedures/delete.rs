@@ -6,7 +6,6 @@ use crm_procedures::claims::Claims;
 use crm_procedures::kinds::Stored;
 use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
-use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::create::staging_id;
@@ -95,10 +94,6 @@ impl Kind for Delete {
 
     fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
         Ok(super::rights(cib, &self.resources(cib)))
-    }
-
-    fn feature(&self) -> Option<Feature> {
-        Some(Feature::VOLUMES)
     }
 
     fn is_new(&self) -> bool {

@@ -16,7 +16,6 @@ use crm_procedures::observation::Observation;
 use crm_procedures::pause::Pause;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use crm_procedures::task::Task;
-use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{Jobs, STEP_S, copies, ensure_managed, find, is_primary, unavailable};
@@ -397,10 +396,6 @@ impl Kind for Replace {
 
     fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
         Ok(super::rights(cib, &resources::tops(cib, &self.jobs.volume)))
-    }
-
-    fn feature(&self) -> Option<Feature> {
-        Some(Feature::VOLUMES)
     }
 
     fn is_new(&self) -> bool {

@@ -9,7 +9,6 @@ use crm_procedures::kinds::Stored;
 use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use crm_procedures::task::Task;
-use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{Jobs, STEP_S, copies, find};
@@ -143,10 +142,6 @@ impl Kind for Resize {
 
     fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
         Ok(super::rights(cib, &resources::tops(cib, &self.jobs.volume)))
-    }
-
-    fn feature(&self) -> Option<Feature> {
-        Some(Feature::VOLUMES)
     }
 
     fn is_new(&self) -> bool {
