@@ -40,6 +40,7 @@ use crate::remote_nodes::RemoteNodes;
 use crate::ring::{Ring, RingEvent};
 use crate::runtime::{self, Signalled, Signals};
 use crate::self_fence::fail_fast::CrashMarker;
+use crate::self_fence::feed_thread::FeedThread;
 use crate::self_fence::sbd::{self, Disks};
 use crate::self_fence::watchdog::Watchdog;
 use crate::self_fence::watchdog_search::WatchdogSearch;
@@ -111,6 +112,8 @@ struct Daemon {
     planning: Durations,
     heartbeat: Heartbeat,
     watchdog: Option<Watchdog>,
+    /// Set at an exit that leaves resources running.
+    pending_reset: Option<FeedThread>,
     watchdog_search: WatchdogSearch,
     /// See [`crm_node::SelfFencing::confirmation_lag`].
     confirmation_lag: Duration,
@@ -191,6 +194,9 @@ impl Daemon {
                 }
                 self.incidents.finish(status == 0);
                 self.finish_files().await;
+                if let Some(thread) = self.pending_reset {
+                    thread.await_reset();
+                }
                 return Ok(status);
             }
         }

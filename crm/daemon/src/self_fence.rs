@@ -2,7 +2,7 @@
 //! disk.
 
 pub(crate) mod fail_fast;
-mod feed_thread;
+pub(crate) mod feed_thread;
 pub(crate) mod host;
 pub(crate) mod sbd;
 pub(crate) mod sbd_watch;

@@ -1,6 +1,7 @@
 #!/bin/sh
 # The first process of a guest that is a node of a cluster. It has the files of the host that it runs on. `host` and
 # `address` are on the kernel's command line, and so is the PATH; with `watchdog=yes` it can be reset by one.
+# With `silent=1`, that watchdog expires without effect.
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 for place in /run /etc/default /etc/systemd/system /var/lib/pacemaker /var/lib/corosync /var/log; do
@@ -11,7 +12,7 @@ ip link set lo up
 ip address add "$address/24" dev eth0
 ip link set eth0 up
 if [ "$watchdog" = yes ]; then
-    insmod "$(find /usr/lib/uml/modules -name softdog.ko)" nowayout=0
+    insmod "$(find /usr/lib/uml/modules -name softdog.ko)" nowayout=0 "soft_noboot=${silent-0}"
     mkdir /etc/systemd/system/corosync.service.requires
     ln -s /lib/systemd/system/sbd.service /etc/systemd/system/corosync.service.requires/
     cat >/etc/default/sbd <<END

@@ -16,6 +16,8 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// The kernel message of a watchdog reset. A restart of the guest is not sufficient evidence, because it also
 /// follows a kernel crash.
 const RESET: &str = "softdog: Initiating system reboot";
+/// The same for a reset by the daemon.
+const SOFTWARE_RESET: &str = "sysrq: Resetting";
 
 /// The way in which a node is lost.
 #[derive(Clone, Copy, Debug)]
@@ -39,19 +41,30 @@ pub struct Recovery {
 pub struct Watchdogs {
     guests: Guests,
     watch: ArpWatch,
+    /// The kernel message of the expected kind of reset.
+    reset: &'static str,
 }
 
 impl Watchdogs {
     /// Starts the cluster with this `fencing-watchdog-timeout`.
     pub fn start(name: &str, timeout: &str) -> anyhow::Result<Watchdogs> {
-        let guests = Guests::start(name, 3, "watchdog=yes")?;
+        Watchdogs::configure(Guests::start(name, 3, "watchdog=yes")?, timeout, RESET)
+    }
+
+    /// The same with watchdogs that accept every command, and never fire.
+    pub fn start_silent(name: &str, timeout: &str) -> anyhow::Result<Watchdogs> {
+        let guests = Guests::start(name, 3, "watchdog=yes silent=1")?;
+        Watchdogs::configure(guests, timeout, SOFTWARE_RESET)
+    }
+
+    fn configure(guests: Guests, timeout: &str, reset: &'static str) -> anyhow::Result<Watchdogs> {
         let watch = guests.cluster.watch(VIP);
         let configure = format!(
             "systole property set no-quorum-policy=freeze fencing-watchdog-timeout={timeout} && \
              systole resource create vip ocf:systole:vip ip={VIP} arp_count=1 op monitor interval=5s"
         );
         guests.ask("node1", &configure)?;
-        Ok(Watchdogs { guests, watch })
+        Ok(Watchdogs { guests, watch, reset })
     }
 
     /// Fails the node with the address, waits for the failover, and brings the lost node back.
@@ -95,6 +108,6 @@ impl Watchdogs {
     /// The number of watchdog resets of a node.
     fn resets(&self, node: &str) -> anyhow::Result<usize> {
         let console = fs::read(self.guests.cluster.directory(node)?.join("console.log"))?;
-        Ok(String::from_utf8_lossy(&console).matches(RESET).count())
+        Ok(String::from_utf8_lossy(&console).matches(self.reset).count())
     }
 }

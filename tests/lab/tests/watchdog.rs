@@ -51,6 +51,13 @@ fn a_lost_node_is_reset_before_its_address_answers_elsewhere() {
     }
 }
 
+#[test]
+fn a_lost_node_resets_itself_if_its_watchdog_does_not_fire() {
+    let nodes = Watchdogs::start_silent("silent-watchdogs", "5s").unwrap();
+    let recovery = nodes.lose(Loss::Network).unwrap();
+    assert!(recovery.dead_for.is_some(), "{recovery:?}");
+}
+
 const QUICK_START: &str = include_str!("../../../manual/src/quick-start.md");
 const LOAD_SOFTDOG: &str = "insmod $(find /usr/lib/uml/modules -name softdog.ko) nowayout=0";
 
@@ -90,7 +97,7 @@ fn the_quick_start_survives_a_pulled_power_cord() {
     let said = must(&guests, "node1", "systole readiness");
     assert!(said.contains(warning) && said.contains("systole stonith watchdog enable"), "{said}");
 
-    let said = must(&guests, "node1", "! systole stonith watchdog enable; systole property list");
+    let said = must(&guests, "node1", "! systole stonith watchdog enable && systole property list");
     assert!(said.contains("node3: ") && said.contains("softdog"), "{said}");
     assert!(!said.contains("fencing-watchdog"), "{said}");
 

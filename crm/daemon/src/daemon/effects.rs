@@ -343,7 +343,10 @@ impl Driver for Daemon {
     }
 
     fn end(&mut self, exit: Exit) {
-        watchdog::leave(self.watchdog.take(), &exit);
+        if let Some(thread) = watchdog::leave(self.watchdog.take(), &exit) {
+            self.pending_reset = Some(thread);
+        }
+
         let status = match exit {
             Exit::Left | Exit::Forced => 0,
             Exit::CannotWrite => EXIT_DISK,

@@ -182,6 +182,7 @@ impl Daemon {
             planning: Durations::default(),
             heartbeat,
             watchdog: watchdog.map(Watchdog::Unused),
+            pending_reset: None,
             watchdog_search: WatchdogSearch::default(),
             confirmation_lag: self_fencing.confirmation_lag,
             disks,

@@ -16,7 +16,7 @@ use anyhow::{Context, bail};
 use crm_api::watchdog::Device as Description;
 use crm_node::{Exit, Feeder};
 use crm_settings::environment::Environment;
-use fence_agents_sbd::Timeouts;
+use fence_agents_sbd::{Fence, Timeouts};
 use membership_base::timers;
 use membership_transport::SilenceLimit;
 use nix::errno::Errno;
@@ -134,9 +134,23 @@ pub(crate) fn disarm_inherited(environment: &Environment) {
 }
 
 /// Called on exit. If resources may still be running, they will soon run elsewhere too, so the watchdog stays
-/// armed to reset the host.
-pub(crate) fn leave(watchdog: Option<Watchdog>, exit: &Exit) {
-    watchdog.into_iter().filter(|_| !exit.needs_restart()).for_each(Watchdog::disarm);
+/// armed to reset the host. The daemon must then wait for the returned thread, in case the watchdog does not fire.
+pub(crate) fn leave(watchdog: Option<Watchdog>, exit: &Exit) -> Option<FeedThread> {
+    let Some(Watchdog::Armed(mut armed)) = watchdog else { return None };
+    if !exit.needs_restart() {
+        armed.disarm();
+    }
+    armed.thread
+}
+
+/// Does the work of a watchdog that has expired without effect. The peers are about to start this host's
+/// resources, so nothing is synced first.
+fn reset_in_place_of(name: &str) {
+    error!(
+        "{name} has expired without restarting this host: restarting it now; use another watchdog"
+    );
+    let error = host::self_fence(Fence::Reset, || {});
+    error!("cannot restart this host ({error}): power it off, or its resources will run twice");
 }
 
 fn is_loaded(crash_kernel: &Path) -> bool {
@@ -433,7 +447,9 @@ impl Armed {
 
         let thread = self.device.try_clone().and_then(|device| {
             let mut own = Armed { device, name: self.name.clone(), thread: None, ..*self };
-            FeedThread::start(clock.clone(), feeder, move |timeout| own.renew(timeout))
+            let name = self.name.clone();
+            let renew = move |timeout| own.renew(timeout);
+            FeedThread::start(clock.clone(), feeder, renew, move || reset_in_place_of(&name))
         });
         match thread {
             Ok(thread) => self.thread = Some(thread),

@@ -7,6 +7,7 @@
 //! Invariants:
 //! - a feed with some timeout leaves twice that timeout until the promised time, because closing the device
 //!   feeds it once more;
+//! - if the device has expired without effect, the daemon resets the host before the promised time;
 //! - a promise is withdrawn, and all members of a quorate view have that message, before the watchdog is
 //!   disarmed or the time is extended.
 
@@ -19,6 +20,9 @@ use membership_base::{Instant, timers};
 const RETRY: Duration = Duration::from_secs(5);
 /// A normal change of the membership is over within this time, and causes no warning.
 const WARNING_MIN: Duration = Duration::from_secs(2);
+/// How late a watchdog may fire before the daemon resets the host itself. Together with a round of the feeder,
+/// this fits into the spare timeout of the first invariant, which is at least a second.
+const EXPIRY_TOLERANCE: Duration = Duration::from_millis(500);
 
 /// The driver's next step with the watchdog.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +87,11 @@ impl Feeder {
             }
         }
         None
+    }
+
+    /// Whether the device should have reset the host by now. Some accept every command, and never fire.
+    pub fn is_overdue(&self, now: Instant) -> bool {
+        now >= self.expires_at + EXPIRY_TOLERANCE
     }
 }
 
@@ -320,6 +329,22 @@ mod tests {
                 assert!(expiry > grace_period + timers::CONFIRMATION_AGE, "{case}: {expiry:?}");
                 assert!(timers::with_drift(latest) <= lease.promise().unwrap(), "{case}");
             }
+        }
+    }
+
+    #[test]
+    fn a_silent_watchdog_is_overdue_after_its_expiry_and_before_the_promised_time() {
+        for (timeout_s, short) in [(3, None), (5, None), (5, Some(2)), (32, Some(4))] {
+            let device = device(timeout_s, short);
+            let reset_by = Instant(0) + armed(GRACE, device.clone()).reset_within().unwrap();
+            let mut feeder = Feeder::new(Instant(0), &device);
+
+            let mut now = Instant(0);
+            while feeder.feed(now, reset_by).is_some() || !feeder.is_overdue(now) {
+                now = now + timers::FEED_INTERVAL;
+            }
+
+            assert!(feeder.expires_at < now && now < reset_by, "{device:?}: {now:?}");
         }
     }
 

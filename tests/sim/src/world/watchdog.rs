@@ -56,9 +56,23 @@ impl Host {
         }
     }
 
+    /// When the host is reset, by its clock. The device of every third host is silent for as long as a daemon can
+    /// reset the host in its place.
+    fn reset_at(&self, now: Instant) -> Option<Instant> {
+        let Countdown { expires_at, feeder, .. } = self.watchdog?;
+        let is_silent =
+            self.id.0.is_multiple_of(3) && self.daemon.is_some() && now >= self.paused_until;
+        match feeder {
+            Some((feeder, _)) if is_silent && !feeder.is_overdue(self.local(now)) => None,
+            _ => Some(expires_at),
+        }
+    }
+
     /// The kernel feeds a watchdog whose device is closed without disarming it.
     pub(super) fn close_watchdog(&mut self, now: Instant) {
-        if let Some(Countdown { timeout, .. }) = self.watchdog {
+        if let Some(Countdown { timeout, expires_at, .. }) = self.watchdog
+            && self.local(now) < expires_at
+        {
             self.feed(now, timeout);
         }
     }
@@ -110,7 +124,7 @@ impl World {
     pub(super) fn watchdog_round(&mut self, id: NodeId) {
         let now = self.now;
         let host = &self.hosts[&id];
-        if host.watchdog.is_some_and(|countdown| host.local(now) >= countdown.expires_at) {
+        if host.reset_at(now).is_some_and(|at| host.local(now) >= at) {
             self.trace(|| format!("the watchdog of {id} expires"));
             self.tell(|w| format!("the watchdog of {} restarts it", w.names[&id]));
             self.cut_power(id);
@@ -122,7 +136,7 @@ impl World {
         self.host(id).run_feeder(now);
 
         let host = &self.hosts[&id];
-        let expiry = host.watchdog.map(|countdown| host.global(countdown.expires_at));
+        let expiry = host.reset_at(now).map(|at| host.global(at).max(now));
         let next = now + FEED_INTERVAL;
         self.schedule(expiry.map_or(next, |expiry| expiry.min(next)), What::Watchdog(id));
     }
