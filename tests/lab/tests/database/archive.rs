@@ -93,12 +93,41 @@ fn the_new_primary_gives_a_library_the_wal_of_a_lost_node() {
 fn a_hanging_command_neither_blocks_a_switchover_nor_leaves_a_gap() {
     let settings = format!("'archive_command=cp %p {ARCHIVE}/%f || sleep 9999'");
     let (db, old, pending) = with_backlog("db-hanging", &settings);
+    let command = db.must_sh(&old, "pgrep -fx 'sleep 9999'");
     db.must_sh(&old, "systole database switchover pg");
-    let search = format!("grep -r 'archive command was terminated' {}/log", Database::HOME);
-    db.until("the command is ended", || db.run(&old, &search).is_ok());
+    db.until("the command is ended", || db.run(&old, &format!("kill -0 {command}")).is_err());
 
     db.wait_redundant();
     repair(&db, &old, &pending);
+}
+
+/// The command has the form in PostgreSQL's manual, which never replaces a partial file.
+#[test]
+fn a_planned_stop_leaves_only_whole_files_in_a_slow_archive() {
+    let db = start("db-slow-archive", 2, "");
+    on_all(&db, &format!("install -d -o postgres {ARCHIVE}"));
+    let copy = "for i in $(seq 0 15); do dd if=%p bs=1M skip=$i count=1 status=none; sleep 1; done";
+    let command = format!("test ! -f {ARCHIVE}/%f && {copy} >{ARCHIVE}/%f");
+    db.must("node1", "database set pg archive_mode=on archive_command=true");
+    db.must_sh("node1", &format!("systole database set pg 'archive_command={command}'"));
+    let old = db.wait_redundant();
+
+    let mut pending = Vec::new();
+    for _ in 0..3 {
+        db.wait_for_writes();
+        pending.push(db.must_sql(&old, "select pg_walfile_name(pg_switch_wal())"));
+    }
+
+    // The server's archiver is at work during the first stop, and the agent during the second.
+    let partial_files =
+        || db.must_sh(&old, &format!("find {ARCHIVE} -type f ! -name '*.*' -size -16M"));
+    for _ in 0..2 {
+        db.until("a file is being archived", || !partial_files().is_empty());
+        db.must_sh(&old, &format!("systole node standby {old} --force --wait=100"));
+        assert_eq!(partial_files(), "", "{}", db.logs());
+        db.must(&old, &format!("node unstandby {old}"));
+    }
+    repair(&db, &old, &pending[..2]);
 }
 
 /// A promotion that failed has archived its history file, of which the target keeps a placeholder.

@@ -14,6 +14,13 @@ impl Sample {
         Sample::parse(&fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default())
     }
 
+    /// [`Sample::of`] covers only the main thread, which may just wait for the others.
+    pub(super) fn of_threads(pid: i32) -> Vec<(i32, Sample)> {
+        let entries = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+        let threads = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        threads.map(|thread| (thread, Sample::of(thread))).collect()
+    }
+
     fn parse(status: &str) -> Sample {
         let mut sample = Sample::default();
         for (name, value) in status.lines().filter_map(|line| line.split_once(':')) {
@@ -52,6 +59,16 @@ pub(super) fn transfers(pid: i32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_working_thread_is_seen_while_the_main_thread_waits() {
+        let worker = std::thread::spawn(|| {
+            let own = nix::unistd::gettid().as_raw();
+            let threads = Sample::of_threads(std::process::id().cast_signed());
+            threads.iter().any(|(thread, sample)| *thread == own && sample.is_runnable())
+        });
+        assert!(worker.join().unwrap());
+    }
 
     #[test]
     fn a_slow_process_differs_from_a_hung_one() {

@@ -23,7 +23,7 @@ use crate::journal::Journal;
 use crate::observe::QUERY_TIME;
 use crate::sql::Connection;
 use crate::{processes, untrusted};
-pub(crate) use command::{expand, interrupt_server};
+pub(crate) use command::{ServerArchiver, expand};
 use spool::Spool;
 pub(crate) use spool::{forget_copied_marks, keep_out_of_archive, save_pending};
 
@@ -56,7 +56,7 @@ pub(super) struct Archive {
     /// When the last step was, and the server's role then.
     stepped: Option<(Duration, Option<Role>)>,
     worker: Option<JoinHandle<Result<(), String>>>,
-    /// A repair may be waiting for the worker.
+    /// A repair or a stop may be waiting for the worker.
     hurries: Arc<AtomicBool>,
 }
 
@@ -64,6 +64,12 @@ impl Archive {
     /// See [`Decision::keeps_log`].
     pub(super) fn keeps_wal(&self) -> bool {
         self.decision.keeps_log
+    }
+
+    /// For a stop of the instance: returns whether the task in progress, if any, has ended.
+    pub(super) fn wind_down(&self) -> bool {
+        self.hurries.store(true, Ordering::Relaxed);
+        self.worker.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
     /// Advances the work, and adds its state and problems to the report.
@@ -131,9 +137,6 @@ impl Archive {
         self.decision = self.archiver.step(&view);
         self.stepped = Some((now, role));
 
-        if self.decision.interrupts_server {
-            interrupt_server(&instance.place.data);
-        }
         if let Some(task) = self.decision.task.take() {
             self.begin(
                 instance,

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use database_replication::shutdown::{self, Activity, Shutdown};
+use database_replication::shutdown::{self, Activity, Shutdown, Step};
 use database_replication::{Policy, Position, Reports, Role};
 use nix::sys::signal::{SigSet, Signal};
 
 use super::activity::{Sample, transfers};
+use super::archive::ServerArchiver;
 use super::config::Config;
 use super::directory::{Control, Directory, STANDBY_SIGNAL, write_file};
 use super::installation::{Installation, output};
@@ -61,6 +62,7 @@ struct Stopping {
     since: Instant,
     observed_at: Instant,
     transfers: Vec<String>,
+    archiver: ServerArchiver,
     shutdown: Shutdown,
     /// The shutdown checkpoint, once a primary has written it while WAL senders remain.
     checkpoint: Option<Position>,
@@ -161,6 +163,7 @@ impl Postmaster {
             since: Instant::now(),
             observed_at: Instant::now(),
             transfers: Vec::new(),
+            archiver: ServerArchiver::default(),
             shutdown: Shutdown::with_successors(successors),
             checkpoint: None,
         });
@@ -198,9 +201,14 @@ impl Postmaster {
         let is_urgent = others.awaits_stop
             || (activity == Activity::Archiving
                 && shutdown::is_awaited(others.own, &(others.reports)()));
-        if stopping.shutdown.is_overdue(stopping.since.elapsed(), activity, is_urgent) {
-            crate::archive::interrupt_server(&self.data);
-            self.kill();
+        let transfer = stopping.archiver.observe(&self.data, activity == Activity::Archiving);
+        match stopping.shutdown.step(stopping.since.elapsed(), activity, transfer, is_urgent) {
+            Step::Wait => {}
+            Step::EndArchiving => stopping.archiver.end_after_file(),
+            Step::Kill => {
+                stopping.archiver.kill();
+                self.kill();
+            }
         }
     }
 }

@@ -258,7 +258,7 @@ impl Supervisor {
 
     fn run(&mut self, inbox: &Receiver<Event>) {
         let mut pause = Duration::ZERO;
-        while !(self.is_stopping && self.postmaster.is_none()) {
+        while !(self.is_stopping && self.postmaster.is_none() && self.archive.wind_down()) {
             let first = self.await_event(inbox, pause);
             first.into_iter().chain(inbox.try_iter().take(64)).for_each(|event| self.handle(event));
             self.monitor.lock().step_begins(self.now());

@@ -37,9 +37,7 @@ const PROBLEM_AFTER: Duration = Duration::from_secs(5);
 const STALLED_AFTER: Duration = Duration::from_secs(20);
 /// The same for a placeholder, whose failures are examined first. That takes a takeover and three attempts.
 const PLACEHOLDER_STALLED_AFTER: Duration = Duration::from_secs(60);
-/// How long one file may delay a shutdown.
-const SHUTDOWN_DELAY_MAX: Duration = Duration::from_secs(10);
-/// The first timeout of the command. It grows with each failure, in case the archive is only slow.
+/// How long the command may make no progress. This grows with each failure, in case the archive is only slow.
 const COMMAND_TIME: Duration = Duration::from_secs(30);
 const COMMAND_TIME_MAX: Duration = Duration::from_secs(600);
 /// The most consecutive timeline numbers that are filled in. The ledger could not remember many more.
@@ -145,8 +143,6 @@ pub struct Decision {
     pub keeps_log: bool,
     /// The offset from which the other members must retain the log, in case this one is lost.
     pub needs: Option<u64>,
-    /// Kill the server's own command, which blocks its shutdown.
-    pub interrupts_server: bool,
     /// Complete the current segment, so that the server shows whether the archive accepts files.
     pub switches_segment: bool,
 }
@@ -239,11 +235,9 @@ impl Archiver {
             if self.running.is_none() {
                 self.turn_since = None;
             }
-            let is_stopping = matches!(view.server, Server::Stopping(_));
             return Decision {
                 keeps_log: !view.files.ready.is_empty(),
                 needs: view.first_ready_offset(),
-                interrupts_server: is_stopping && stalled >= SHUTDOWN_DELAY_MAX,
                 ..Decision::default()
             };
         };

@@ -1,4 +1,8 @@
-//! Decides how long a server that was asked to shut down waits for its standbys, and when it is killed.
+//! Decides how long a server that was asked to shut down waits for its standbys and its archiver, and when it is
+//! killed.
+//!
+//! An archive command that is killed can leave part of a file in the archive, and many commands then refuse to
+//! replace it. So the archiver is stopped between two files, and is killed only if it hangs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,13 +10,18 @@ use std::time::Duration;
 use crate::stopwatch::Stopwatch;
 use crate::{Members, Position, Reports, State};
 
-/// How long a shutdown may take, even if it makes progress.
+/// How long a shutdown may take, even if it makes progress. The archiver may then finish its file.
 pub const TIME_MAX: Duration = Duration::from_secs(60);
 const IDLE_TIME: Duration = Duration::from_secs(8);
-/// How long the archiver may go on alone. What it leaves pending is archived later.
+/// How long the archiver may begin further files once it is alone. What it leaves pending is archived later.
 const ARCHIVE_TIME: Duration = Duration::from_secs(15);
 /// The same while a promotion or commits wait for this instance.
 const URGENT_ARCHIVE_TIME: Duration = Duration::from_secs(3);
+/// An archive command hangs if none of its processes has run for this long. That outlasts several retransmissions
+/// to a remote archive.
+pub const TRANSFER_STALL_TIME: Duration = Duration::from_secs(30);
+/// The limit for one file, because a command that retries without end also seems to advance.
+pub const TRANSFER_TIME_MAX: Duration = Duration::from_secs(600);
 /// How long the other standbys may still receive log, once a successor has all of it. Those that keep up need less.
 const SENDING_TIME: Duration = Duration::from_millis(500);
 
@@ -56,8 +65,29 @@ pub enum Activity {
     Archiving,
 }
 
+/// What the archiver has done with its current file since the last observation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transfer {
+    /// It has no file.
+    None,
+    Advancing,
+    Waiting,
+}
+
+/// What to do with a server that is shutting down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    Wait,
+    /// Tell the archiver to begin no further file.
+    EndArchiving,
+    Kill,
+}
+
 #[derive(Default)]
 pub struct Shutdown {
+    /// The time of [`Step::EndArchiving`].
+    overdue_at: Option<Duration>,
+    stalled: Stopwatch,
     idle: Stopwatch,
     archiving: Stopwatch,
     handed_over: Stopwatch,
@@ -105,8 +135,30 @@ impl Shutdown {
         self.handed_over.elapsed >= SENDING_TIME
     }
 
-    /// Takes an observation at `elapsed` after the request, and returns whether to kill the server.
-    pub fn is_overdue(&mut self, elapsed: Duration, activity: Activity, is_urgent: bool) -> bool {
+    /// Takes an observation at `elapsed` after the request.
+    pub fn step(
+        &mut self,
+        elapsed: Duration,
+        activity: Activity,
+        transfer: Transfer,
+        is_urgent: bool,
+    ) -> Step {
+        self.stalled.observe(elapsed, transfer == Transfer::Waiting);
+
+        if let Some(overdue_at) = self.overdue_at {
+            let hangs = self.stalled.elapsed >= TRANSFER_STALL_TIME
+                || elapsed >= overdue_at + TRANSFER_TIME_MAX;
+            return if transfer == Transfer::None || hangs { Step::Kill } else { Step::Wait };
+        }
+
+        if self.is_overdue(elapsed, activity, is_urgent) {
+            self.overdue_at = Some(elapsed);
+            return Step::EndArchiving;
+        }
+        Step::Wait
+    }
+
+    fn is_overdue(&mut self, elapsed: Duration, activity: Activity, is_urgent: bool) -> bool {
         self.idle.observe(elapsed, activity == Activity::Idle);
         self.archiving.observe(elapsed, activity == Activity::Archiving);
 
@@ -121,11 +173,37 @@ impl Shutdown {
 mod tests {
     use super::*;
 
-    fn killed_at_s(pattern: &[Activity], is_urgent: bool) -> Option<usize> {
+    fn overdue_at_s(pattern: &[Activity], is_urgent: bool) -> Option<usize> {
         let mut shutdown = Shutdown::default();
         (0..100).zip(pattern.iter().cycle()).position(|(second, activity)| {
             shutdown.is_overdue(Duration::from_secs(second), *activity, is_urgent)
         })
+    }
+
+    /// When an urgent shutdown ends the archiving, and when it kills the server, in seconds.
+    fn steps_at_s(activity: Activity, transfer_at: fn(u64) -> Transfer) -> [usize; 2] {
+        let mut shutdown = Shutdown::default();
+        let step = |at| shutdown.step(Duration::from_secs(at), activity, transfer_at(at), true);
+        let steps: Vec<Step> = (0..1000).map(step).collect();
+        [Step::EndArchiving, Step::Kill]
+            .map(|wanted| steps.iter().position(|step| *step == wanted).unwrap())
+    }
+
+    #[test]
+    fn an_archiver_that_advances_finishes_its_file() {
+        let slow = |second| match second {
+            200.. => Transfer::None,
+            _ if second % 20 == 0 => Transfer::Advancing,
+            _ => Transfer::Waiting,
+        };
+        assert_eq!(steps_at_s(Activity::Archiving, slow), [3, 200]);
+        assert_eq!(steps_at_s(Activity::Idle, slow), [8, 200]);
+    }
+
+    #[test]
+    fn an_archiver_that_hangs_or_never_ends_is_killed() {
+        assert_eq!(steps_at_s(Activity::Archiving, |_| Transfer::Waiting), [3, 30]);
+        assert_eq!(steps_at_s(Activity::Archiving, |_| Transfer::Advancing), [3, 603]);
     }
 
     #[test]
@@ -169,11 +247,11 @@ mod tests {
     #[test]
     fn only_a_shutdown_that_makes_progress_gets_the_full_time() {
         assert_eq!(
-            killed_at_s(&[Activity::Idle, Activity::Idle, Activity::Working], true),
+            overdue_at_s(&[Activity::Idle, Activity::Idle, Activity::Working], true),
             Some(60)
         );
-        assert_eq!(killed_at_s(&[Activity::Idle], false), Some(8));
-        assert_eq!(killed_at_s(&[Activity::Archiving], false), Some(15));
-        assert_eq!(killed_at_s(&[Activity::Archiving], true), Some(3));
+        assert_eq!(overdue_at_s(&[Activity::Idle], false), Some(8));
+        assert_eq!(overdue_at_s(&[Activity::Archiving], false), Some(15));
+        assert_eq!(overdue_at_s(&[Activity::Archiving], true), Some(3));
     }
 }
