@@ -23,6 +23,7 @@ pub fn keep(live: &Doc, wanted: &mut Doc) -> Vec<String> {
             versions.entry(item.key).or_default()[side].push(item);
         }
     }
+
     let mut left_alone = Vec::new();
     for (key, [present, instead]) in &versions {
         let is_same = present.len() == instead.len()
@@ -33,6 +34,21 @@ pub fn keep(live: &Doc, wanted: &mut Doc) -> Vec<String> {
         instead.iter().for_each(|item| remove(wanted, item.element.id(), live));
         present.iter().for_each(|item| insert(wanted, item.element));
         left_alone.push(describe(key, present.first(), instead.first()));
+    }
+
+    left_alone.extend(keep_volumes(live, wanted));
+    left_alone
+}
+
+/// The part of [`keep`] that also applies if the operator resets the agents' state.
+pub fn keep_volumes(live: &Doc, wanted: &mut Doc) -> Vec<String> {
+    let mut left_alone = Vec::new();
+    for (name, disks) in volume_workload::placement::keep(live, wanted) {
+        let [one, other] = disks.map(|disk| format!("{} on {}", disk.device, disk.node));
+        left_alone.push(format!(
+            "volume {name} keeps its size and its disks, {one} and {other}, even with --reset-agent-state (use \
+             'systole volume replace' or 'systole volume resize')"
+        ));
     }
     left_alone
 }

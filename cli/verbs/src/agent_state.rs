@@ -16,6 +16,10 @@ impl AgentState {
     /// Reverts changes to agent state in `after`, unless a reset was requested. Returns one line per reverted
     /// change.
     pub(crate) fn keep(&self, before: &Doc, after: &mut Doc) -> Vec<String> {
-        if self.reset_agent_state { Vec::new() } else { agent_state::keep(before, after) }
+        if self.reset_agent_state {
+            agent_state::keep_volumes(before, after)
+        } else {
+            agent_state::keep(before, after)
+        }
     }
 }

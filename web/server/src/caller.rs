@@ -129,9 +129,11 @@ impl Writer {
             let (mut left_alone, mut compared) = (Vec::new(), None);
             let mut changed = transaction.apply(cluster, &mut |cluster, cib| {
                 let mut after = plan(cluster, cib)?;
-                if !resets_agent_state {
-                    left_alone = agent_state::keep(cib, &mut after);
-                }
+                left_alone = if resets_agent_state {
+                    agent_state::keep_volumes(cib, &mut after)
+                } else {
+                    agent_state::keep(cib, &mut after)
+                };
                 let operation = difference(cib, &after);
                 compared.get_or_insert_with(|| (cib.clone(), after));
                 Ok(operation)

@@ -16,6 +16,7 @@ pub mod copies;
 pub mod definition;
 pub mod drbd_config;
 pub mod job;
+pub mod placement;
 pub mod procedures;
 pub mod report;
 pub mod resources;

@@ -193,8 +193,9 @@ pub fn clones(name: &str) -> [String; 2] {
     [disk_id(name), drbd_id(name)].map(|id| clone_id(&id))
 }
 
-fn node_list(resource: &str, volume: &Definition) -> Doc {
-    only_on(&format!("{resource}-nodes"), resource, &volume.nodes(), None)
+/// The constraint that keeps one of a volume's resources on the nodes with a copy.
+pub(crate) fn node_list(resource: &str, nodes: [&str; 2]) -> Doc {
+    only_on(&format!("{resource}-nodes"), resource, &nodes, None)
 }
 
 /// Adds everything below the file system.
@@ -218,8 +219,8 @@ pub(crate) fn add_device(volume: &Definition) -> Operation {
     edit::all([
         cloned(&disks, &disk, &[]),
         cloned(&drbd, &device, &meta),
-        add("constraints", &node_list(&disks, volume)),
-        add("constraints", &node_list(&drbd, volume)),
+        add("constraints", &node_list(&disks, volume.nodes())),
+        add("constraints", &node_list(&drbd, volume.nodes())),
         add_user(&disks, &drbd),
     ])
 }
@@ -257,7 +258,7 @@ pub(crate) fn add_mount(
     ];
     edit::all([
         add("resources", &mount),
-        add("constraints", &node_list(id, volume)),
+        add("constraints", &node_list(id, volume.nodes())),
         constraint("rsc_colocation", &colocation),
         constraint("rsc_order", &order),
     ])
@@ -331,7 +332,7 @@ pub(crate) fn redefine(cib: &Doc, volume: &Definition) -> Operation {
 
     for resource in clones(name).iter().chain([name]).filter(|id| edit::resource(cib, id).is_some())
     {
-        operations.push(edit::modify("constraints", &node_list(resource, volume), true));
+        operations.push(edit::modify("constraints", &node_list(resource, volume.nodes()), true));
     }
     edit::all(operations)
 }
