@@ -18,7 +18,7 @@ use std::process::{Command, Stdio};
 use random::Random;
 
 const SYSTOLE: &str = env!("CARGO_BIN_EXE_systole");
-/// Where `cargo xtask test --full` unpacks Debian's packages.
+/// Where `cargo xtask setup --full` unpacks Debian's packages.
 const UNPACKED: &str = "/var/cache/systole-tests";
 
 /// The cluster's initial CIB for each script.
@@ -70,7 +70,7 @@ impl Workspace {
     fn new() -> Workspace {
         assert!(
             Path::new(UNPACKED).join("crmsh").is_dir(),
-            "'cargo xtask test --full' unpacks the tools"
+            "'cargo xtask setup --full' unpacks the tools"
         );
         let workspace = Workspace { directory: tempfile::tempdir().unwrap() };
         let root = workspace.directory.path().display().to_string();

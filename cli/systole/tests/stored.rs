@@ -24,6 +24,8 @@ use crm_procedures::record;
 use resource_agents_agents::container_spec::{Network, Payload, Volume};
 use serde_json::Value;
 use tempfile::TempDir;
+use volume_workload::definition::Definition as ReplicatedVolume;
+use volume_workload::drbd_config;
 
 /// The value that `record.sh` stores.
 const SECRET: &str = "correct horse";
@@ -515,5 +517,44 @@ fn the_provenance_of_a_cib_with_a_loss_opens_whole() {
 
         let written = provenance(&cib.root().to_xml(Style::Pretty));
         assert!(contains(&written, &expected), "{written}");
+    }
+}
+
+#[test]
+fn a_volume_opens_whole_and_gives_drbd_the_same_configuration() {
+    for recorded in recordings("volume") {
+        let backup = admin_ops::backup::Backup::parse(&read(recorded.join("site.backup"))).unwrap();
+        let volume = ReplicatedVolume::of(&Doc::parse(&backup.cib).unwrap(), "data").unwrap();
+
+        let secrets = &backup.private.as_ref().unwrap().secrets;
+        let secret = secrets.iter().find(|secret| secret.place.resource() == "data-disk").unwrap();
+        let text = drbd_config::text(&volume, secret.value.as_ref().unwrap().expose(), false);
+        assert_eq!(text.unwrap(), read(recorded.join("drbd.res")));
+    }
+}
+
+#[test]
+fn no_verb_puts_a_replaced_disk_back_under_a_volume() {
+    let recorded = fixtures().join("0.3.0/volume");
+    let directory = tempfile::tempdir().unwrap();
+    let live = directory.path().join("cib.xml");
+    let volume = || ReplicatedVolume::of(&Doc::parse(&read(&live)).unwrap(), "data").unwrap();
+
+    let old = directory.path().join("old.xml");
+    let before = Doc::parse(&read(recorded.join("before.xml"))).unwrap();
+    let section = before.root().child("configuration").unwrap().to_xml(Style::Pretty);
+    fs::write(&old, section.replace("/srv/data", "/srv/other")).unwrap();
+
+    for verb in ["apply --yes", "apply --yes --reset-agent-state", "cib replace"] {
+        fs::copy(recorded.join("cib.xml"), &live).unwrap();
+        let present = volume();
+
+        let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
+        command.env("CIB_file", &live).args(verb.split(' ')).arg("--force").arg(&old);
+        let said = format!("{:?}", command.output().unwrap());
+
+        assert!(said.contains("volume data keeps its size and its disks"), "{verb}: {said}");
+        assert!(read(&live).contains("/srv/other"), "{verb}: {said}");
+        assert_eq!(volume(), present, "{verb}");
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn check_packages() -> anyhow::Result<()> {
         let directory = Path::new(UNPACKED).join(package);
         ensure!(
             directory.is_dir(),
-            "{} is missing: 'cargo xtask test --full' unpacks it",
+            "{} is missing: 'cargo xtask setup --full' unpacks it",
             directory.display()
         );
     }
@@ -63,7 +63,11 @@ fn sbd() -> PathBuf {
 /// Makes the nodes run `sbd` without disks. The hosts have no watchdog device, which does not change how long the
 /// other nodes wait; `sbd` still resets a host that loses quorum.
 pub(crate) fn with_diskless_sbd(lab: LabBuilder) -> anyhow::Result<LabBuilder> {
-    ensure!(sbd().exists(), "{} is missing: 'cargo xtask test --full' unpacks it", sbd().display());
+    ensure!(
+        sbd().exists(),
+        "{} is missing: 'cargo xtask setup --full' unpacks it",
+        sbd().display()
+    );
     Ok(lab
         .env("SBD_WATCHDOG_DEV", "/dev/null")
         .env("SBD_WATCHDOG_TIMEOUT", "5")

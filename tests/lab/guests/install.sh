@@ -17,7 +17,6 @@ for package in "$@"; do
         [ ! -d "$package/$place" ] || cp -a "$package/$place" usr
     done
 done
-ln -s /usr/lib/uml/modules/* usr/lib/modules
 
 [ -e usr/sbin/systole ] || ln -s "$program" usr/sbin/systole
 for name in $("$program" --tool-names); do

@@ -8,9 +8,14 @@ for place in /run /etc/default /etc/systemd/system /var/lib/pacemaker /var/lib/c
     mount -t tmpfs new "$place"
 done
 hostname "$host"
+# The fast kernel has vector devices, which truncate segments that are larger than the MTU.
+for n in 0 1; do
+    [ ! -e /sys/class/net/vec$n ] || ip link set vec$n name eth$n gso_max_segs 1
+done
 ip link set lo up
 ip address add "$address/24" dev eth0
-ip link set eth0 up
+# If this fails, host.sh starts the guest again.
+ip link set eth0 up || exec sleep infinity
 if [ "$watchdog" = yes ]; then
     insmod "$(find /usr/lib/uml/modules -name softdog.ko)" nowayout=0 "soft_noboot=${silent-0}"
     mkdir /etc/systemd/system/corosync.service.requires

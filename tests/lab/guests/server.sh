@@ -30,6 +30,7 @@ change_root() {
     ln -s fd/2 dev/stderr
     pivot_root . run/old
     umount --lazy /run/old
+    ln -sf /usr/lib/uml/modules/* /usr/lib/modules
     # As under systemd.
     mount --make-rshared /
 }

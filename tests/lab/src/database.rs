@@ -151,7 +151,9 @@ impl Database {
             if began.elapsed() > 2 * TIME_LIMIT {
                 return false;
             }
-            std::thread::sleep(Duration::from_millis(200));
+            // Back off, because each look starts several programs.
+            let pause = Duration::from_millis(200) + began.elapsed() / 10;
+            std::thread::sleep(pause.min(Duration::from_secs(1)));
         }
         true
     }

@@ -13,7 +13,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use serde_json::Value;
 
-use crate::{BMC_PASSWORD, BMC_USER, CLIENT, Cluster, Guests, Lab, LabBuilder, UNPACKED, systole};
+use crate::{
+    BMC_PASSWORD, BMC_USER, CLIENT, Cluster, Guests, Kernel, Lab, LabBuilder, UNPACKED, systole,
+};
 
 const DIRECTORY: &str = "/var/lib/lab";
 /// The port on which a guest runs scripts.
@@ -67,7 +69,7 @@ impl Servers {
     /// A lab for `count` nodes. Its timers outlast the stalls of a guest on a busy machine.
     pub fn lab(name: &str, count: usize) -> LabBuilder {
         let totem = "    token: 10000\n    heartbeat_interval: 500\n    heartbeat_suspect: 3000\n    heartbeat_suspect_max: 3000\n    heartbeat_confirm: 2000\n";
-        Lab::cluster_with(name, count, totem)
+        Lab::cluster_with(name, count, totem).guest_kernel(Kernel::Fast)
     }
 
     /// Starts the nodes as a cluster with a fence device for each.

@@ -11,42 +11,32 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 
-use crate::{Cluster, Lab, LabBuilder};
+use crate::{Cluster, LabBuilder, UNPACKED};
 
 /// The directory for the exchanged files.
 const DIRECTORY: &str = "/var/lib/lab";
 const GUEST: &str = include_str!("../guests/node.sh");
 
-/// A host's boot script. It hands the host's address to the guest, whose `eth1` is on the BMC network.
-const BOOT: &str = r#"set -e
-mac=$(ip -brief link show eth0 | awk '{ print $3 }')
-address=$(ip -brief -4 address show eth0 | awk '{ print $3 }')
-ip address flush dev eth0
-ip link set eth0 address 02:78:00:00:00:01
-for n in 0 1; do
-    ip link add both$n up type bridge
-    ip tuntap add guest$n mode tap
-    for link in eth$n guest$n; do ip link set $link master both$n up; done
-done
-chmod +x /var/lib/lab/init
-# Each system call switches between two processes, which is several times faster on one processor.
-cpu=$(/usr/bin/python3 -c "import os; cpus = sorted(os.sched_getaffinity(0)); print(cpus[0x${mac##*:} % len(cpus)])")
-crashes() { grep -ac 'in SIGSEGV handler' /proc/$$/fd/1 || true; }
-while :; do
-    seen=$(crashes)
-    taskset -c $cpu unshare -p -f -m --mount-proc --kill-child \
-        linux.uml mem=256M root=/dev/root rootfstype=hostfs rootflags=/ \
-        rw con=null con0=fd:0,fd:1 quiet "eth0=tuntap,guest0,$mac" eth1=tuntap,guest1 \
-        init=/var/lib/lab/init "host=$(hostname)" \
-        "address=${address%/*}" "PATH=$PATH" "HA_SBIN_DIR=$HA_SBIN_DIR" $GUEST_ARGUMENTS </dev/null &
-    guest=$!
-    # The kernel sometimes crashes while it restarts, and hangs. A watchdog would not let it.
-    (while [ "$(crashes)" = "$seen" ]; do sleep 1; done; sleep 1; kill -KILL $guest) &
-    wait $guest || true
-    kill $! || true
-    [ "$(crashes)" != "$seen" ] || break
-done
-"#;
+const BOOT: &str = include_str!("../guests/host.sh");
+
+/// The kernel of a guest.
+#[derive(Clone, Copy)]
+pub enum Kernel {
+    /// Debian unstable's, if `cargo xtask setup` could install it. It starts programs twice as fast, but lacks the
+    /// legacy iptables that containers need.
+    Fast,
+    Debian12,
+}
+
+impl LabBuilder {
+    /// Selects the kernel for [`Guests`]. Without this call, they get Debian 12's.
+    pub fn guest_kernel(self, kernel: Kernel) -> LabBuilder {
+        match kernel {
+            Kernel::Fast => self.env("FAST_KERNEL", format!("{UNPACKED}/guest-kernel")),
+            Kernel::Debian12 => self.env("FAST_KERNEL", ""),
+        }
+    }
+}
 
 /// A cluster of guests.
 pub struct Guests {
@@ -58,14 +48,14 @@ pub struct Guests {
 impl Guests {
     /// Starts the guests with these kernel command line arguments. `NAME=VALUE` sets an environment variable
     /// for their programs.
-    pub fn start(name: &str, count: usize, arguments: &str) -> anyhow::Result<Guests> {
-        let guests = Guests::build(Lab::cluster(name, count), "", arguments)?;
+    pub fn start(lab: LabBuilder, arguments: &str) -> anyhow::Result<Guests> {
+        let guests = Guests::build(lab, "", arguments)?;
         guests.cluster.power_on_nodes()?;
         guests.wait_complete();
         Ok(guests)
     }
 
-    /// Like `start`, but uses the given lab and leaves its hosts off. Each guest sources `prepare` before it
+    /// Like `start`, but leaves the hosts off. Each guest sources `prepare` before it
     /// starts its daemon.
     pub fn build(lab: LabBuilder, prepare: &str, arguments: &str) -> anyhow::Result<Guests> {
         let lab = lab

@@ -48,7 +48,7 @@ pub use database::Database;
 pub use delay::DelayedCable;
 pub use guest::{Guest, ONE_NODE};
 pub use guest_servers::{ServerOptions, Servers};
-pub use guests::Guests;
+pub use guests::{Guests, Kernel};
 pub use libraries::{calls_program, client_libraries, group_program, guarded_program};
 pub use manual::{commands, section, without_packages};
 pub use operate::{Answers, Cluster, Fencing, HttpWatch, TIME_LIMIT};

@@ -64,7 +64,7 @@ fn unpacked(package: &str, directory: &str) -> anyhow::Result<PathBuf> {
     let path = Path::new(UNPACKED).join(package).join(directory);
     ensure!(
         path.is_dir(),
-        "{} is missing: 'cargo xtask test --full' unpacks {package} there",
+        "{} is missing: 'cargo xtask setup --full' unpacks {package} there",
         path.display()
     );
     Ok(path)

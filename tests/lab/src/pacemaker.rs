@@ -51,7 +51,7 @@ impl LabBuilder {
             let directory = Path::new(UNPACKED).join(package);
             ensure!(
                 directory.is_dir(),
-                "{} is missing: 'cargo xtask test --full' unpacks {package} there",
+                "{} is missing: 'cargo xtask setup --full' unpacks {package} there",
                 directory.display()
             );
         }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
 
-use crate::{ArpWatch, Guests};
+use crate::{ArpWatch, Guests, Kernel, Lab};
 
 /// The address that the cluster keeps available.
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
@@ -48,12 +48,13 @@ pub struct Watchdogs {
 impl Watchdogs {
     /// Starts the cluster with this `fencing-watchdog-timeout`.
     pub fn start(name: &str, timeout: &str) -> anyhow::Result<Watchdogs> {
-        Watchdogs::configure(Guests::start(name, 3, "watchdog=yes")?, timeout, RESET)
+        Watchdogs::configure(Guests::start(Lab::cluster(name, 3), "watchdog=yes")?, timeout, RESET)
     }
 
     /// The same with watchdogs that accept every command, and never fire.
     pub fn start_silent(name: &str, timeout: &str) -> anyhow::Result<Watchdogs> {
-        let guests = Guests::start(name, 3, "watchdog=yes silent=1")?;
+        let lab = Lab::cluster(name, 3).guest_kernel(Kernel::Fast);
+        let guests = Guests::start(lab, "watchdog=yes silent=1")?;
         Watchdogs::configure(guests, timeout, SOFTWARE_RESET)
     }
 

@@ -112,6 +112,7 @@ impl Test {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn denied_elements_appear_in_no_output() {
     let cluster = Cluster::start("acl", 2);
     cluster.make_fence_devices();
@@ -199,6 +200,7 @@ fn denied_elements_appear_in_no_output() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn impersonation_uses_the_users_permissions() {
     let cluster = Cluster::start("behalf", 1);
     for command in [
@@ -255,6 +257,7 @@ fn impersonation_uses_the_users_permissions() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn members_of_the_group_operate_the_cluster_as_far_as_rules_allow() {
     let cluster = Cluster::start("group", 2);
     cluster.make_fence_devices();
@@ -295,6 +298,7 @@ const OPERATOR: &str = r#"<acls><acl_role id="operator">
 <acl_target id="ann"><role id="operator"/></acl_target></acls>"#;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_status_shows_a_users_own_procedure() {
     let test = Test::with_rules(Cluster::start("own-procedure", 2), OPERATOR);
     let cluster = &test.cluster;
@@ -328,6 +332,7 @@ for n in $(seq 30); do
 done"#;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn expensive_searches_are_refused_and_do_not_delay_other_users() {
     let test = Test::with_rules(Cluster::start("costly", 2), READER);
     let cluster = &test.cluster;

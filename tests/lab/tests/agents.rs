@@ -158,6 +158,7 @@ fn failed(cluster: &Cluster) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn debians_agents_work() {
     let began = Instant::now();
     let directory = tempfile::tempdir().unwrap();

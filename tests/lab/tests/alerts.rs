@@ -85,6 +85,7 @@ fn told(cluster: &Cluster, node: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_alert_agent_can_receive_only_events_that_need_an_operator() {
     let cluster = Cluster::start("urgent", 1);
     install(&cluster, "node1");
@@ -111,6 +112,7 @@ fn an_alert_agent_can_receive_only_events_that_need_an_operator() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn each_node_reports_its_events_to_the_agents() {
     let cluster = Cluster::start("alerts", 3);
     cluster.nodes().iter().for_each(|node| install(&cluster, node));

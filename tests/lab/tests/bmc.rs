@@ -67,6 +67,7 @@ fn fence_fails_then_works(
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_bmc_that_does_not_work_blocks_recovery_with_a_reason() {
     let cluster = Cluster::start("bmc", 3);
     cluster.make_fence_devices();
@@ -126,6 +127,7 @@ fn a_bmc_that_does_not_work_blocks_recovery_with_a_reason() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn recovery_does_not_wait_for_a_bmc_that_cannot_power_on() {
     let cluster = Cluster::start("stays-off", 3);
     let (watch, owner) = cluster.make_fenced_vip(VIP);
@@ -155,6 +157,7 @@ fn embedded_cluster(name: &str) -> (Cluster, ArpWatch, String) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_address_moves_only_after_the_power_has_dropped_if_off_is_read_early() {
     let (cluster, watch, owner) = embedded_cluster("early-off");
     let behavior = BmcBehavior {
@@ -173,6 +176,7 @@ fn the_address_moves_only_after_the_power_has_dropped_if_off_is_read_early() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_clusters_own_checks_leave_the_last_session_to_the_fence() {
     let (cluster, watch, owner) = embedded_cluster("last-session");
     // A leaked session outlasts the test.
@@ -187,6 +191,7 @@ fn the_clusters_own_checks_leave_the_last_session_to_the_fence() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_host_in_an_unusual_power_state_is_powered_off() {
     let cluster = Cluster::start_lab(Cluster::lab("state", 3).bmc(Bmc::Embedded).build().unwrap());
     cluster.start_redfish_reading(443, "Reset").unwrap();
@@ -209,6 +214,7 @@ fn a_host_in_an_unusual_power_state_is_powered_off() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_fence_survives_a_restart_of_the_bmc_that_leaves_a_false_reading() {
     let (cluster, watch, owner) = embedded_cluster("bmc-restart");
     let slow = BmcBehavior {

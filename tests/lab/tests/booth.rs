@@ -36,6 +36,7 @@ fn lab() -> Lab {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_site_that_is_cut_off_or_loses_power_loses_the_ticket_to_the_other_one() {
     let cluster = Cluster::of(lab());
     cluster.power_on_all().unwrap();

@@ -34,6 +34,7 @@ fn play(faults: &str, directory: &str) -> Report {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn changes_are_accepted_while_a_node_is_paused_and_it_rejoins() {
     let report = play(PAUSES, "pauses");
     println!("{report:?}");
@@ -41,17 +42,20 @@ fn changes_are_accepted_while_a_node_is_paused_and_it_rejoins() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_invariants_hold_during_a_short_list_of_faults() {
     let report = play(FAULTS, "chaos");
     assert!(report.fences > 0 && report.acknowledged > 0, "{report:?}");
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_invariants_hold_if_daemons_are_killed_during_actions() {
     play(include_str!("../../chaos/replays/orphans"), "orphans");
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn exactly_one_node_survives_a_two_node_partition() {
     let keep = Path::new(env!("CARGO_TARGET_TMPDIR")).join("splits");
     let mut violations = Vec::new();

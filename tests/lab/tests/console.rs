@@ -313,6 +313,7 @@ fn work_with_keys(browser: &Browser<'_>) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     let cluster = start();
     cluster.make_fence_devices();

@@ -66,6 +66,7 @@ fn start_with(directory: &Path, services: &str, make_image: &str) -> Cluster {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_container_is_failed_over_with_its_address() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
@@ -154,6 +155,7 @@ const HALF_REMOVED: &str = "podman create --name web web:1
     podman container inspect web 2>&1 | grep 'container not known'";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_container_starts_where_a_power_cut_has_interrupted_its_removal() {
     let directory = tempfile::tempdir().unwrap();
     let groups = ControlGroups::default();
@@ -180,6 +182,7 @@ const COMPOSE: &str = "services:
     restart: always";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_replicas_of_a_bundle_run_on_different_nodes_and_move_with_their_addresses() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
@@ -229,6 +232,7 @@ const INHABITED: &str = r#"<bundle id="site">
 </bundle>"#;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_resource_inside_of_a_bundle_is_recovered_with_or_without_its_container() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
@@ -391,6 +395,7 @@ const WRITE: &str = "n=0; while sleep 0.01; do n=$((n+1))\n\
     [ \"$said\" != 'OK 1 ' ] || echo key$n >>/run/written; done";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn acknowledged_writes_of_a_bundled_database_survive_a_power_cut() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
@@ -419,6 +424,7 @@ fn acknowledged_writes_of_a_bundled_database_survive_a_power_cut() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_bundle_runs_in_docker_and_survives_the_exit_of_its_daemon() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
@@ -489,6 +495,7 @@ const EQUIPPED: &str = r#"<bundle id="box">
 </bundle>"#;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_image_uses_its_own_remote_daemon() {
     let directory = tempfile::tempdir().unwrap();
     // Removed after the hosts have exited.
@@ -520,6 +527,7 @@ fn an_image_uses_its_own_remote_daemon() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_bundle_has_health_checks_and_secrets() {
     let directory = tempfile::tempdir().unwrap();
     let groups = ControlGroups::default();
@@ -562,6 +570,7 @@ fn a_bundle_has_health_checks_and_secrets() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_imported_service_waits_until_its_dependency_is_healthy() {
     const IMPORT: &str = "cd /run; cat >compose.yaml <<END
 name: shop

@@ -141,6 +141,7 @@ fn assert_no_failures(db: &Database, node: &str) {
 
 /// The old primary has a row that no standby has received.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_lost_primary_is_replaced_and_rewound() {
     let db = start("db-failover", 3, "");
     let old = db.wait_redundant();
@@ -169,6 +170,7 @@ fn a_lost_primary_is_replaced_and_rewound() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn creation_changes_nothing_if_a_node_is_not_ready() {
     let db = Database::without_database(Database::lab("db-checks", 3)).unwrap();
     db.must("node1", "stonith delete fence-node3");
@@ -200,6 +202,7 @@ fn creation_changes_nothing_if_a_node_is_not_ready() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_two_node_primary_continues_alone_and_failover_is_then_refused() {
     let db = start("db-two", 2, "");
     let primary = db.wait_redundant();

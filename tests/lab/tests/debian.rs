@@ -9,6 +9,7 @@ use tests_lab::Daemons;
 
 /// With `RECORD=1`, the differences from Pacemaker 2.1 are stored instead.
 #[test]
+#[ignore = "needs root and packages"]
 fn pacemaker_3_calls_agents_as_recorded() {
     let release = std::fs::read_to_string("/etc/debian_version").unwrap();
     assert!(release.starts_with("13"), "run this test under 'cargo xtask debian-13'");

@@ -268,11 +268,13 @@ fn is_tried(user: u32) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn root_can_try_it() {
     is_tried(0);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_ordinary_user_can_try_it() {
     is_tried(NOBODY);
 }

@@ -24,6 +24,7 @@ const PENDING: i32 = 10;
 const NO_PREVIEW: i32 = 64;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn no_dry_run_writes_anything() {
     let lab = Cluster::lab("dry-runs", 2).persistent("/etc/systole").tool("podman", "/bin/false");
     let cluster = Cluster::start_lab(lab.build().unwrap());

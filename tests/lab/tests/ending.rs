@@ -27,6 +27,7 @@ exit 0
 const BOOT: [&str; 3] = ["sh", "-c", "systole daemon; echo $? >/run/ended; exec sleep 1000"];
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_that_learns_of_its_own_fence_stops_its_resources_and_leaves() {
     // The hosts have their own /tmp.
     let agent = Path::new(env!("CARGO_TARGET_TMPDIR")).join("fence_yes");

@@ -38,6 +38,7 @@ fn expect(cluster: &Cluster, words: &str, parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn missing_program_is_reported_until_it_is_installed() {
     let cluster = Cluster::start("stranded", 3);
     let agent = "printf '#!/bin/sh\\necho \"$CRM_alert_kind $CRM_alert_rc $CRM_alert_desc\" >>/run/told\\n' \
@@ -97,6 +98,7 @@ esac
 "#;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn agents_interfaces_and_images_are_checked() {
     let directory = tempfile::tempdir().unwrap();
     let lab = Cluster::lab("requirements", 2).podman(directory.path()).unwrap();
@@ -134,6 +136,7 @@ fn agents_interfaces_and_images_are_checked() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn missing_and_masked_units_are_reported() {
     let lab = Lab::cluster("units", 3).bmc(Bmc::IpmiSim).systemd();
     let cluster = Cluster::start_lab(lab.build().unwrap());

@@ -69,6 +69,7 @@ fn fail_count(cluster: &Cluster, seen_from: &str, node: &str, resource: &str) ->
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn resources_that_fail_are_restarted_moved_or_their_node_is_fenced() {
     let cluster = Cluster::start("failures", 3);
     cluster.make_fence_devices();
@@ -157,6 +158,7 @@ fn resources_that_fail_are_restarted_moved_or_their_node_is_fenced() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn daemons_and_power_that_fail() {
     let cluster = Cluster::start("power", 3);
     cluster.make_fence_devices();

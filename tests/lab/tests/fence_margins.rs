@@ -22,6 +22,7 @@ fn slow_down(cluster: &Cluster, node: &str, seconds: u64) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_bmc_that_reads_off_for_its_running_host_confirms_no_fence() {
     let (cluster, watch, owner) = start("false-off", 3);
     let other = cluster.another(&[&owner]);
@@ -38,6 +39,7 @@ fn a_bmc_that_reads_off_for_its_running_host_confirms_no_fence() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn of_two_nodes_with_a_slow_bmc_and_an_agent_delay_one_survives() {
     let (cluster, watch, _) = start("slow-pair", 2);
     cluster.must("node1", "stonith update fence-node2 delay=5");
@@ -54,6 +56,7 @@ fn of_two_nodes_with_a_slow_bmc_and_an_agent_delay_one_survives() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_audit_reports_a_margin_below_what_a_drill_has_measured() {
     let (cluster, _, _) = start("margin", 2);
     slow_down(&cluster, "node2", 6);

@@ -41,6 +41,7 @@ fn fabric_log(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn nodes_unfence_themselves_before_anything_starts_there() {
     let cluster = Cluster::start("unfencing", 3);
     let install = format!(
@@ -92,6 +93,7 @@ fn nodes_unfence_themselves_before_anything_starts_there() {
 
 /// Debian's `fence_dummy` cannot list nodes, so the fencer queries their status instead.
 #[test]
+#[ignore = "needs root and packages"]
 fn an_agent_that_cannot_list_nodes_fences_and_crm_mon_shows_it() {
     let agents = format!("{UNPACKED}/fence-agents/usr");
     let lab = Cluster::lab("dummy", 3)
@@ -122,6 +124,7 @@ fn an_agent_that_cannot_list_nodes_fences_and_crm_mon_shows_it() {
 
 /// A crashed kernel only runs Debian's `fence_kdump_send`.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_that_writes_a_crash_dump_is_recovered_and_keeps_its_power() {
     let cluster = Cluster::start("dump", 3);
     cluster.make_fence_devices();

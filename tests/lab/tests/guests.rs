@@ -74,6 +74,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_guest_node_is_recovered_with_its_machine() {
     let site = Site::start();
     let cluster = &site.0;

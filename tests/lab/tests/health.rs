@@ -54,6 +54,7 @@ fn sql(cluster: &Cluster, node: &str, statement: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn prometheus_fires_for_a_stopped_service_a_lagging_standby_and_a_failing_archiver() {
     let cluster = start("alerting");
     let on_all = |script: &str| {
@@ -116,6 +117,7 @@ fn preview_switchover(cluster: &Cluster) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_primary_that_refuses_connections_fails_its_check() {
     const PRIMARY: &str = "/primary?resource=pg";
     let cluster = start("refusing");
@@ -161,6 +163,7 @@ fn a_primary_that_refuses_connections_fails_its_check() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_barred_standby_is_neither_promised_nor_chosen() {
     let cluster = start("barred");
     let wait_outlook = |text: &str| cluster.wait_says("node1", "database status pg", text);

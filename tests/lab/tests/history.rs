@@ -22,6 +22,7 @@ fn change(cluster: &Cluster, node: &str, by: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn changes_are_recorded_compared_and_undone() {
     let cluster = Cluster::start("history", 3);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -66,6 +67,7 @@ fn changes_are_recorded_compared_and_undone() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_unconfirmed_change_is_rolled_back() {
     let cluster = Cluster::start("confirming", 2);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -90,6 +92,7 @@ fn an_unconfirmed_change_is_rolled_back() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_transition_is_recorded_with_its_input() {
     let cluster = Cluster::start("transition", 3);
     cluster.must("node1", "property set stonith-enabled=false");

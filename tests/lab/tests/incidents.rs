@@ -98,6 +98,7 @@ fn stop(cluster: &Cluster, node: &str, more: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_causes_of_node_faults_are_named_on_every_node_and_survive_restarts() {
     let cluster = &start("node-incidents");
     assert_eq!(cluster.must("node1", "incident").trim(), "No incidents have been recorded.");
@@ -196,6 +197,7 @@ fn the_causes_of_node_faults_are_named_on_every_node_and_survive_restarts() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_causes_of_resource_faults_are_named_on_every_node() {
     let cluster = &start("resource-incidents");
     let run = |node: &str, script: &str| drop(cluster.sh(node, script).unwrap());

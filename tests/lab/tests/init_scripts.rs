@@ -16,6 +16,7 @@ esac
 "#;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn init_scripts_are_started_watched_and_stopped() {
     let lab = Cluster::lab("init", 2).persistent("/etc/init.d").build().unwrap();
     let cluster = Cluster::start_lab(lab);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tests_lab::Cluster;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_second_daemon_is_refused_without_affecting_the_first() {
     let cluster = Cluster::start("second", 2);
     let again = || {
@@ -18,6 +19,7 @@ fn a_second_daemon_is_refused_without_affecting_the_first() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn other_users_cannot_delay_requests_with_connections_or_long_command_lines() {
     let cluster = Cluster::start("strangers", 2);
     let memory = || {

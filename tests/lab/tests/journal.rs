@@ -11,6 +11,7 @@ const JOURNAL: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=notify\n\
 const AFTER: &str = "[Unit]\nRequires=systemd-journald.service\nAfter=systemd-journald.service\n";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn journal_entries_are_found_by_their_fields() {
     let lab = Lab::cluster("journal", 1)
         .bmc(Bmc::IpmiSim)

@@ -10,6 +10,7 @@ const STEP: Duration = Duration::from_millis(5);
 
 /// Power commands of `ipmitool` to `ipmi_sim` switch the host.
 #[test]
+#[ignore = "needs root and packages"]
 fn ipmitool_switches_hosts_through_ipmi_sim() {
     let lab = Lab::builder("ipmi", 2)
         .bmc(Bmc::IpmiSim)
@@ -64,6 +65,7 @@ fn ipmitool_switches_hosts_through_ipmi_sim() {
 
 /// The native fence agent, in the client's network, fences a host through `ipmi_sim`.
 #[test]
+#[ignore = "needs root and packages"]
 fn the_fence_agent_fences_through_ipmi_sim() {
     let lab = Lab::builder("fence", 1).bmc(Bmc::IpmiSim).build().unwrap();
     lab.power_on_nodes().unwrap();
@@ -91,6 +93,7 @@ fn the_fence_agent_fences_through_ipmi_sim() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_address_that_moves_is_seen_to_move() {
     let lab = Lab::builder("move", 2).build().unwrap();
     lab.power_on_nodes().unwrap();
@@ -108,6 +111,7 @@ fn an_address_that_moves_is_seen_to_move() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn lost_packets_and_one_way_links() {
     let lab = Lab::builder("loss", 2).build().unwrap();
     lab.power_on_nodes().unwrap();
@@ -132,6 +136,7 @@ fn lost_packets_and_one_way_links() {
 
 /// A host's cluster files exist before its first start, and the key is private.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_cluster_host_has_its_files() {
     let lab = Lab::cluster_with("files", 3, "    token: 700\n")
         .command(["sleep", "1000"])
@@ -152,6 +157,7 @@ fn a_cluster_host_has_its_files() {
 
 /// Commands on a host have an empty standard input, so a tool that reads it exits.
 #[test]
+#[ignore = "needs root and packages"]
 fn commands_do_not_wait_for_input() {
     let lab = Lab::builder("input", 1).bmc(Bmc::None).build().unwrap();
     lab.power_on_nodes().unwrap();

@@ -27,6 +27,7 @@ fn holders(cluster: &Cluster, file: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_slow_start_does_not_delay_the_recovery_of_another_resource() {
     let lab = Cluster::lab("lanes", 3).persistent("/etc/init.d").content("/etc/init.d/slow", SLOW);
     let cluster = Cluster::start_lab(lab.build().expect("a lab (root, openipmi)"));
@@ -71,6 +72,7 @@ fn a_slow_start_does_not_delay_the_recovery_of_another_resource() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_reloadable_parameter_is_changed_without_a_restart() {
     let cluster = Cluster::start("reload", 2);
     cluster.must("node1", "property set stonith-enabled=false");

@@ -55,6 +55,7 @@ fn interface(library: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_libraries_have_the_names_functions_and_versions_of_those_of_debian() {
     let directory = tempfile::tempdir().unwrap();
     client_libraries(directory.path()).unwrap();
@@ -79,6 +80,7 @@ fn the_libraries_have_the_names_functions_and_versions_of_those_of_debian() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn group_members_see_the_same_events_during_joins_and_leaves() {
     let (cluster, directory) = start("groups");
     let nodes = cluster.nodes().to_vec();
@@ -155,6 +157,7 @@ fn group_members_see_the_same_events_during_joins_and_leaves() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn debians_tools_work_unmodified() {
     let (cluster, directory) = start("libraries");
     let run = |line: &str| cluster.sh("node1", &format!("/usr/sbin/corosync-{line}")).unwrap();
@@ -231,6 +234,7 @@ fn debians_tools_work_unmodified() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn libsam_restarts_a_program_that_hangs_dies_or_loses_quorum() {
     let (cluster, directory) = start("libsam");
     let program = guarded_program(directory.path()).unwrap();

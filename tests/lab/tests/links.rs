@@ -32,6 +32,7 @@ fn repair(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_loss_of_one_of_two_links_interrupts_nothing_and_is_shown() {
     let second = r"sed -i 's/ring0_addr: 10.77.0.\(.*\)/&\n        ring1_addr: fd77::\1/' $conf";
     let cluster = start("links", second);
@@ -75,6 +76,7 @@ fn the_loss_of_one_of_two_links_interrupts_nothing_and_is_shown() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn eight_links_with_both_kinds_of_addresses_work_and_one_is_enough() {
     let more = r#"
 number=$(hostname | tr -d a-z)
@@ -102,6 +104,7 @@ done"#;
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn packets_of_both_ip_versions_are_marked_and_go_first() {
     let second = r"sed -i 's/ring0_addr: 10.77.0.\(.*\)/&\n        ring1_addr: fd77::\1/' $conf";
     let cluster = start("priority", second);
@@ -123,6 +126,7 @@ fn packets_of_both_ip_versions_are_marked_and_go_first() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_healthy_link_replaces_a_slow_lossy_one() {
     let second =
         r"sed -i 's/ring0_addr: 10.77.0.\(.*\)/&\n        ring1_addr: 10.77.1.10\1/' $conf";

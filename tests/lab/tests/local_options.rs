@@ -19,6 +19,7 @@ fn crash(cluster: &Cluster, node: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn logging_continues_in_a_new_file_after_rotation() {
     let cluster = Cluster::start("rotate", 1);
     let log = "/var/log/pacemaker/pacemaker.log";
@@ -37,6 +38,7 @@ fn logging_continues_in_a_new_file_after_rotation() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_joins_in_standby_and_a_crash_of_its_daemon_restarts_its_host() {
     let lab = Cluster::lab("options", 2)
         .env("PCMK_node_start_state", "standby")
@@ -60,6 +62,7 @@ fn a_node_joins_in_standby_and_a_crash_of_its_daemon_restarts_its_host() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_self_fence_can_leave_the_host_off() {
     let lab = Cluster::lab("panic", 1).env("PCMK_fail_fast", "yes").env("PCMK_panic_action", "off");
     let cluster = Cluster::start_lab(lab.build().unwrap());

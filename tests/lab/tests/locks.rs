@@ -2,7 +2,7 @@
 //! Its daemon is linked against Corosync's libraries, and asks the cluster to fence lost nodes.
 
 use tempfile::TempDir;
-use tests_lab::{Guests, UNPACKED, client_libraries};
+use tests_lab::{Guests, Lab, UNPACKED, client_libraries};
 
 /// The packages with the programs, and their libraries.
 const PACKAGES: [&str; 10] = [
@@ -124,7 +124,7 @@ impl Hosts {
             unpacked("lib/x86_64-linux-gnu"),
             unpacked("sbin"),
         );
-        let guests = Guests::start(name, count, &disks.join(" ")).unwrap();
+        let guests = Guests::start(Lab::cluster(name, count), &disks.join(" ")).unwrap();
         let hosts = Hosts { guests, environment, _directory: directory };
         hosts.on_all(PREPARE);
         hosts.must("node1", CONFIGURE);
@@ -234,6 +234,7 @@ impl Hosts {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn two_hosts_lock_and_write_one_file_system() {
     let hosts = Hosts::start("locks", 2);
     // A separate lockspace, as applications use.
@@ -252,6 +253,7 @@ fn two_hosts_lock_and_write_one_file_system() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn ocfs2_and_shared_volume_groups_use_the_lock_manager_as_well() {
     let hosts = Hosts::start("volumes", 2);
     hosts.on_all(VOLUMES);
@@ -286,6 +288,7 @@ fn ocfs2_and_shared_volume_groups_use_the_lock_manager_as_well() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn three_hosts_write_one_file_through_pauses_partitions_and_losses() {
     let hosts = Hosts::start("writers", 3);
     let (cluster, all) = (&hosts.guests.cluster, hosts.nodes());

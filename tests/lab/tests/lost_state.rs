@@ -37,6 +37,7 @@ fn waiting_cluster(name: &str) -> Cluster {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_wiped_node_and_a_stale_one_wait_for_the_intact_one() {
     let cluster = waiting_cluster("wiped");
     cluster.power_off("node2").unwrap();
@@ -53,6 +54,7 @@ fn a_wiped_node_and_a_stale_one_wait_for_the_intact_one() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn going_on_without_the_intact_node_keeps_its_cib_and_reports_the_loss() {
     let cluster = waiting_cluster("unblocked");
     cluster.must("node2", "quorum unblock");

@@ -1,6 +1,5 @@
 //! The end-to-end tests, one module per subject. They form one binary, because linking one per module takes
-//! minutes. All need root and Debian packages, and fail without them; `cargo xtask test --full` installs the
-//! packages and runs the tests.
+//! minutes. All need root and Debian packages, so `cargo test` ignores them: `cargo xtask end-to-end` runs them.
 
 #![allow(clippy::unwrap_used)]
 

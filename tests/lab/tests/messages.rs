@@ -15,6 +15,7 @@ fn says(cluster: &Cluster, command: &str, answer: &str, parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn commands_report_their_results_and_a_removed_node_is_forgotten() {
     let cluster = Cluster::start("messages", 3);
     cluster.make_fence_devices();

@@ -12,6 +12,7 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
 /// Each mistake in `corosync.conf` is refused at the start with the file, the line and a remedy.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_wrong_corosync_conf_is_named_with_line_and_remedy() {
     let lab = Lab::cluster("conf", 3).command(["sleep", "1000"]).bmc(Bmc::None).build().unwrap();
     lab.power_on("node1").unwrap();
@@ -67,6 +68,7 @@ fn a_wrong_corosync_conf_is_named_with_line_and_remedy() {
 /// Mistakes in the CIB and missing agents are refused or shown, and running resources are not
 /// affected.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_typo_in_the_cib_and_a_missing_agent() {
     let cluster = Cluster::start("typo", 3);
     cluster.make_fence_devices();
@@ -174,6 +176,7 @@ impl Drop for SmallDisk {
 /// A node with a full disk cannot store changes. It leaves cleanly, logs the reason, and cannot rejoin until
 /// there is free space. The other nodes continue without it and update it when it returns.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
     let lab = Cluster::lab("full", 3).build().unwrap();
     let directory = lab.disk("node3", Path::new("/var/lib/pacemaker")).unwrap();
@@ -236,6 +239,7 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
 /// After `cibadmin --erase`, the cluster recreates the entries that it maintains, the configuration can be
 /// restored from the history, and the cluster can be stopped.
 #[test]
+#[ignore = "needs root and packages"]
 fn an_erased_cib_is_restored_as_far_as_possible() {
     let cluster = Cluster::start("erased", 3);
     cluster.make_fence_devices();
@@ -277,6 +281,7 @@ fn an_erased_cib_is_restored_as_far_as_possible() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_move_that_cannot_happen_gets_a_warning() {
     let cluster = Cluster::start("move", 3);
     cluster.must("node1", "property set fencing-enabled=false");

@@ -27,6 +27,7 @@ fn shows_tolerated(cluster: &Cluster) -> bool {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_resource_survives_as_many_monitor_failures_as_it_allows() {
     let cluster = Cluster::start("retries", 1);
     cluster.must("node1", "property set stonith-enabled=false");

@@ -71,6 +71,7 @@ fn watch(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_configuration_is_applied_explained_and_watched() {
     let cluster = Cluster::start("operator", 2);
     put(&cluster, "node1", "/run/site.xml", SITE);
@@ -129,6 +130,7 @@ fn a_configuration_is_applied_explained_and_watched() {
 
 /// The CIB shows no pending work here: only the DC knows that a plan is due.
 #[test]
+#[ignore = "needs root and packages"]
 fn waiting_includes_a_plan_that_is_due() {
     let cluster = Cluster::start("barrier", 2);
     cluster.must("node1", "property set stonith-enabled=false --wait=60");
@@ -144,6 +146,7 @@ fn waiting_includes_a_plan_that_is_due() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn commands_wait_for_what_they_cause() {
     let cluster = Cluster::start("waiting", 2);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -208,6 +211,7 @@ fn instances(cluster: &Cluster, clone: &str) -> (Vec<String>, Vec<String>) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_clone_is_restarted_one_instance_after_the_other() {
     let cluster = Cluster::start("rolling", 3);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -255,6 +259,7 @@ fn standby_waits_for(cluster: &Cluster, node: &str, command: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn planned_changes_leave_enough_running_and_respect_holds() {
     let cluster = Cluster::start("disruption", 3);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -326,6 +331,7 @@ fn planned_changes_leave_enough_running_and_respect_holds() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn of_nodes_that_are_stopped_at_once_only_as_many_leave_as_the_limit_allows() {
     let cluster = Cluster::start("stops", 4);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -348,6 +354,7 @@ fn of_nodes_that_are_stopped_at_once_only_as_many_leave_as_the_limit_allows() {
 
 /// Verbs that need no cluster are checked in `cli/systole/tests/json.rs`.
 #[test]
+#[ignore = "needs root and packages"]
 fn results_of_a_running_cluster_match_the_schema() {
     let cluster = Cluster::start("results", 2);
     cluster.make_fence_devices();

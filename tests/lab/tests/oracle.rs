@@ -32,6 +32,7 @@ pub(crate) fn play_all(
 
 /// With `RECORD=1`, Pacemaker runs the scenarios instead, and its transcripts are stored.
 #[test]
+#[ignore = "needs root and packages"]
 fn agents_see_what_they_see_under_pacemaker() {
     if std::env::var_os("RECORD").is_some() {
         return play_all(Daemons::Pacemaker, |mut file, transcript| {

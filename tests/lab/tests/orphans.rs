@@ -70,6 +70,7 @@ fn assert_killed_first(cluster: &Cluster, host: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn children_of_an_interrupted_action_are_killed_before_the_probe() {
     let cluster = start(lab("orphans"));
     let promoted = "op monitor interval=2s timeout=100s role=Promoted";
@@ -106,6 +107,7 @@ fn children_of_an_interrupted_action_are_killed_before_the_probe() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn children_of_a_fence_agent_are_killed() {
     let cluster = start(lab("orphans-fence").tool("fence_slow", format!("{AGENTS}/slow")));
     hang(
@@ -120,6 +122,7 @@ fn children_of_a_fence_agent_are_killed() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_remote_daemon_kills_the_children_of_an_interrupted_start() {
     let lab = lab("orphans-far").outsider("far").secret("/etc/pacemaker/authkey", "a test key");
     let cluster = start(lab);
@@ -164,6 +167,7 @@ impl Drop for Frozen<'_> {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_child_that_cannot_be_killed_fails_the_probe_and_the_stop() {
     let cluster = start(lab("orphans-hung"));
     cluster.must("node1", "resource op defaults timeout=100s");
@@ -187,6 +191,7 @@ fn a_child_that_cannot_be_killed_fails_the_probe_and_the_stop() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_probe_of_a_restarted_daemon_has_the_configured_timeout() {
     let cluster = start(lab("probe-timeout"));
     cluster.must("node1", CREATE);
@@ -203,6 +208,7 @@ fn the_probe_of_a_restarted_daemon_has_the_configured_timeout() {
 
 /// A probe finds the resource while the runtime directory is full. Only the record tells the next daemon about it.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_resource_found_while_the_runtime_directory_is_full_is_stopped_by_the_next_daemon() {
     let boot = format!(
         "chmod 755 {AGENTS}/slow; mkdir -p /run/systole; mount -t tmpfs -o size=8m,mode=755 small /run/systole

@@ -51,6 +51,7 @@ fn readiness_of_node3(cluster: &Cluster) -> Value {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn setup_proposes_the_address_and_verification_finds_a_device_of_another_node() {
     let cluster = boot_emulated_node();
     let address = cluster.bmc_address("node3").unwrap().to_string();

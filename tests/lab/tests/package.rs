@@ -33,28 +33,35 @@ pub(crate) fn pack(words: &[&str], version: &str, to: &Path) {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
 }
 
+fn debs() -> &'static Path {
+    static MADE: OnceLock<PathBuf> = OnceLock::new();
+    MADE.get_or_init(|| packages_of("deb"))
+}
+
+fn rpms() -> &'static Path {
+    static MADE: OnceLock<PathBuf> = OnceLock::new();
+    MADE.get_or_init(|| packages_of("rpm"))
+}
+
 /// The directory with the packages of versions 1.0 and 1.1. Packaging is slow, so the processes of one
 /// nextest run share them.
-fn packages() -> &'static Path {
-    static MADE: OnceLock<PathBuf> = OnceLock::new();
-    MADE.get_or_init(|| {
-        let to = Path::new(env!("CARGO_TARGET_TMPDIR")).join("packages");
-        let lock = std::fs::File::create(to.with_extension("lock")).unwrap();
-        lock.lock().unwrap();
-        let (run, made_by) = (std::env::var("NEXTEST_RUN_ID").ok(), to.with_extension("run"));
-        if run.is_some() && std::fs::read_to_string(&made_by).ok() == run {
-            return to;
+fn packages_of(format: &str) -> PathBuf {
+    let to = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{format}-packages"));
+    let lock = std::fs::File::create(to.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
+    let (run, made_by) = (std::env::var("NEXTEST_RUN_ID").ok(), to.with_extension("run"));
+    if run.is_some() && std::fs::read_to_string(&made_by).ok() == run {
+        return to;
+    }
+    let _ = std::fs::remove_dir_all(&to);
+    std::thread::scope(|scope| {
+        for version in ["1.0", "1.1"] {
+            let to = &to;
+            scope.spawn(move || pack(&[format], version, to));
         }
-        let _ = std::fs::remove_dir_all(&to);
-        std::thread::scope(|scope| {
-            for version in ["1.0", "1.1"] {
-                let to = &to;
-                scope.spawn(move || pack(&[], version, to));
-            }
-        });
-        std::fs::write(made_by, run.unwrap_or_default()).unwrap();
-        to
-    })
+    });
+    std::fs::write(made_by, run.unwrap_or_default()).unwrap();
+    to
 }
 
 /// Runs a script on this machine, with these arguments. Each of its commands must succeed.
@@ -88,7 +95,7 @@ fn daemon(cluster: &Cluster, node: &str) -> String {
 
 /// Installs the package in place of Corosync's. This keeps dependent packages and starts no service.
 fn install(cluster: &Cluster, node: &str) {
-    let packages = format!("{}/systole_1.0-1_*.deb", packages().display());
+    let packages = format!("{}/systole_1.0-1_*.deb", debs().display());
     let said = cluster.sh(node, &format!("dpkg -i {packages} 2>&1")).unwrap();
     assert!(said.contains("Do not purge these removed packages"), "{said}");
     assert_eq!(states(cluster, node, "corosync systole"), ["config-files", "installed"]);
@@ -101,7 +108,7 @@ fn install(cluster: &Cluster, node: &str) {
 /// The web server starts in the sandbox of its unit. From there it reaches the daemon, and can run agents.
 fn web_server(cluster: &Cluster) {
     let run = |script: &str| cluster.sh("node1", script).unwrap();
-    run(&format!("dpkg -i {}/systole-web_1.0-1_*.deb", packages().display()));
+    run(&format!("dpkg -i {}/systole-web_1.0-1_*.deb", debs().display()));
     run("test -e /usr/share/man/man8/systole-web.8.gz");
     run("dpkg --listfiles systole | grep -x /usr/share/doc/systole/manual/quick-start.md");
     run("systemctl start systole-web || { systemctl status systole-web >&2; exit 1; }");
@@ -117,6 +124,7 @@ fn web_server(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_cluster_is_installed_upgraded_and_removed() {
     let directory = tempfile::tempdir().unwrap();
     let shared = directory.path().display();
@@ -208,7 +216,7 @@ fn a_cluster_is_installed_upgraded_and_removed() {
 
     // An upgrade does not interrupt the address.
     let before = daemon(&cluster, &first);
-    let upgrade = format!("dpkg -i {}/systole_1.1-1_*.deb 2>&1", packages().display());
+    let upgrade = format!("dpkg -i {}/systole_1.1-1_*.deb 2>&1", debs().display());
     let said = cluster.sh(&first, &upgrade).unwrap();
     assert!(said.contains("keeps running release 1.0-1 with its resources"), "{said}");
     assert_eq!(daemon(&cluster, &first), before);
@@ -246,8 +254,9 @@ fn make_debian(package: &str, directory: &Path) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
-    let package = |version: &str| format!("{}/systole_{version}-1_*.deb", packages().display());
+    let package = |version: &str| format!("{}/systole_{version}-1_*.deb", debs().display());
     let directory = tempfile::tempdir().unwrap();
     let system = directory.path().join("debian");
     make_debian(&package("1.0"), &system);
@@ -287,6 +296,7 @@ fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
 
 /// Corosync is Debian's, with its own unit.
 #[test]
+#[ignore = "needs root and packages"]
 fn one_package_replaces_only_pacemaker() {
     let unit = std::fs::read_to_string("/lib/systemd/system/corosync.service").unwrap();
     // Simulated hosts lack the test machine's systemd units.
@@ -294,7 +304,7 @@ fn one_package_replaces_only_pacemaker() {
     let lab = Lab::builder("on-corosync", 1).packages().unit("corosync.service", &unit);
     let cluster = boot(lab.build().expect("a lab (root, systemd, dbus)"));
     let run = |script: &str| cluster.sh("node1", script).unwrap();
-    run(&format!("dpkg -i {}/systole-on-corosync_1.0-1_*.deb", packages().display()));
+    run(&format!("dpkg -i {}/systole-on-corosync_1.0-1_*.deb", debs().display()));
     assert_eq!(states(&cluster, "node1", "corosync systole-on-corosync"), ["installed"; 2]);
     let conf = "totem {\n version: 2\n cluster_name: lab\n crypto_cipher: none\n crypto_hash: none\n}\n\
         nodelist {\n node {\n  name: node1\n  nodeid: 1\n  ring0_addr: 10.77.0.1\n }\n}\n\
@@ -315,6 +325,7 @@ fn one_package_replaces_only_pacemaker() {
 
 /// Needs the package `lintian`, which pulls in sixty others.
 #[test]
+#[ignore = "needs root and packages"]
 fn lintian_finds_no_errors() {
     let mut lintian = Command::new("lintian");
     lintian.args(["--allow-root", "--fail-on", "error", "--display-level", "error"]);
@@ -324,7 +335,7 @@ fn lintian_finds_no_errors() {
     for part in ["control", "data"] {
         lintian.args(["--suppress-tags", &format!("uses-no-compression-for-{part}-tarball")]);
     }
-    let all = packages().read_dir().unwrap().map(|file| file.unwrap().path());
+    let all = debs().read_dir().unwrap().map(|file| file.unwrap().path());
     lintian.args(all.filter(|path| path.to_string_lossy().contains("_1.0-1_")));
     let done = lintian.output().expect("lintian is installed");
     let said = [done.stdout, done.stderr].concat();
@@ -336,6 +347,7 @@ fn lintian_finds_no_errors() {
 /// `pcs` transfers the cluster's certificate with `pk12util`, which derives keys in 600,000 rounds. That
 /// takes 5 s of CPU time per file, so a busy machine needs longer timeouts than usual.
 #[test]
+#[ignore = "needs root and packages"]
 fn pcs_makes_changes_and_destroys_a_cluster_on_all_hosts() {
     const WITNESS: &str = "node3";
     let mut lab = Lab::builder("pcsd", 3).packages().unit("network-online.target", "[Unit]\n");

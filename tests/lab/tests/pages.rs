@@ -6,6 +6,7 @@ use tests_lab::{Cluster, commands};
 const COMPOSE: &str = "name: shop\nservices:\n  web: {image: \"shop:3\"}";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_commands_on_general_pages_work() {
     let cluster = Cluster::start("pages", 2);
     cluster.must("node1", "property set stonith-enabled=false");

@@ -97,6 +97,7 @@ fn start_daemon(cluster: &Cluster, node: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_changed_address_replaces_the_old_one_and_a_deleted_one_is_gone() {
     let began = Instant::now();
     let cluster = Cluster::start("changed", 3);
@@ -129,6 +130,7 @@ fn a_changed_address_replaces_the_old_one_and_a_deleted_one_is_gone() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_address_changed_or_deleted_while_its_daemon_is_dead_does_not_stay() {
     let cluster = Cluster::start("unseen", 3);
     // Without fencing, a node whose daemon is dead counts as stopped. A constraint prevents the
@@ -159,6 +161,7 @@ fn an_address_changed_or_deleted_while_its_daemon_is_dead_does_not_stay() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_address_changed_or_deleted_in_maintenance_mode_does_not_stay_after_it() {
     let began = Instant::now();
     let cluster = Cluster::start("upkeep", 3);
@@ -196,6 +199,7 @@ fn crm_resource(cluster: &Cluster, words: &str) -> (Option<i32>, String) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_tool_refuses_a_parameter_that_the_agent_rejects() {
     let cluster = Cluster::start("refused", 1);
     cluster.must("node1", "property set stonith-enabled=false");

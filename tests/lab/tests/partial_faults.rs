@@ -11,6 +11,7 @@ fn wait_for_problem(cluster: &Cluster, node: &str, text: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_mtu_black_hole_changes_no_membership_and_is_reported() {
     let cluster = Cluster::start("black-hole", 3);
     cluster.wait_says("node1", "membership", "MTU 1500");
@@ -35,6 +36,7 @@ fn an_mtu_black_hole_changes_no_membership_and_is_reported() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_lossy_node_is_kept_out_and_returns_by_itself() {
     let cluster = Cluster::start("lossy-node", 3);
     cluster.must("node2", "property set stonith-enabled=false");
@@ -48,6 +50,7 @@ fn a_lossy_node_is_kept_out_and_returns_by_itself() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_with_another_key_is_named() {
     let cluster = Cluster::start("other-key", 3);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -62,6 +65,7 @@ fn a_node_with_another_key_is_named() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn halves_that_cannot_form_a_majority_name_the_pair_that_lacks_contact() {
     let cluster = Cluster::start("broken-pairs", 4);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -86,6 +90,7 @@ fn with_own_disks(name: &str, count: usize) -> Cluster {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_hung_state_disk_holds_up_neither_changes_nor_a_failover() {
     let cluster = with_own_disks("hung-disk", 3);
     cluster.must("node2", "resource create r ocf:systole:dummy");
@@ -105,6 +110,7 @@ fn a_hung_state_disk_holds_up_neither_changes_nor_a_failover() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn of_two_nodes_the_one_with_a_hung_disk_leaves_and_the_other_says_why() {
     let cluster = with_own_disks("hung-pair", 2);
     let began = Instant::now();
@@ -132,6 +138,7 @@ const STARVED: &str =
     "for _ in 1 2 3 4; do timeout 6 taskset -c 0 sh -c \"while :; do :; done\" & done; wait";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_built_in_agent_may_exceed_its_timeout_only_while_the_host_holds_it_up() {
     let cluster = Cluster::start("overload", 1);
     cluster.sh("node1", SLOW_RUNTIME).unwrap();

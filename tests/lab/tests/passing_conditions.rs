@@ -32,6 +32,7 @@ fn failures(cluster: &Cluster) -> usize {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_address_returns_after_a_network_restart_on_all_nodes() {
     let cluster = start(Lab::cluster("network-restart", 2));
     cluster.must(
@@ -53,6 +54,7 @@ fn an_address_returns_after_a_network_restart_on_all_nodes() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn ipaddr2_is_only_monitored_early_if_it_can_recover() {
     let cluster = start(Lab::cluster("stock-address", 1));
     cluster.must(
@@ -70,6 +72,7 @@ fn ipaddr2_is_only_monitored_early_if_it_can_recover() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_cloned_address_follows_the_carrier() {
     let cluster = start(Lab::cluster("cloned-address", 2));
     cluster.must("node1", &format!("resource create vip ocf:systole:vip ip={VIP} --clone"));
@@ -84,6 +87,7 @@ fn a_cloned_address_follows_the_carrier() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_address_on_a_remote_node_waits_for_its_interface_and_follows_the_carrier() {
     let boot = format!("[ $(hostname) = {FAR} ] || exec systole daemon; exec systole remote");
     let lab = Lab::cluster("remote-address", 1).command(["sh", "-c", &boot]).outsider(FAR);
@@ -111,6 +115,7 @@ fn an_address_on_a_remote_node_waits_for_its_interface_and_follows_the_carrier()
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_container_waits_for_its_engine() {
     const ENGINE: &str = r#"install -m 755 /dev/stdin /run/engine <<'END'
 #!/bin/sh
@@ -135,6 +140,7 @@ END"#;
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn operations_of_a_unit_outlast_restarts_of_systemd_and_dbus() {
     const GATED: &str = "[Service]\nExecStart=/bin/sleep infinity\n\
         ExecStartPre=/bin/sh -c 'echo >>/run/starts; until rm /run/go; do sleep 0.1; done'\n\
@@ -168,6 +174,7 @@ fn operations_of_a_unit_outlast_restarts_of_systemd_and_dbus() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_joins_over_one_link_and_uses_the_others_once_it_can() {
     // No host has the addresses of links 1 and 2, and the names of link 3 do not resolve.
     let boot = r"set -e
@@ -188,6 +195,7 @@ fn a_node_joins_over_one_link_and_uses_the_others_once_it_can() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn systemd_keeps_a_daemon_that_waits_for_disk_space() {
     let lab = Lab::cluster("disk-space", 3).bmc(Bmc::None).systemd().build().unwrap();
     let directory = lab.disk("node3", "/var/lib/pacemaker".as_ref()).unwrap();

@@ -10,6 +10,7 @@ use tests_lab::{Bmc, Cluster, Lab};
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_paused_node_is_reported_as_missing_and_keeps_its_address() {
     // Long enough to inspect the cluster in the meantime, even on a busy machine.
     let lab = Lab::cluster_with("patience", 3, "token: 20000\n").bmc(Bmc::IpmiSim);

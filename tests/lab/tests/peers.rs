@@ -106,6 +106,7 @@ impl Peers {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn crm_works() {
     let peers = Peers::in_lab(Cluster::lab("crm", 3).peers_with_systemd().unwrap());
     peers.says("crm status", "Online: [ node1 node2 node3 ]");
@@ -256,6 +257,23 @@ fn crm_nodes(peers: &Peers) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
+fn pcs_creates_an_address_and_moves_it() {
+    let peers = Peers::start("pcs-address");
+    let cluster = &peers.cluster;
+    let watch = cluster.watch("10.77.0.100".parse().unwrap());
+
+    peers.pcs(&["pcs resource create vip ocf:heartbeat:IPaddr2 ip=10.77.0.100 --wait=60"]);
+    let old = cluster.wait_owner(&watch, None);
+
+    peers.pcs(&[&format!("pcs node standby {old} --wait=60")]);
+    let new = cluster.wait_owner(&watch, Some(&old));
+    peers.says("pcs resource status", &format!("Started {new}"));
+    assert_eq!(cluster.owners(&watch), [old, new]);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
 fn pcs_works() {
     let peers = Peers::start("pcs");
     peers.says("pcs status", "Online: [ node1 node2 node3 ]");
@@ -384,6 +402,7 @@ fn keep_log(cluster: &Cluster, node: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn crm_reads_the_history() {
     let peers = Peers::start("crmhist");
     peers.all(&["crm configure primitive p1 ocf:systole:dummy", "crm resource locate p1"]);
@@ -434,6 +453,7 @@ fn crm_reads_the_history() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn programs_for_monitoring_read_the_tools() {
     let peers = Peers::start("exporter");
     peers.crm(&[

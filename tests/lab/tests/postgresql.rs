@@ -4,6 +4,7 @@
 use tests_lab::Postgresql;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn no_acknowledged_insert_is_lost() {
     let database = Postgresql::start().unwrap();
     let failover = database.cut_power_of_primary().unwrap();

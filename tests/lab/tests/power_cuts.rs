@@ -19,6 +19,7 @@ fn blackout(lab: &Lab) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_lab_keeps_only_what_was_synced() {
     let lab = Lab::builder("lossy", 1)
         .persistent(DISKS[0])
@@ -43,6 +44,7 @@ fn the_lab_keeps_only_what_was_synced() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_acknowledged_key_link_and_secret_survive_a_blackout() {
     let cluster = cluster("durable");
     cluster.must("node1", "resource create db ocf:systole:dummy");
@@ -70,6 +72,7 @@ fn an_acknowledged_key_link_and_secret_survive_a_blackout() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_edit_of_corosync_conf_is_saved_and_reported_until_it_is_deleted() {
     let cluster = cluster("edited");
     let saved = format!("{CONF}.edited-1");

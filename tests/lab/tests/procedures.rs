@@ -30,6 +30,7 @@ fn abandon_restart(cluster: &Cluster) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_restart_outlives_its_client_and_excludes_other_procedures() {
     let cluster = Cluster::start("procedures", 2);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -67,6 +68,7 @@ fn a_restart_outlives_its_client_and_excludes_other_procedures() {
 
 /// "Not configured" keeps a resource off all nodes, so ending the standby is not enough.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_drain_that_loses_a_service_is_undone() {
     let cluster = Cluster::start("lost-in-drain", 2);
     cluster.must("node1", "property set stonith-enabled=false");

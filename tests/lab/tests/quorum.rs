@@ -10,6 +10,7 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
 /// If no partition has quorum, resources are stopped and no node is fenced until the network recovers.
 #[test]
+#[ignore = "needs root and packages"]
 fn three_partitions_without_quorum_stop_resources_and_do_not_fence() {
     let cluster = Cluster::start("parts", 3);
     cluster.make_fence_devices();
@@ -48,6 +49,7 @@ fn three_partitions_without_quorum_stop_resources_and_do_not_fence() {
 /// `two_node`: one of two nodes continues after it has fenced the other. A node that starts alone
 /// waits for the other (`wait_for_all`).
 #[test]
+#[ignore = "needs root and packages"]
 fn two_nodes() {
     let cluster = Cluster::start("two", 2);
     cluster.make_fence_devices();
@@ -107,6 +109,7 @@ fn two_nodes() {
 
 /// Corosync runs on all hosts, and has quorum all the time.
 #[test]
+#[ignore = "needs root and packages"]
 fn on_corosync_a_daemon_that_starts_alone_waits_for_the_others() {
     let lab = Lab::cluster("new-daemon", 3).bmc(Bmc::None).command(["corosync", "-f"]);
     let cluster = Cluster::of(lab.build().unwrap());

@@ -36,6 +36,7 @@ fn start(name: &str) -> Cluster {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_dead_bmc_and_a_wrong_password_are_noticed_before_they_matter() {
     let since = Instant::now();
     let cluster = start("ready");
@@ -74,6 +75,7 @@ fn a_dead_bmc_and_a_wrong_password_are_noticed_before_they_matter() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_drill_moves_the_resources_away_and_really_fences_the_node() {
     let cluster = start("drill");
     cluster.make_vip("vip", VIP, "");
@@ -105,6 +107,7 @@ fn a_drill_moves_the_resources_away_and_really_fences_the_node() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn one_bmc_for_two_nodes_is_refused_and_not_ready() {
     let cluster = start("shared-bmc");
     let [own, other] = ["node3", "node2"].map(|node| cluster.bmc_address(node).unwrap());

@@ -58,6 +58,7 @@ fn prepare(db: &Database, command: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn its_commands_work() {
     let tools = tempfile::tempdir().unwrap();
     let lab = Database::lab("readme", 2).podman(tools.path()).unwrap();
@@ -92,6 +93,7 @@ fn its_commands_work() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_demo_of_a_database_loses_no_row() {
     assert!(README.contains("`sudo systole demo --database`"));
 

@@ -104,6 +104,7 @@ fn look_around(cluster: &Cluster) {
 
 /// nginx first runs as a systemd unit, then as a resource with its own agent.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_web_server_moves_with_its_address_and_is_asked_for_its_status() {
     let (address, server) = (
         include_str!("../../../manual/src/virtual-ip.md"),
@@ -155,6 +156,7 @@ fn a_web_server_moves_with_its_address_and_is_asked_for_its_status() {
 
 /// The Redfish BMC forwards commands to the lab's BMCs. The power strips do not respond and are never needed.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_is_fenced_with_redfish_before_its_power_strips_are_tried() {
     let page = include_str!("../../../manual/src/fencing.md");
     let lab = Cluster::lab("devices", 2).bmc(Bmc::Embedded);
@@ -186,6 +188,7 @@ fn a_node_is_fenced_with_redfish_before_its_power_strips_are_tried() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_database_runs_only_at_the_site_with_the_ticket() {
     let page = include_str!("../../../manual/src/two-sites.md");
     let cluster = Cluster::start("site", 1);
@@ -203,6 +206,7 @@ fn a_database_runs_only_at_the_site_with_the_ticket() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_iscsi_target_moves_with_its_disk_and_its_address() {
     let directory = tempfile::tempdir().unwrap();
     let disk = directory.path().join("disk");
@@ -294,6 +298,7 @@ fn hypervisors(directory: &Path) -> Cluster {
 
 /// The VM ignores shutdown requests, so the stop powers it off after its timeout.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_virtual_machine_migrates_and_is_recovered() {
     let page = include_str!("../../../manual/src/virtual-machines.md");
     let directory = tempfile::tempdir().unwrap();

@@ -92,6 +92,7 @@ fn allows(directory: &Path, schema: Schema, cib: &Path) -> bool {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn single_elements_validate_identically() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("cib.xml");
@@ -110,6 +111,7 @@ fn single_elements_validate_identically() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn whole_configurations_validate_identically() {
     let directories = std::env::var_os("SYSTOLE_CIBS").unwrap_or_default();
     let directory = tempfile::tempdir().unwrap();

@@ -101,6 +101,7 @@ fn under_load(cluster: &Cluster, written: &AtomicU32, upgrade: impl FnOnce()) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_cluster_is_upgraded_under_load_and_rejects_incompatible_nodes() {
     let cluster = Cluster::start_lab(lab("releases").build().unwrap());
     let watch = put_to_use(&cluster);
@@ -140,6 +141,7 @@ fn programs() -> [PathBuf; 2] {
 
 /// The primary moves between the versions in both directions, and the earlier version begins each reboot.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_database_of_an_earlier_version_is_upgraded_by_reboots() {
     let [earlier, current] = programs();
     let tools = tempfile::tempdir().unwrap();
@@ -175,6 +177,7 @@ fn a_database_of_an_earlier_version_is_upgraded_by_reboots() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_that_skips_a_release_stays_out_and_names_the_remedy() {
     let cluster = Cluster::start_lab(lab("too-old").build().unwrap());
     cluster.make_fence_devices();
@@ -195,6 +198,7 @@ fn a_node_that_skips_a_release_stays_out_and_names_the_remedy() {
 
 /// The earlier version writes the record, and each node finishes its turn with this one.
 #[test]
+#[ignore = "needs root and packages"]
 fn all_nodes_of_an_earlier_version_are_upgraded_by_one_reboot() {
     let [earlier, current] = programs();
     let tools = tempfile::tempdir().unwrap();
@@ -227,6 +231,7 @@ case $1 in
 esac";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_procedure_of_an_earlier_version_is_finished_by_this_one() {
     let [earlier, current] = programs();
     let lab = lab_of("previous-work", Path::new(PROGRAM)).link(PROGRAM, &earlier);
@@ -264,6 +269,7 @@ fn a_procedure_of_an_earlier_version_is_finished_by_this_one() {
 /// At first, the DC runs the earlier version and controls nodes of this one. After its restart, the roles are
 /// reversed.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node() {
     let [earlier, current] = programs();
     let lab = lab_of("previous", Path::new(PROGRAM)).link(PROGRAM, &earlier);
@@ -310,6 +316,7 @@ fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_database_loses_no_acknowledged_insert_while_its_cluster_is_upgraded() {
     let database = Postgresql::start_lab(lab("releases-pgsql")).unwrap();
     let cluster = &database.cluster;

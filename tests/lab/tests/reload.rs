@@ -55,6 +55,7 @@ fn started(cluster: &Cluster) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_changed_file_is_loaded_by_all_nodes_or_by_none() {
     let cluster = three_of_four("reload");
     let watch = cluster.watch(VIP);
@@ -153,6 +154,7 @@ fn a_changed_file_is_loaded_by_all_nodes_or_by_none() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn links_votes_and_timeouts_change_while_everything_runs() {
     let cluster = three_of_four("change");
     let all = ["node1", "node2", "node3"];
@@ -224,6 +226,7 @@ fn links_votes_and_timeouts_change_while_everything_runs() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_joins_with_a_token_and_is_removed_again() {
     let cluster = three_of_four("join");
     let watch = cluster.watch(VIP);

@@ -54,6 +54,7 @@ fn from_afar(
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn only_group_members_reach_the_cib_from_another_host() {
     let made = certificates();
     let file = |name: &str| made.path().join(name);

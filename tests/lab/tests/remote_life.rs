@@ -361,6 +361,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_remote_node_is_treated_like_a_cluster_node() {
     let site = Site::start("life", "exec systole remote");
     let cluster = &site.cluster;
@@ -392,6 +393,7 @@ fn a_remote_node_is_treated_like_a_cluster_node() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_remote_node_with_debians_daemon_is_treated_like_a_cluster_node() {
     let daemon = format!("UNPACKED={UNPACKED}\n{INSTALL}{START}");
     let site = Site::start("debian", &daemon);
@@ -415,6 +417,7 @@ esac
 END"#;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn readiness_previews_and_logs_cover_a_remote_node_without_its_secrets() {
     let site = Site::start("remote-checks", "exec systole remote");
     let cluster = &site.cluster;
@@ -467,6 +470,7 @@ case $1 in
 esac"#;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn agents_on_a_deleted_remote_node_stop_cleanly() {
     let site = Site::start("deleted", "exec systole remote");
     let cluster = &site.cluster;
@@ -488,6 +492,7 @@ fn agents_on_a_deleted_remote_node_stop_cleanly() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_stop_of_a_remote_node_and_a_concurrent_change_respect_a_limit_together() {
     let site = Site::start("remote-stop", "exec systole remote");
     let cluster = &site.cluster;

@@ -214,6 +214,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_failing_connection_reports_its_cause_until_it_works() {
     let site = Site::new("link", 1);
     site.cluster.must("node1", "property set stonith-enabled=false");
@@ -227,6 +228,7 @@ fn a_failing_connection_reports_its_cause_until_it_works() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn certificates_replace_the_key() {
     let keys = tempfile::tempdir().unwrap();
     let directory = |name: &str| keys.path().join(name).display().to_string();
@@ -274,6 +276,7 @@ fn certificates_replace_the_key() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn resources_run_on_a_remote_node_as_on_any_other() {
     let site = Site::new("remote", 2);
     site.cluster.make_fence_devices();
@@ -354,6 +357,7 @@ fn add_far(cluster: &Cluster, verb: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_remote_node_is_not_fenced_when_it_is_removed() {
     let boot = "[ $(hostname) != far ] || exec systole remote; await-recovery; exec systole daemon";
     let lab = Cluster::lab("removal", 2).command(["sh", "-c", boot]).outsider("far");
@@ -381,6 +385,7 @@ fn a_remote_node_is_not_fenced_when_it_is_removed() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_host_becomes_a_remote_node_or_a_guest_node_with_a_token() {
     let boot = "[ $(hostname) != far ] || exec sleep infinity; await-recovery; exec systole daemon";
     let lab = Cluster::lab("token", 2).command(["sh", "-c", boot]).outsider("far");

@@ -243,6 +243,7 @@ impl Field {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_pacemaker_cluster_uses_a_remote_node_of_systole() {
     let field = Field::start();
     field.wait_on("app", REMOTE);
@@ -322,6 +323,7 @@ fn a_pacemaker_cluster_uses_a_remote_node_of_systole() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_remote_node_without_the_expected_watchdog_lets_the_cluster_stop_its_resources() {
     let field = Field::start();
     field.wait_on("app", REMOTE);

@@ -54,6 +54,7 @@ fn lab() -> Lab {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn clients_reach_an_address_that_has_moved_to_another_subnet() {
     let lab = lab();
     lab.power_on(ROUTER).unwrap();

@@ -27,6 +27,7 @@ fn wait_place(cluster: &Cluster, resource: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_resource_is_failed_by_hand_and_recovered() {
     let cluster = Cluster::start("by-hand", 2);
     cluster.make_fence_devices();
@@ -72,6 +73,7 @@ fn is_released_from_its_node(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_blocked_shutdown_reports_its_reason() {
     let cluster = Cluster::start("detained", 3);
     cluster.make_fence_devices();
@@ -109,6 +111,7 @@ fn a_blocked_shutdown_reports_its_reason() {
 
 /// Common in older installations; Pacemaker then uses the host names.
 #[test]
+#[ignore = "needs root and packages"]
 fn nodes_with_addresses_only_are_called_by_their_host_names() {
     let lab = Cluster::lab("addresses", 3).build().unwrap();
     for node in lab.nodes() {
@@ -140,6 +143,7 @@ fn nodes_with_addresses_only_are_called_by_their_host_names() {
 
 /// With an agent that hands over its state.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_resource_is_migrated_live_by_its_agent() {
     let cluster = Cluster::start("migration", 2);
     cluster.make_fence_devices();
@@ -171,6 +175,7 @@ fn is_quorate(cluster: &Cluster, node: &str) -> Option<bool> {
 
 /// The lost node's BMC is dead as well, so only the operator can confirm that the node is down.
 #[test]
+#[ignore = "needs root and packages"]
 fn an_operator_unblocks_a_cluster_that_cannot_recover_automatically() {
     let cluster = Cluster::of(Cluster::lab("helpless", 2).build().unwrap());
     cluster.power_on("node1").unwrap();
@@ -225,6 +230,7 @@ fn an_operator_unblocks_a_cluster_that_cannot_recover_automatically() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn crmadmin_reports_a_node_only_if_it_answers() {
     let cluster = Cluster::start("crmadmin", 3);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -243,6 +249,7 @@ fn crmadmin_reports_a_node_only_if_it_answers() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn apply_and_undo_preserve_agent_owned_state() {
     let cluster = Cluster::start("agent-state", 1);
     let sh = |line: &str| cluster.sh("node1", line).unwrap();
@@ -279,6 +286,7 @@ fn apply_and_undo_preserve_agent_owned_state() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn cluster_stop_returns_when_the_daemon_has_exited() {
     let cluster = Cluster::start("stop", 2);
     cluster.must("node1", "property set stonith-enabled=false");
@@ -295,6 +303,7 @@ fn cluster_stop_returns_when_the_daemon_has_exited() {
 
 /// Most agents fail without parameters, but only after they have been called.
 #[test]
+#[ignore = "needs root and packages"]
 fn every_built_in_fence_agent_is_called_as_a_resource() {
     let cluster = Cluster::start("built-in", 1);
     let installed = cluster.sh("node1", "stonith_admin --list-installed --quiet").unwrap();

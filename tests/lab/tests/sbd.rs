@@ -1,10 +1,13 @@
 //! SBD fencing through shared disks, and interoperation with Debian's `sbd` and `fence_sbd`.
 
 use std::fs::{self, File};
+use std::net::Ipv4Addr;
 use std::process::Command;
 use std::time::Duration;
 
 use tests_lab::{Cluster, Guest, LabBuilder, ONE_NODE, SharedDisk, UNPACKED, libraries};
+
+const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
 fn foreign() -> String {
     format!("{UNPACKED}/sbd/usr/sbin/sbd")
@@ -25,6 +28,7 @@ fn run(words: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn sbd_and_systole_read_what_the_other_one_writes() {
     let disk = SharedDisk::new().unwrap();
     let (ours, theirs) = (systole(), foreign());
@@ -49,6 +53,7 @@ fn sbd_and_systole_read_what_the_other_one_writes() {
 
 /// Writes to a frozen file system block in the kernel, like writes to a disk whose path is lost.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_fence_is_reported_while_one_of_three_disks_hangs() {
     let script = "
         mount -t tmpfs new /mnt
@@ -85,21 +90,10 @@ fn watchers(name: &str, disks: &[SharedDisk]) -> LabBuilder {
         .env("LD_LIBRARY_PATH", libraries())
 }
 
-/// The node on which the resource `web` runs, as seen from `node`.
-fn place(cluster: &Cluster, node: &str) -> Option<String> {
-    let found = cluster.sh(node, "crm_resource -W -r web 2>&1").unwrap_or_default();
-    let (_, place) = found.split_once("is running on: ")?;
-    Some(place.split_whitespace().next()?.to_owned())
-}
-
-/// Isolates the node that runs `web`; the other nodes fence it through SBD.
+/// Isolates the node that has the address; the other nodes fence it through SBD.
 fn is_fenced_by_disk(cluster: &Cluster) {
-    let mut owner = None;
-    cluster.wait("the resource runs", || {
-        owner = place(cluster, "node1");
-        owner.is_some()
-    });
-    let owner = owner.unwrap();
+    let watch = cluster.watch(VIP);
+    let owner = cluster.wait_owner(&watch, None);
     cluster.settle();
     // This file does not survive a reboot.
     cluster.sh(&owner, "touch /run/before").unwrap();
@@ -111,11 +105,15 @@ fn is_fenced_by_disk(cluster: &Cluster) {
         let history = cluster.must(other, "stonith history");
         history.contains(&format!("reboot of {owner} by disk for ")) && history.contains(": done")
     });
-    cluster.wait("the resource runs again", || place(cluster, other).is_some());
+    cluster.settle();
+    cluster.wait_owner(&watch, None);
+    // Two hosts that both had the address would take turns in this list.
+    assert!(cluster.owners(&watch).len() <= 2, "{:?}", cluster.owners(&watch));
     cluster.must(other, "stonith history --clear");
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn nodes_are_fenced_by_disk_with_the_agents_of_both_and_beside_sbd() {
     let disks =
         [SharedDisk::new().unwrap(), SharedDisk::new().unwrap(), SharedDisk::new().unwrap()];
@@ -185,7 +183,7 @@ fn nodes_are_fenced_by_disk_with_the_agents_of_both_and_beside_sbd() {
             ),
         );
         if agent == "fence_sbd" {
-            cluster.must("node1", "resource create web ocf:systole:dummy op monitor interval=5s");
+            cluster.make_vip("web", VIP, "");
         }
         is_fenced_by_disk(&cluster);
         cluster.must("node1", "resource delete disk");
@@ -193,6 +191,7 @@ fn nodes_are_fenced_by_disk_with_the_agents_of_both_and_beside_sbd() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn pcs_and_crm_use_the_disks() {
     let (disk, other) = ([SharedDisk::new().unwrap()], SharedDisk::new().unwrap());
     let lab = watchers("sbd-peers", &disk).peers().unwrap();
@@ -221,6 +220,7 @@ fn pcs_and_crm_use_the_disks() {
 
 /// Runs in a guest with its own kernel and watchdog.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_with_a_watchdog_announces_its_reset_so_the_sender_need_not_wait() {
     let directory = tempfile::Builder::new().prefix("sbd-").tempdir().unwrap();
     let path = directory.path();

@@ -42,6 +42,7 @@ fn cluster() -> Cluster {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn ineffective_settings_are_reported_and_logs_use_the_usual_paths() {
     let cluster = cluster();
     let run = |command: &str| cluster.sh("node1", command).unwrap();
@@ -169,6 +170,7 @@ fn configure(lab: &Lab, from: &str, to: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn files_of_an_older_installation_keep_their_meaning() {
     let lab = Lab::cluster("older", 1).bmc(Bmc::None);
     let lab = lab.content("/var/lib/pacemaker/cib/cib.xml", OLD_CIB).build().unwrap();
@@ -188,6 +190,7 @@ fn files_of_an_older_installation_keep_their_meaning() {
 
 /// Debian maps a host's own name to a loopback address.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_reports_that_its_loopback_address_is_unreachable() {
     let lab = Lab::cluster_with("loopback", 2, "    ip_version: ipv4\n").bmc(Bmc::None);
     let cluster = Cluster::of(lab.build().unwrap());

@@ -5,6 +5,7 @@ use std::time::Instant;
 use tests_lab::Cluster;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn three_nodes_form_a_cluster_and_share_changes() {
     let cluster = Cluster::start("form", 3);
     cluster.make_fence_devices();
@@ -22,6 +23,7 @@ fn three_nodes_form_a_cluster_and_share_changes() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_promotable_clone_fails_over_after_fencing() {
     let cluster = Cluster::start("promote", 3);
     cluster.make_fence_devices();
@@ -59,6 +61,7 @@ fn a_promotable_clone_fails_over_after_fencing() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_remote_node_runs_and_recovers_a_resource() {
     let boot = "[ $(hostname) != far ] || exec systole remote; exec systole daemon";
     let lab = Cluster::lab("far", 2).command(["sh", "-c", boot]).outsider("far");
@@ -85,4 +88,15 @@ fn a_remote_node_runs_and_recovers_a_resource() {
     cluster.wait("the resource is started again", || runs_on("far"));
     cluster.must("node2", "resource disable job --wait=100");
     assert!(!runs_on("far"));
+
+    let vip = "10.77.0.100".parse().unwrap();
+    cluster.make_fence_device("far");
+    cluster.make_vip("vip", vip, "");
+    cluster.must("node1", "resource move vip far --wait=100");
+    let watch = cluster.watch(vip);
+    assert_eq!(cluster.wait_owner(&watch, None), "far");
+
+    let since = Instant::now();
+    cluster.power_off("far").unwrap();
+    cluster.taken_over(&watch, "far", since);
 }

@@ -97,6 +97,7 @@ fn tells(told: &str, lines: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_that_was_cut_off_from_a_shared_disk_by_fence_scsi_can_no_longer_write() {
     let told = story(&["debian=alpha,beta", "until=fenced"]);
     tells(&told, CUT_OFF);
@@ -104,6 +105,7 @@ fn a_node_that_was_cut_off_from_a_shared_disk_by_fence_scsi_can_no_longer_write(
 
 /// Here beta has the built-in agent, and two paths to the disk.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_that_was_cut_off_returns_and_disks_can_be_added() {
     let told = story(&["debian=alpha", "paths=2"]);
     tells(&told, CUT_OFF);
@@ -123,6 +125,7 @@ fn a_node_that_was_cut_off_returns_and_disks_can_be_added() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn fence_mpath_registers_all_paths_and_cuts_a_lost_node_off() {
     let script =
         concat!(include_str!("../guests/disks.sh"), include_str!("../guests/multipath.sh"));

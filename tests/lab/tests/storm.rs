@@ -5,12 +5,14 @@ use std::time::{Duration, Instant};
 use tests_lab::Cluster;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn nodes_that_fail_to_stop_at_once_are_fenced_and_come_back() {
     storm("storm", 3);
 }
 
 /// No node is left to fence the last one until its peer is back.
 #[test]
+#[ignore = "needs root and packages"]
 fn no_node_of_two_stays_off() {
     storm("storm2", 2);
 }
@@ -54,6 +56,7 @@ fn storm(name: &str, count: usize) {
 /// A resource that cannot run need not be stopped: an invalid agent name, forced past the checks, and
 /// parameters that the agent rejects.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_mistyped_agent_or_parameter_causes_no_fence() {
     let cluster = Cluster::start("typos", 3);
     cluster.make_fence_devices();
@@ -78,6 +81,7 @@ fn a_mistyped_agent_or_parameter_causes_no_fence() {
 
 /// After two nodes were fenced because of a resource, it is blocked, and the status shows why.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_resource_that_cannot_be_stopped_is_blocked_after_two_fences() {
     let cluster = Cluster::start("brake", 3);
     let everywhere = cluster.nodes().join(",");

@@ -94,6 +94,7 @@ fn active_on(cluster: &Cluster, unit: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn units_are_started_watched_moved_and_stopped() {
     let cluster = start();
     cluster.make_fence_devices();
@@ -165,6 +166,7 @@ fn units_are_started_watched_moved_and_stopped() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn slow_units_are_waited_for() {
     let cluster = start();
     cluster.must("node1", "property set stonith-enabled=false");
@@ -187,6 +189,7 @@ fn slow_units_are_waited_for() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn units_that_cannot_run_are_named_with_the_reason() {
     let cluster = start();
     cluster.must("node1", "property set stonith-enabled=false");
@@ -220,6 +223,7 @@ fn units_that_cannot_run_are_named_with_the_reason() {
 
 /// `systole cluster` and `systole cib`.
 #[test]
+#[ignore = "needs root and packages"]
 fn the_operator_controls_the_cluster_and_its_configuration() {
     let cluster = start();
     cluster.must("node1", "property set stonith-enabled=false");

@@ -94,6 +94,7 @@ fn assert_no_failure(cluster: &Cluster, since: Instant) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn units_are_stopped_in_order_when_the_daemon_is_stopped_or_restarted() {
     let (cluster, since) = (start("unit-stop"), Instant::now());
     create(&cluster, &["db", "web"]);
@@ -120,6 +121,7 @@ fn units_are_stopped_in_order_when_the_daemon_is_stopped_or_restarted() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn units_are_stopped_in_order_before_the_daemon_when_the_host_reboots() {
     let (cluster, since) = (start("unit-reboot"), Instant::now());
     create(&cluster, &["early", "own", "db", "web"]);
@@ -134,6 +136,7 @@ fn units_are_stopped_in_order_before_the_daemon_when_the_host_reboots() {
 
 /// The package removes the ordering, so that a daemon of 0.1.0 can be restarted.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_monitor_restores_the_ordering_that_an_upgrade_has_removed() {
     let cluster = start("unit-upgrade");
     create(&cluster, &["web"]);
@@ -155,6 +158,7 @@ fn a_monitor_restores_the_ordering_that_an_upgrade_has_removed() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_queued_start_does_not_block_the_stop_of_the_daemon() {
     let (cluster, since) = (start("unit-queued"), Instant::now());
     create(&cluster, &["tied"]);
@@ -168,6 +172,7 @@ fn a_queued_start_does_not_block_the_stop_of_the_daemon() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_probe_waits_for_the_start_job_of_a_killed_daemon() {
     let cluster = start("unit-orphan");
     cluster.must("node1", "property set stonith-enabled=false");
@@ -185,6 +190,7 @@ fn a_probe_waits_for_the_start_job_of_a_killed_daemon() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_container_is_stopped_gracefully_before_its_engine_when_the_host_reboots() {
     const MAKE_IMAGE: &str = "mkdir -p /run/image/bin; cp /bin/busybox /run/image/bin/sh
         tar -C /run/image -c . | podman import - slow:1";

@@ -147,6 +147,7 @@ fn assert_same_plans(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn systole_takes_over_from_pacemaker_and_gives_back_without_a_restart() {
     let agent = Path::new(env!("CARGO_TARGET_TMPDIR")).join("ledger");
     std::fs::write(&agent, AGENT).unwrap();

@@ -55,6 +55,7 @@ impl Tools {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn secrets_are_kept_beside_the_cib_and_reach_agents() {
     let tools = Tools::start("secrets", 3);
     let cluster = &tools.0;
@@ -115,6 +116,7 @@ fn secrets_are_kept_beside_the_cib_and_reach_agents() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_probe_finds_a_resource_whose_secret_is_damaged() {
     let tools = Tools::start("probed", 2);
     let cluster = &tools.0;
@@ -178,6 +180,7 @@ fn missing_and_changed(tools: &Tools) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_monitor_runs_in_the_background() {
     let tools = Tools::start("monitor", 2);
     let cluster = &tools.0;
@@ -232,6 +235,7 @@ fn a_monitor_runs_in_the_background() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn tools_for_members_and_fencing_support_all_queries() {
     let tools = Tools::start("tools", 2);
     tools.says("corosync-quorumtool -s -p", &["Quorate:          Yes", "NR node1 (local)"]);
@@ -308,6 +312,7 @@ fn tools_for_members_and_fencing_support_all_queries() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn crm_resource_acts_on_the_resource_and_the_instance_that_are_named() {
     let tools = Tools::start("named", 2);
     let dummy = |id: &str| {

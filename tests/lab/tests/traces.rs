@@ -67,6 +67,7 @@ fn attribute<'a>(span: &'a Value, key: &str) -> &'a Value {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn one_node_exports_a_failover_once_the_collector_is_reachable() {
     let program = systole().with_file_name("systole-web");
     assert!(program.is_file(), "{} has to be built first", program.display());

@@ -45,6 +45,7 @@ fn missing(column: usize, program: &str, verbs: &[(String, String)]) -> Vec<Stri
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn every_verb_of_pcs_and_crm_is_in_the_manual() {
     let mut ask = Command::new("/usr/bin/python3");
     let modules = format!("{UNPACKED}/pcs/usr/lib/python3/dist-packages");

@@ -23,11 +23,13 @@ until /usr/sbin/corosync-quorumtool -s >/dev/null 2>&1; [ $? != 1 ]; do sleep 0.
 exec systole daemon --on-corosync";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_address_is_on_one_node_at_a_time_whatever_happens() {
     moves_and_failures(&Cluster::start("vip", 3));
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_same_holds_with_the_membership_of_corosync() {
     let lab = Cluster::lab("vip-corosync", 3).command(["sh", "-c", ON_COROSYNC]).build();
     let cluster = Cluster::start_lab(lab.unwrap());
@@ -85,6 +87,7 @@ fn moves_and_failures(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_lost_address_is_recovered_long_before_its_monitor_is_due() {
     const SIDE: Ipv4Addr = Ipv4Addr::new(10, 78, 0, 100);
     let cluster = Cluster::start("vip-lost", 2);

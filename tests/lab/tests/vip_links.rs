@@ -47,6 +47,7 @@ fn assert_nothing_failed(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_address_follows_the_carrier_without_a_failure() {
     let cluster = start("vip-carrier");
     create(&cluster, "");
@@ -79,6 +80,7 @@ fn the_address_follows_the_carrier_without_a_failure() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_address_leaves_a_node_that_alone_cannot_reach_the_gateway() {
     let cluster = start("vip-gateway");
     let gateway = cluster.address(CLIENT).unwrap();
@@ -101,6 +103,7 @@ fn the_address_leaves_a_node_that_alone_cannot_reach_the_gateway() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn announcements_are_repeated_later_and_after_a_change_of_members() {
     let cluster = start("vip-announce");
     let mac = cluster.mac("node1").unwrap().map(|byte| format!("{byte:02x}")).join(":");
@@ -120,6 +123,7 @@ fn announcements_are_repeated_later_and_after_a_change_of_members() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn waiting_clients_are_reset_after_a_move() {
     const VIP6: Ipv6Addr = Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, 0x100);
     let cluster = start("vip-tickle");
@@ -152,6 +156,7 @@ fn waiting_clients_are_reset_after_a_move() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn addresses_of_nodes_and_of_other_resources_are_refused() {
     let cluster = start("vip-own");
     create(&cluster, "");

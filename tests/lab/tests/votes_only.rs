@@ -43,6 +43,7 @@ fn status_has(cluster: &Cluster, text: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn one_of_two_nodes_keeps_quorum_with_the_vote_of_a_third() {
     let cluster = start("votes-only");
     cluster.make_vip("vip", VIP, "");
@@ -84,6 +85,7 @@ fn one_of_two_nodes_keeps_quorum_with_the_vote_of_a_third() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_is_converted_from_and_to_vote_only() {
     let cluster = start("votes-change");
     let since = Instant::now();

@@ -21,6 +21,7 @@ fn story(argument: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_host_is_restarted_if_its_daemon_hangs_but_not_after_it_was_stopped() {
     let told = story("crash=no");
     // `pcs stonith sbd watchdog list` finds the watchdog, and the daemon keeps feeding it.
@@ -33,6 +34,7 @@ fn a_host_is_restarted_if_its_daemon_hangs_but_not_after_it_was_stopped() {
 
 /// `SBD_TIMEOUT_ACTION=off`, after a crash of the daemon (`PCMK_fail_fast`).
 #[test]
+#[ignore = "needs root and packages"]
 fn a_self_fenced_host_can_stay_off() {
     let told = story("crash=yes");
     assert!(told.contains("the daemon crashes"), "{told}");
@@ -42,6 +44,7 @@ fn a_self_fenced_host_can_stay_off() {
 
 /// No fence device is configured, so the other nodes cannot verify that the node is down.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_lost_node_is_reset_before_its_address_answers_elsewhere() {
     let nodes = Watchdogs::start("watchdogs", "5s").expect("a lab (root, user-mode-linux)");
     for loss in [Loss::Network, Loss::Power] {
@@ -52,6 +55,7 @@ fn a_lost_node_is_reset_before_its_address_answers_elsewhere() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_lost_node_resets_itself_if_its_watchdog_does_not_fire() {
     let nodes = Watchdogs::start_silent("silent-watchdogs", "5s").unwrap();
     let recovery = nodes.lose(Loss::Network).unwrap();
@@ -90,6 +94,7 @@ fn wait_for(guests: &Guests, node: &str, script: &str, text: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_quick_start_survives_a_pulled_power_cord() {
     let guests = with_bmcs("power-cord");
     let cluster = &guests.cluster;

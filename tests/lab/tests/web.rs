@@ -242,6 +242,7 @@ fn status_changes(web: &Web) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn login_needs_the_password_and_membership_in_the_group() {
     let mut web = Web::start();
     assert_eq!(web.ask("GET", "/api/v1/status", "").0, 401);
@@ -260,6 +261,7 @@ fn login_needs_the_password_and_membership_in_the_group() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_database_is_created_operated_and_deleted_over_http() {
     let mut web = Web::start();
     web.cluster.make_fence_devices();
@@ -323,6 +325,30 @@ fn a_database_is_created_operated_and_deleted_over_http() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
+fn an_address_is_moved_over_http() {
+    let mut web = Web::start();
+    let token = web.cluster.must("node1", "web token create ann --state-dir /run/web");
+    web.who = format!("--header 'Authorization: Bearer {}'", token.trim());
+
+    let vip = "10.77.0.100".parse().unwrap();
+    web.cluster.make_fence_devices();
+    web.cluster.make_vip("vip", vip, "");
+    let watch = web.cluster.watch(vip);
+    let old = web.cluster.wait_owner(&watch, None);
+
+    let actions = format!("/api/v1/nodes/{old}/actions");
+    let (status, said) = web.send("POST", &actions, &json!({ "action": "standby" }), "");
+    assert_eq!(status, 200, "{said}");
+
+    let new = web.cluster.wait_owner(&watch, Some(&old));
+    web.cluster
+        .wait("the API names the node that answers", || web.node_of("vip").as_ref() == Some(&new));
+    assert_eq!(web.cluster.owners(&watch), [old, new]);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
 fn the_cluster_is_shown_changed_and_watched_over_http() {
     let mut web = Web::start();
     web.cluster.make_fence_devices();

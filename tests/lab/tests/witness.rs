@@ -34,6 +34,7 @@ fn survivor(cluster: &Cluster) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn of_two_isolated_nodes_exactly_one_keeps_quorum() {
     let lab = Cluster::lab("witness", 2).witness("tls: off").build().unwrap();
     start_qnetd(&lab, "off");
@@ -59,6 +60,7 @@ fn of_two_isolated_nodes_exactly_one_keeps_quorum() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_address_moves_to_the_node_that_the_witness_votes_for() {
     let certificates = Certificates::make("lab", "").unwrap();
     let lab = Cluster::lab("witness-vip", 2).witness("tls: required");
@@ -91,6 +93,7 @@ fn the_address_moves_to_the_node_that_the_witness_votes_for() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn with_tls_on_the_nodes_encrypt_as_soon_as_the_witness_can() {
     let certificates = Certificates::make("lab", "").unwrap();
     let lab = Cluster::lab("witness-on", 2).witness("tls: on");
@@ -115,6 +118,7 @@ fn with_tls_on_the_nodes_encrypt_as_soon_as_the_witness_can() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_witness_is_added_changed_and_removed_by_an_operator() {
     const CONF: &str = "cat /etc/corosync/corosync.conf";
     let cluster = Cluster::start("witness-verbs", 2);
@@ -148,6 +152,7 @@ fn a_witness_is_added_changed_and_removed_by_an_operator() {
 
 /// The last node waits for a decision of the witness, which does not respond.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_change_of_the_membership_waits_for_the_witness_as_long_as_configured() {
     const SYNC: Duration = Duration::from_secs(4);
     /// By then the connection counts as lost, and the node stops waiting for the witness.
@@ -177,6 +182,7 @@ fn a_change_of_the_membership_waits_for_the_witness_as_long_as_configured() {
 
 /// In an even split, the half whose heuristics pass continues.
 #[test]
+#[ignore = "needs root and packages"]
 fn the_node_whose_checks_pass_keeps_quorum() {
     let checks = "tls: off
         }
@@ -196,6 +202,7 @@ fn the_node_whose_checks_pass_keeps_quorum() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn with_lms_the_last_of_three_nodes_keeps_quorum() {
     let lab = Cluster::lab("witness-lms", 3).witness("tls: off\n            algorithm: lms");
     let lab = lab.build().unwrap();
@@ -220,6 +227,7 @@ fn with_lms_the_last_of_three_nodes_keeps_quorum() {
 
 /// Emulates `pcs quorum device add`, `update` and `remove`: write the file on all nodes, then reload on one.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_witness_is_added_changed_and_removed_while_the_cluster_runs() {
     let cluster = Cluster::start("witness-reload", 2);
     start_qnetd(&cluster, "off");
@@ -280,6 +288,7 @@ fn a_witness_is_added_changed_and_removed_while_the_cluster_runs() {
 
 /// Debian's program, on our `libvotequorum` and `libcmap`.
 #[test]
+#[ignore = "needs root and packages"]
 fn corosync_qdevice_votes_once_the_built_in_client_is_disabled() {
     const START: &str = "exec /usr/sbin/corosync-qdevice -f -d \
                          -S lock_file=/run/qdevice.pid,local_socket_file=/run/qdevice.sock >&2";

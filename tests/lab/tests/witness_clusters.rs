@@ -92,6 +92,7 @@ impl Node {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_hundred_clusters_share_a_witness_and_each_gives_one_half_the_vote() {
     let lab = Lab::builder("witness-clusters", 1).build().unwrap();
     let program = systole().to_str().unwrap().to_owned();

@@ -78,17 +78,20 @@ fn split_and_lose(name: &str, net: &str, [first, second]: [u32; 2]) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn clusters_of_corosync_use_the_witness() {
     split_and_lose("witness-server", "tls: off", [1, 2]);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn clusters_of_corosync_use_the_witness_with_lms_and_another_tie_breaker() {
     let net = "tls: off\n      algorithm: lms\n      tie_breaker: highest";
     split_and_lose("witness-last", net, [2, 1]);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn nodes_need_the_certificate_of_their_cluster() {
     let certificates = Certificates::make("deb", "witness").unwrap();
     let lab = builder("witness-tls", "tls: required").certificates(&certificates).unwrap();
@@ -116,6 +119,7 @@ fn nodes_need_the_certificate_of_their_cluster() {
 
 /// With the longest `timeout`, the vote of the node that has left would outlast this test.
 #[test]
+#[ignore = "needs root and packages"]
 fn the_witness_does_not_wait_for_a_node_that_has_left() {
     let lab = Cluster::lab("witness-left", 2).witness_with("timeout: 150000", "tls: off");
     let lab = lab.build().unwrap();
@@ -136,6 +140,7 @@ fn the_witness_does_not_wait_for_a_node_that_has_left() {
 
 /// With the longest `timeout`, the witness would wait for the silent node for longer than this test does.
 #[test]
+#[ignore = "needs root and packages"]
 fn the_witness_does_not_wait_for_a_node_that_is_off() {
     let vip = Ipv4Addr::new(10, 77, 0, 100);
     let lab = Cluster::lab("witness-off", 2).witness_with("timeout: 150000", "tls: off");

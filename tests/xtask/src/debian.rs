@@ -8,7 +8,7 @@ use anyhow::anyhow;
 use crate::packages::{self, UNPACKED_IN};
 use crate::{in_repository, run};
 
-/// Installed in addition to the packages of the gate.
+/// Installed in addition to the basic packages of the lab.
 const PACKAGES: &str = "ansible-core ca-certificates crmsh dbus dpkg-dev gcc git iputils-arping iputils-ping \
     libc6-dev openssh-server pcs python3-apt sbd systemd-sysv";
 /// Installed, and also kept in the cache of apt, because lab hosts have no network.
@@ -50,14 +50,19 @@ fn system(release: Release) -> PathBuf {
     Path::new(UNPACKED_IN).join(format!("debian-{}", release.number))
 }
 
-/// Creates the system if necessary, and runs the command in it.
 pub(crate) fn run_inside(release: Release, command: &Command) -> anyhow::Result<()> {
+    run(&mut inside(release, command)?)
+}
+
+/// Creates the system if necessary, and returns the command that runs `command` in it.
+pub(crate) fn inside(release: Release, command: &Command) -> anyhow::Result<Command> {
     packages::can_install().map_err(|reason| anyhow!(reason))?;
     install(release)?;
     let mut outer = in_repository("unshare");
     outer.args(["--mount", "sh", "-c", ENTER]).arg(system(release));
     outer.arg(command.get_program()).args(command.get_args());
-    run(outer.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?)))))
+    outer.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    Ok(outer)
 }
 
 pub(crate) fn install(release: Release) -> anyhow::Result<()> {
@@ -71,7 +76,7 @@ pub(crate) fn install(release: Release) -> anyhow::Result<()> {
     std::fs::create_dir_all(&new)?;
     let mut make = Command::new("mmdebstrap");
     make.args(["--mode=unshare", "--quiet", "--variant=apt", "--skip=cleanup/apt"]);
-    make.arg(format!("--include={PACKAGES} {STACK} {}", packages::GATE.names().join(" ")));
+    make.arg(format!("--include={PACKAGES} {STACK} {}", packages::BASIC.names().join(" ")));
     make.arg(format!(
         "--chrooted-customize-hook=apt-get install -qy --download-only --reinstall {STACK}"
     ));

@@ -1,21 +1,18 @@
-//! `cargo xtask test --full`: all tests, in groups. Those that run programs use the release build.
+//! `cargo xtask test --full`: all tests, in groups.
 //!
-//! Only repeatable tests belong here: random searches are in `soak.rs`.
-//! A test that lacks root, a package or the conformance suites fails. Only `architectures` skips tests.
+//! Only repeatable tests belong here: random searches are in `soak.rs`. A result stays valid when the source
+//! changes, so whoever makes a fix decides which groups run again.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::process::Command;
 
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, bail};
 
 use crate::debian::{self, DEBIAN_12, DEBIAN_13};
-use crate::gate::{self, Missing};
-use crate::nextest::{self, Ignored};
-use crate::steps::Steps;
-use crate::{
-    PROFILE, RELEASE, built, cargo, in_repository, output, plain_cargo, root, run, target,
-};
-use crate::{architectures, conformance, package, packages, previous};
+use crate::record::Record;
+use crate::steps::{Missing, Steps};
+use crate::{RELEASE, built, cargo, in_repository, output, root, run, target};
+use crate::{architectures, conformance, gate, nextest, package, packages, previous};
 
 /// The end-to-end tests that need a system in which Pacemaker is installed.
 const WITH_PACEMAKER: &str = "test(/^debian::/)";
@@ -28,10 +25,12 @@ struct Group {
 }
 
 enum Tests {
-    /// Does not need the release build.
-    Plain(fn() -> anyhow::Result<()>),
-    /// Needs root, all packages and the release build.
-    Installed(fn() -> anyhow::Result<()>),
+    /// Installs and builds what it needs.
+    Plain(fn(&Run) -> anyhow::Result<()>),
+    /// Needs root, all packages and the programs, as the following do.
+    Installed(fn(&Run, &Group) -> anyhow::Result<()>),
+    /// These conformance suites.
+    Suites(&'static [&'static str]),
     /// The end-to-end tests in these modules of `tests/lab/tests`.
     Modules(&'static [&'static str]),
     /// The end-to-end tests of no other group, so that a new module is never left out.
@@ -41,33 +40,33 @@ enum Tests {
 const GROUPS: &[Group] = &[
     Group {
         name: "gate",
-        contents: "'cargo xtask test --no-skip'",
-        tests: Tests::Plain(|| gate::test(Missing::Fail)),
+        contents: "'cargo xtask test'",
+        tests: Tests::Plain(|run| gate::test(run.options.missing)),
     },
     Group {
         name: "docs",
         contents: "'cargo doc' without warnings",
-        tests: Tests::Plain(documentation),
+        tests: Tests::Plain(|_| documentation()),
     },
     Group {
         name: "mutants",
         contents: "deliberate defects that the simulator must detect",
-        tests: Tests::Plain(mutants),
+        tests: Tests::Plain(|_| mutants()),
     },
     Group {
         name: "architectures",
         contents: "wire and disk formats on emulated s390x and aarch64",
-        tests: Tests::Plain(architectures::test),
+        tests: Tests::Plain(|_| architectures::test()),
     },
     Group {
         name: "conformance",
         contents: "the suites for the scheduler, the tools and schema upgrades",
-        tests: Tests::Installed(|| suites(&conformance::OFFLINE)),
+        tests: Tests::Suites(&conformance::OFFLINE),
     },
     Group {
         name: "daemons",
         contents: "the conformance suites for the executor, fencer and attribute daemons",
-        tests: Tests::Installed(|| suites(&[conformance::DAEMONS])),
+        tests: Tests::Suites(&[conformance::DAEMONS]),
     },
     Group {
         name: "components",
@@ -141,53 +140,72 @@ const GROUPS: &[Group] = &[
     Group {
         name: "upgrade",
         contents: "a cluster of the previous release, node by node",
-        tests: Tests::Installed(|| previous::upgrade_from(previous::LAST_RELEASE)),
+        tests: Tests::Installed(upgrade),
     },
     Group {
         name: "install",
-        contents: "'cargo run', 'cargo install' from the checkout and from a git URL, and the demo with each",
-        tests: Tests::Plain(install),
+        contents: "the demo after 'cargo run' and after 'cargo install'",
+        tests: Tests::Plain(|_| install()),
     },
 ];
 
-pub(crate) fn list() {
-    GROUPS.iter().for_each(|group| println!("{:15}{}", group.name, group.contents));
+#[derive(Clone, Copy)]
+pub(crate) struct Options {
+    /// The build profile of the programs under test. Each has a record of its own.
+    pub(crate) profile: &'static str,
+    pub(crate) missing: Missing,
+    /// Leave out what has passed.
+    pub(crate) resumes: bool,
 }
 
-/// Runs the named groups, or all. With `resume`, skips the groups that have passed on this source tree.
-pub(crate) fn test(names: &[&str], resume: bool) -> anyhow::Result<()> {
-    let groups = select(names)?;
-    let mut record = Record::open(target().join("full-test.txt"))?;
-    if !resume {
-        record.forget(groups.iter().map(|group| group.name))?;
-    }
-    let tree = source_tree(&root())?;
-    let is_open = |group: &&&Group| !record.has_passed(group.name, &tree);
-    let needs_release = groups.iter().filter(is_open).any(|g| !matches!(g.tests, Tests::Plain(_)));
+struct Run {
+    options: Options,
+    programs: PathBuf,
+    record: Record,
+}
 
+pub(crate) fn list(profile: &str) -> anyhow::Result<()> {
+    let record = record(profile);
+    for group in GROUPS {
+        println!("{:15}{}", group.name, group.contents);
+
+        let passed = record.of(group.name)?;
+        if passed.is_complete {
+            println!("{:15}passed on {}", "", passed.commits());
+        } else if !passed.tests.is_empty() {
+            println!("{:15}unfinished: {} passed on {}", "", passed.tests.len(), passed.commits());
+        }
+    }
+    Ok(())
+}
+
+/// Runs the named groups, or all.
+pub(crate) fn test(names: &[&str], options: Options) -> anyhow::Result<()> {
+    let run = Run { options, programs: built(options.profile), record: record(options.profile) };
     let mut steps = Steps::new();
-    if !steps.run("preparation", || prepare(needs_release)) {
-        return steps.finish();
-    }
-    for group in groups {
-        if record.has_passed(group.name, &tree) {
-            steps.passed_earlier(group.name, &tree);
-            continue;
-        }
 
-        let passed = steps.run(group.name, || group.run());
-        ensure!(
-            source_tree(&root())? == tree,
-            "the source has changed during the run: start it again"
-        );
-        if passed {
-            record.add(group.name, &tree)?;
+    let mut open = Vec::new();
+    for group in select(names)? {
+        if !options.resumes {
+            run.record.forget(group.name)?;
+        }
+        match run.record.of(group.name)? {
+            passed if passed.is_complete => steps.passed_earlier(group.name, &passed.commits()),
+            _ => open.push(group),
         }
     }
 
-    steps
-        .finish()
-        .context("'cargo xtask test --full --resume' runs the groups that have not passed")
+    if !open.is_empty() && steps.run("preparation", || run.prepare(&open)) {
+        run.groups(&open, &mut steps)?;
+    }
+    steps.finish().context("add --resume to run only the tests that have not passed")
+}
+
+fn record(profile: &str) -> Record {
+    let described =
+        output(in_repository("git").args(["describe", "--always", "--dirty", "--abbrev=8"]));
+    let commit = described.as_deref().map_or("unknown", str::trim).to_owned();
+    Record { file: target().join(format!("full-test-{profile}.txt")), commit }
 }
 
 fn select(names: &[&str]) -> anyhow::Result<Vec<&'static Group>> {
@@ -198,79 +216,153 @@ fn select(names: &[&str]) -> anyhow::Result<Vec<&'static Group>> {
     Ok(GROUPS.iter().filter(|group| names.is_empty() || names.contains(&group.name)).collect())
 }
 
-/// Installs and builds the groups' prerequisites.
-pub(crate) fn prepare(needs_release: bool) -> anyhow::Result<()> {
-    if needs_release {
-        packages::can_install().map_err(|reason| anyhow!(reason))?;
-        packages::install(&packages::GATE)?;
-        packages::install(&packages::FULL)?;
-        packages::install_from_conda()?;
-        debian::install(DEBIAN_12)?;
-        debian::install(DEBIAN_13)?;
-        package::build()?;
+impl Run {
+    fn prepare(&self, groups: &[&Group]) -> anyhow::Result<()> {
+        if groups.iter().any(|group| !matches!(group.tests, Tests::Plain(_))) {
+            packages::setup_full()?;
+            if self.options.profile == RELEASE {
+                package::build()?;
+            }
+        }
+        nextest::prepare()
     }
-    nextest::install()?;
-    nextest::build()
+
+    fn groups(&self, groups: &[&Group], steps: &mut Steps) -> anyhow::Result<()> {
+        // These share one run, so that no group waits for the slowest test of another.
+        let mut shared = Vec::new();
+
+        for group in groups {
+            let has_passed = match group.tests {
+                Tests::Plain(tests) => steps.run(group.name, || tests(self)),
+                Tests::Installed(tests) => steps.run(group.name, || tests(self, group)),
+                Tests::Suites(names) => {
+                    let suites = conformance::suites(&root(), names);
+                    steps.run_with(group.name, self.options.missing, suites, |suites| {
+                        conformance::check(&suites, &self.programs.join("systole"))
+                    })
+                }
+                Tests::Modules(_) | Tests::OtherModules => {
+                    shared.push(*group);
+                    continue;
+                }
+            };
+            if has_passed {
+                self.record.add_group(group.name)?;
+            }
+        }
+
+        if !shared.is_empty() {
+            steps.run("end-to-end tests", || self.modules(&shared));
+        }
+        Ok(())
+    }
+
+    fn modules(&self, groups: &[&Group]) -> anyhow::Result<()> {
+        let filter_of = |group: &&Group| match group.tests {
+            Tests::Modules(modules) => in_modules(modules),
+            _ => format!(
+                "not ({} | {WITH_PACEMAKER} | {})",
+                in_modules(&listed_modules()),
+                previous::TESTS
+            ),
+        };
+        let filter = Vec::from_iter(groups.iter().map(filter_of)).join(" | ");
+        self.remaining(groups, &filter, |filter| Ok(self.end_to_end(filter)))?;
+
+        for group in groups {
+            self.record.add_group(group.name)?;
+        }
+        Ok(())
+    }
+
+    fn end_to_end(&self, filter: &str) -> Command {
+        nextest::end_to_end("full", filter, &self.programs)
+    }
+
+    /// Runs and records the tests that match `filter`, and have not passed in these groups.
+    fn remaining(
+        &self,
+        groups: &[&Group],
+        filter: &str,
+        command_for: impl FnOnce(&str) -> anyhow::Result<Command>,
+    ) -> anyhow::Result<()> {
+        let mut passed = vec!["none()".to_owned()];
+        for group in groups {
+            passed.extend(self.record.of(group.name)?.tests);
+        }
+
+        let mut command = command_for(&format!("({filter}) - ({})", passed.join(" | ")))?;
+        if passed.len() > 1 {
+            command.env("NEXTEST_NO_TESTS", "pass");
+        }
+        nextest::follow(&mut command, |program, test| {
+            self.record.add_test(group_of(test, groups)?.name, program, test)
+        })
+    }
+}
+
+/// Of the groups in one run, at most one does not list its modules.
+fn group_of<'a>(test: &str, groups: &[&'a Group]) -> anyhow::Result<&'a Group> {
+    let module = test.split("::").next().unwrap_or_default();
+    let listing = groups.iter().find(|group| group.modules().contains(&module));
+    let group = listing.or_else(|| groups.iter().find(|group| group.modules().is_empty()));
+    group.copied().with_context(|| format!("{test} belongs to none of the groups"))
 }
 
 impl Group {
-    fn run(&self) -> anyhow::Result<()> {
+    fn modules(&self) -> &'static [&'static str] {
         match self.tests {
-            Tests::Plain(tests) | Tests::Installed(tests) => tests(),
-            Tests::Modules(modules) => end_to_end(&in_modules(modules)),
-            Tests::OtherModules => {
-                let taken = in_modules(&listed_modules());
-                end_to_end(&format!("not ({taken} | {WITH_PACEMAKER} | {})", previous::TESTS))
-            }
+            Tests::Modules(modules) => modules,
+            _ => &[],
         }
     }
 }
 
 fn listed_modules() -> Vec<&'static str> {
-    let modules = |group: &Group| match group.tests {
-        Tests::Modules(modules) => modules,
-        _ => &[],
-    };
-    GROUPS.iter().flat_map(modules).copied().collect()
+    GROUPS.iter().flat_map(Group::modules).copied().collect()
 }
 
 fn in_modules(modules: &[&str]) -> String {
     format!("test(/^({})::/)", modules.join("|"))
 }
 
-fn end_to_end(filter: &str) -> anyhow::Result<()> {
-    run(&mut nextest::end_to_end("full", filter, &built(RELEASE)))
-}
-
-fn on_debian_12() -> anyhow::Result<()> {
+fn on_debian_12(run: &Run, group: &Group) -> anyhow::Result<()> {
     let filter = "test(/^debian::takeover::/)";
-    debian::run_inside(DEBIAN_12, &nextest::end_to_end("full", filter, &built(RELEASE)))
+    run.remaining(&[group], filter, |filter| debian::inside(DEBIAN_12, &run.end_to_end(filter)))
 }
 
-fn on_debian_13() -> anyhow::Result<()> {
+fn on_debian_13(run: &Run, group: &Group) -> anyhow::Result<()> {
     let shared = debian::SHARED_TESTS.map(|name| format!(" | test(={name})")).concat();
     let filter = format!("{WITH_PACEMAKER}{shared}");
-    debian::run_inside(DEBIAN_13, &nextest::end_to_end("full", &filter, &built(RELEASE)))
+    run.remaining(&[group], &filter, |filter| debian::inside(DEBIAN_13, &run.end_to_end(filter)))
 }
 
-fn components() -> anyhow::Result<()> {
-    let mut tests = nextest::tests("full", "all()", Ignored::Only, &built(RELEASE));
-    conformance::provide_inputs(&mut tests)?;
-    run(&mut tests)
+fn upgrade(run: &Run, group: &Group) -> anyhow::Result<()> {
+    previous::upgrade_from(previous::LAST_RELEASE, |earlier| {
+        run.remaining(&[group], previous::TESTS, |filter| {
+            let mut tests = run.end_to_end(filter);
+            tests.envs([earlier]);
+            Ok(tests)
+        })
+    })
 }
 
-fn suites(names: &[&'static str]) -> anyhow::Result<()> {
-    let suites = conformance::suites(&root(), names).map_err(|reason| anyhow!(reason))?;
-    conformance::check(&suites, &built(RELEASE).join("systole"))
+/// The gate runs the tests that need the conformance suites.
+fn components(run: &Run, group: &Group) -> anyhow::Result<()> {
+    debian::install(DEBIAN_13)?;
+    let filter = format!("not ({})", gate::NEEDS_SUITES);
+    run.remaining(&[group], &filter, |filter| {
+        Ok(nextest::components("full", filter, &run.programs))
+    })
 }
 
 fn documentation() -> anyhow::Result<()> {
-    let mut doc = cargo(&["doc", "--profile", PROFILE, "--no-deps", "--keep-going"]);
+    let mut doc = cargo(&["doc", "--no-deps", "--keep-going"]);
     run(doc.args(nextest::WORKSPACE).env("RUSTDOCFLAGS", "--deny warnings"))
 }
 
 fn mutants() -> anyhow::Result<()> {
-    let mut build = cargo(&["build", "--profile", PROFILE, "--locked", "--bin", "tests-sim"]);
+    let mut build = cargo(&["build", "--locked", "--bin", "tests-sim"]);
     run(build.args([
         "-p",
         "tests-sim",
@@ -283,81 +375,19 @@ fn mutants() -> anyhow::Result<()> {
     run(gate::simulator().args(["--mutants", "--from", "1"]))
 }
 
-/// The git URL names the last commit, not the working tree. Both builds are unoptimized: the other groups test
-/// the release profile, and two more builds with it would take half an hour.
+/// The build is not optimized, because the other groups test the release profile.
 fn install() -> anyhow::Result<()> {
-    packages::can_install().map_err(|reason| anyhow!(reason))?;
-    packages::install(&packages::GATE)?;
-    run(plain_cargo(&["run"]).args(["--", "demo", "--once"]))?;
+    packages::setup()?;
+    run(&mut cargo(&["run", "--", "demo", "--once"]))?;
 
-    let url = format!("file://{}", root().canonicalize()?.display());
-    for source in [&["--path", "cli/systole"][..], &["--git", &url, "cli-systole"]] {
-        let to = target().join("installed");
-        let mut install = plain_cargo(&["install", "--locked", "--debug", "--force"]);
-        run(install.args(source).arg("--root").arg(&to))?;
-        // This test runs a copy of the program outside of the checkout.
-        let filter = "test(=demo::an_ordinary_user_can_try_it)";
-        run(&mut nextest::end_to_end("full", filter, &to.join("bin")))?;
-    }
-    Ok(())
-}
+    let to = target().join("installed");
+    let mut install =
+        cargo(&["install", "--locked", "--debug", "--force", "--path", "cli/systole"]);
+    run(install.arg("--root").arg(&to))?;
 
-/// The hash of the working tree, including files that are not committed yet.
-fn source_tree(repository: &Path) -> anyhow::Result<String> {
-    // A separate index leaves the user's staged changes alone.
-    let scratch = tempfile::tempdir()?;
-    let git = |words: &[&str]| {
-        let mut git = in_repository("git");
-        output(
-            git.current_dir(repository)
-                .env("GIT_INDEX_FILE", scratch.path().join("index"))
-                .args(words),
-        )
-    };
-
-    git(&["add", "--all"])?;
-    Ok(git(&["write-tree"])?.trim().to_owned())
-}
-
-/// The groups that have passed, each with its source tree. The file has a line for each.
-struct Record {
-    file: PathBuf,
-    passed: BTreeMap<String, String>,
-}
-
-impl Record {
-    fn open(file: PathBuf) -> anyhow::Result<Record> {
-        let text = match std::fs::read_to_string(&file) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-            text => text.with_context(|| format!("cannot read {}", file.display()))?,
-        };
-        let lines = text.lines().filter_map(|line| line.split_once(' '));
-        let passed = lines.map(|(group, version)| (group.to_owned(), version.to_owned())).collect();
-        Ok(Record { file, passed })
-    }
-
-    fn has_passed(&self, group: &str, tree: &str) -> bool {
-        self.passed.get(group).is_some_and(|passed| passed == tree)
-    }
-
-    fn forget<'a>(&mut self, groups: impl Iterator<Item = &'a str>) -> anyhow::Result<()> {
-        groups.for_each(|group| _ = self.passed.remove(group));
-        self.save()
-    }
-
-    fn add(&mut self, group: &str, version: &str) -> anyhow::Result<()> {
-        // A run of other groups may have added to the file meanwhile.
-        *self = Record::open(self.file.clone())?;
-        self.passed.insert(group.to_owned(), version.to_owned());
-        self.save()
-    }
-
-    fn save(&self) -> anyhow::Result<()> {
-        let lines = self.passed.iter().map(|(group, version)| format!("{group} {version}\n"));
-        std::fs::create_dir_all(self.file.parent().unwrap_or(Path::new(".")))
-            .and_then(|()| std::fs::write(&self.file, lines.collect::<String>()))
-            .with_context(|| format!("cannot write {}", self.file.display()))
-    }
+    // This test runs a copy of the program outside of the checkout.
+    let filter = "test(=demo::an_ordinary_user_can_try_it)";
+    run(&mut nextest::end_to_end("full", filter, &to.join("bin")))
 }
 
 #[cfg(test)]
@@ -374,19 +404,10 @@ mod tests {
     }
 
     #[test]
-    fn a_result_counts_only_for_its_source_tree() {
-        let source = tempfile::tempdir().unwrap();
-        output(in_repository("git").arg("init").arg(source.path())).unwrap();
-        let tree_with = |content: &str| {
-            std::fs::write(source.path().join("file"), content).unwrap();
-            source_tree(source.path()).unwrap()
-        };
-
-        let mut record = Record::open(source.path().join(".git/record")).unwrap();
-        record.add("gate", &tree_with("tested")).unwrap();
-
-        assert!(!record.has_passed("gate", &tree_with("edited")));
-        assert!(record.has_passed("gate", &tree_with("tested")));
+    fn a_test_of_a_shared_run_is_recorded_for_its_own_group() {
+        let groups = select(&["cluster", "storage"]).unwrap();
+        assert_eq!(group_of("sbd::fences", &groups).unwrap().name, "storage");
+        assert_eq!(group_of("vip::moves", &groups).unwrap().name, "cluster");
     }
 
     #[test]
@@ -394,17 +415,5 @@ mod tests {
         for module in listed_modules() {
             assert!(root().join(format!("tests/lab/tests/{module}.rs")).exists(), "{module}");
         }
-    }
-
-    #[test]
-    fn passed_groups_are_remembered_until_they_run_again() {
-        let directory = tempfile::tempdir().unwrap();
-        let open = || Record::open(directory.path().join("record")).unwrap();
-        let mut record = open();
-        record.add("mutants", "1234-dirty").unwrap();
-        record.add("gate", "an unknown commit").unwrap();
-        assert_eq!(open().passed["gate"], "an unknown commit");
-        open().forget(["gate"].into_iter()).unwrap();
-        assert_eq!(open().passed.keys().collect::<Vec<_>>(), ["mutants"]);
     }
 }

@@ -11,10 +11,13 @@ mod deny;
 mod full;
 mod gate;
 mod libraries;
+mod lint;
 mod nextest;
 mod package;
 mod packages;
 mod previous;
+mod record;
+mod selection;
 mod soak;
 mod steps;
 
@@ -24,17 +27,22 @@ use std::process::{Command, ExitCode, Stdio};
 
 use anyhow::{Context, anyhow, ensure};
 
-use gate::Missing;
+use steps::Missing;
 
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  test                    the gate; reports steps that lack root or the conformance suites as skipped
+  setup [--full]          installs the Debian packages of 'ci', or of the full run; starts and enables no service
+  lint                    rustfmt, clippy, cargo-deny, ruff, shellcheck and actionlint
+  end-to-end [NAME]...    the end-to-end tests of 'ci', or all whose names contain a NAME; needs root
+  ci [--no-skip]          what CI runs after 'cargo test': lint, simulator seeds, conformance suites, end-to-end tests
+  test                    the gate: 'setup', 'cargo test' and 'ci'; reports steps that cannot run here as skipped
   test --no-skip          the same, but fails instead of skipping
-  test --full [GROUP]...  all tests or these groups, against the release build
-  test --full --resume    the groups that have not passed on this source tree
-  test --full --list      lists the groups
   quick                   the gate without the steps that need root
+  test --full [GROUP]...  all tests or these groups, against the release build
+      --resume            leaves out the tests that have passed, on whichever commit
+      --test-build        tests the build of 'cargo test' instead
+      --list              lists the groups, and the commits on which they have passed
   advisories [--no-fetch] checks the dependencies against the RustSec database
   soak --minutes N [NAME] searches with new seeds: simulators, property tests, fuzzing and chaos
   chaos --minutes N       random faults on real daemons
@@ -49,7 +57,7 @@ usage: cargo xtask COMMAND
   manual                  makes web pages of the manual and the developers' book, with mdBook";
 
 /// The build profile for tests.
-const PROFILE: &str = "ci";
+const PROFILE: &str = "dev";
 /// The build profile that is packaged.
 const RELEASE: &str = "release";
 
@@ -58,6 +66,12 @@ fn main() -> ExitCode {
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let rest = arguments.get(1..).unwrap_or_default();
     let result = match words[..] {
+        ["setup"] => packages::setup(),
+        ["setup", "--full"] => packages::setup_full(),
+        ["lint"] => lint::command(),
+        ["end-to-end", ref names @ ..] => selection::command(names),
+        ["ci"] => gate::ci(Missing::Skip),
+        ["ci", "--no-skip"] => gate::ci(Missing::Fail),
         ["test"] => gate::test(Missing::Skip),
         ["test", "--no-skip"] => gate::test(Missing::Fail),
         ["test", ref options @ ..] if options.contains(&"--full") => full_test(options),
@@ -97,16 +111,19 @@ fn main() -> ExitCode {
 }
 
 fn full_test(words: &[&str]) -> anyhow::Result<()> {
-    const KNOWN: [&str; 4] = ["--full", "--list", "--no-skip", "--resume"];
+    const KNOWN: [&str; 5] = ["--full", "--list", "--no-skip", "--resume", "--test-build"];
     let (options, groups): (Vec<&str>, Vec<&str>) = words.iter().partition(|w| w.starts_with('-'));
     if let Some(unknown) = options.iter().find(|option| !KNOWN.contains(option)) {
         anyhow::bail!("unknown option {unknown}\n{USAGE}");
     }
+
+    let profile = if options.contains(&"--test-build") { PROFILE } else { RELEASE };
     if options.contains(&"--list") {
-        full::list();
-        return Ok(());
+        return full::list(profile);
     }
-    full::test(&groups, options.contains(&"--resume"))
+
+    let missing = if options.contains(&"--no-skip") { Missing::Fail } else { Missing::Skip };
+    full::test(&groups, full::Options { profile, missing, resumes: options.contains(&"--resume") })
 }
 
 /// The root of the repository.
@@ -122,7 +139,11 @@ fn target() -> PathBuf {
 
 /// The directory with the programs of a build profile.
 fn built(profile: &str) -> PathBuf {
-    target().join(profile)
+    match profile {
+        // `ci` is an alias for the test build.
+        PROFILE | "ci" => target().join("debug"),
+        other => target().join(other),
+    }
 }
 
 /// A command that runs in the root of the repository.
@@ -185,8 +206,11 @@ fn output(command: &mut Command) -> anyhow::Result<String> {
 }
 
 fn upgrade(commit: &str) -> anyhow::Result<()> {
-    full::prepare(true)?;
-    previous::upgrade_from(commit)
+    packages::setup_full()?;
+    nextest::prepare()?;
+    previous::upgrade_from(commit, |earlier| {
+        run(nextest::end_to_end("full", previous::TESTS, &built(PROFILE)).envs([earlier]))
+    })
 }
 
 fn ratchet() -> anyhow::Result<()> {
@@ -197,8 +221,7 @@ fn ratchet() -> anyhow::Result<()> {
 }
 
 fn chaos(arguments: &[String]) -> anyhow::Result<()> {
-    let mut build = cargo(&["build", "--profile", PROFILE, "--locked", "-p", "cli-systole"]);
-    run(build.args(["-p", "tests-chaos", "-p", "tests-features"]))?;
+    run(&mut cargo(&["build", "--locked", "--bin", "systole", "--bin", "tests-chaos"]))?;
     let mut chaos = Command::new(built(PROFILE).join("tests-chaos"));
     run(chaos.args(arguments).env("SYSTOLE_BIN", built(PROFILE).join("systole")))
 }

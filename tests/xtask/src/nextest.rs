@@ -1,9 +1,12 @@
 //! Builds the test programs and runs them with `cargo-nextest`. Its profiles are in `.config/nextest.toml`.
 
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use crate::{PROFILE, built, cargo, conda, quiet, run, target};
+use anyhow::{Context, ensure};
+
+use crate::{cargo, conda, quiet, run, target};
 
 /// The version to install if nextest is missing.
 const VERSION: &str = "0.9.132";
@@ -11,10 +14,8 @@ const VERSION: &str = "0.9.132";
 /// Every command selects the whole workspace. With fewer packages Cargo would enable other features of the
 /// dependencies, and build most of them again.
 pub(crate) const WORKSPACE: [&str; 2] = ["--workspace", "--locked"];
-/// All programs and their tests, except for the end-to-end tests.
-const UNIT: [&str; 2] = ["--bins", "--tests"];
-/// The end-to-end tests. They need a separate command, as Cargo ignores `--test` together with `--tests`.
-pub(crate) const END_TO_END: [&str; 2] = ["--test", "end-to-end"];
+/// Selects the end-to-end tests.
+const END_TO_END: [&str; 2] = ["--test", "end-to-end"];
 
 /// The install location of `cargo-nextest` if the user does not have it.
 fn own_copy() -> PathBuf {
@@ -44,50 +45,77 @@ pub(crate) fn install() -> anyhow::Result<()> {
 
 /// Builds all programs and tests with the profile for tests.
 pub(crate) fn build() -> anyhow::Result<()> {
-    let build =
-        |targets| run(cargo(&["build", "--profile", PROFILE]).args(WORKSPACE).args(targets));
-    [UNIT, END_TO_END].into_iter().try_for_each(build)
+    run(cargo(&["build", "--bins", "--tests"]).args(WORKSPACE))
 }
 
-/// The command that runs the tests that match `filter`, with a profile of nextest. They test the
+/// Installs nextest, and builds only the programs. nextest builds the tests that it is given.
+pub(crate) fn prepare() -> anyhow::Result<()> {
+    install()?;
+    run(cargo(&["build"]).args(WORKSPACE))
+}
+
+/// The command that runs the ignored tests that match `filter`, with a profile of nextest. They test the
 /// programs in the directory `programs`. It fails if no test matches.
-fn matching(profile: &str, filter: &str, ignored: Ignored, programs: &Path) -> Command {
-    let ignored = match ignored {
-        Ignored::Skip => "default",
-        Ignored::Only => "only",
-        Ignored::Also => "all",
-    };
+fn matching(profile: &str, filter: &str, programs: &Path) -> Command {
     let mut command = nextest();
-    command.args(["run", "--cargo-profile", PROFILE, "--profile", profile]).args(WORKSPACE);
-    command.args(["--run-ignored", ignored, "--no-tests", "fail", "-E", filter]);
-    command.env("SYSTOLE_BIN", programs.join("systole"));
+    command.args(["run", "--profile", profile]).args(WORKSPACE);
+    command.args(["--run-ignored", "only", "-E", filter]);
+    command.env("NEXTEST_NO_TESTS", "fail").env("SYSTOLE_BIN", programs.join("systole"));
     command
 }
 
 /// The command for end-to-end tests.
 pub(crate) fn end_to_end(profile: &str, filter: &str, programs: &Path) -> Command {
-    let mut command = matching(profile, filter, Ignored::Also, programs);
+    let mut command = matching(profile, filter, programs);
     command.args(END_TO_END);
     command
 }
 
-/// The command for the tests of single crates.
-pub(crate) fn tests(profile: &str, filter: &str, ignored: Ignored, programs: &Path) -> Command {
-    let mut command = matching(profile, filter, ignored, programs);
-    command.args(UNIT);
-    command
+/// The command for those tests of single crates that need root, packages or the conformance suites.
+pub(crate) fn components(profile: &str, filter: &str, programs: &Path) -> Command {
+    matching(profile, &format!("({filter}) - binary(=end-to-end)"), programs)
 }
 
-/// The command for unit tests, with the default profile and the test build.
-pub(crate) fn unit_tests(filter: &str, ignored: Ignored) -> Command {
-    tests("default", filter, ignored, &built(PROFILE))
+/// Runs one of these commands, and reports each test as soon as it has passed, with the id of its program. The
+/// machine-readable reports are written only at the end, which an interrupted run does not reach.
+pub(crate) fn follow(
+    command: &mut Command,
+    mut passed: impl FnMut(&str, &str) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    command.env("CARGO_TERM_COLOR", "never").stdin(Stdio::null()).stderr(Stdio::piped());
+    let mut child = command.spawn().context("cannot run cargo-nextest")?;
+    let report = BufReader::new(child.stderr.take().context("its output is piped")?);
+
+    for line in report.split(b'\n') {
+        let line = String::from_utf8_lossy(&line?).into_owned();
+        eprintln!("{line}");
+        if let Some((program, test)) = passed_test(&line) {
+            passed(program, test)?;
+        }
+    }
+
+    let status = child.wait()?;
+    ensure!(status.success(), "cargo-nextest failed ({status})");
+    Ok(())
 }
 
-/// The policy for tests that are marked `#[ignore]` because they need root, packages or the conformance
-/// suites.
-#[derive(Clone, Copy)]
-pub(crate) enum Ignored {
-    Skip,
-    Only,
-    Also,
+fn passed_test(line: &str) -> Option<(&str, &str)> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    match words[..] {
+        ["PASS", time, .., program, test] if time.starts_with('[') => Some((program, test)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_passed_test_is_reported() {
+        let line = "        PASS [  12.345s] ( 3/10) tests-lab::end-to-end vip::moves";
+        assert_eq!(passed_test(line), Some(("tests-lab::end-to-end", "vip::moves")));
+        assert_eq!(passed_test(&line.replace("PASS", "FAIL")), None);
+        assert_eq!(passed_test("PASS is printed by a test"), None);
+    }
 }

@@ -88,7 +88,7 @@ fn default_version() -> String {
 
 /// Builds the packages' contents, and this program, which tests use to build packages and libraries.
 ///
-/// This reuses all of `cargo build --release`, as `tests/dependencies.rs` checks.
+/// This reuses all of `cargo build --release -p cli-systole`, as `tests/dependencies.rs` checks.
 pub(crate) fn build() -> anyhow::Result<()> {
     let mut build = cargo(&["build", "--release", "--locked", "-p", "cli-systole"]);
     run(build.args(["-p", "membership-libraries", "-p", "web-server", "-p", "tests-xtask"]))

@@ -1,9 +1,9 @@
-//! Debian packages that the tests need.
+//! `cargo xtask setup`: the Debian packages that the tests need.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 
 /// The packages for a set of tests.
 pub(crate) struct Packages {
@@ -18,13 +18,28 @@ impl Packages {
     pub(crate) fn names(&self) -> Vec<&'static str> {
         self.installed.iter().map(|(name, _)| *name).collect()
     }
+
+    fn not_installed(&self) -> Vec<&'static str> {
+        let absent = self.installed.iter().filter(|(_, file)| !Path::new(file).exists());
+        absent.map(|(package, _)| *package).collect()
+    }
+
+    fn not_unpacked(&self) -> Vec<&'static str> {
+        self.unpacked.iter().copied().filter(|package| is_new(package)).collect()
+    }
 }
 
-/// The packages for the gate.
-pub(crate) const GATE: Packages = Packages { installed: FOR_GATE, unpacked: &[], fetched: &[] };
+fn is_new(package: &str) -> bool {
+    !Path::new(UNPACKED_IN).join(package).exists()
+}
+
+/// The packages for a simple cluster.
+pub(crate) const BASIC: Packages = Packages { installed: FOR_LAB, unpacked: &[], fetched: &[] };
+/// Additional packages for the tests in `.ci/end-to-end.txt`.
+const CI: Packages = Packages { installed: FOR_CI, unpacked: UNPACKED_FOR_CI, fetched: &[] };
 /// Additional packages for `--full`.
 pub(crate) const FULL: Packages =
-    Packages { installed: FOR_FULL, unpacked: UNPACKED, fetched: FETCHED };
+    Packages { installed: FOR_FULL, unpacked: UNPACKED_FOR_FULL, fetched: FETCHED };
 
 /// Additional packages for the chaos tests.
 pub(crate) const CHAOS: Packages = Packages { installed: FOR_CHAOS, unpacked: &[], fetched: &[] };
@@ -34,7 +49,7 @@ const FOR_CHAOS: &[(&str, &str)] = &[
     ("postgresql-15", "/usr/lib/postgresql/15/bin/initdb"),
 ];
 
-const FOR_GATE: &[(&str, &str)] = &[
+const FOR_LAB: &[(&str, &str)] = &[
     ("busybox-static", "/usr/bin/busybox"),
     ("conmon", "/usr/bin/conmon"),
     ("curl", "/usr/bin/curl"),
@@ -55,8 +70,43 @@ const FOR_GATE: &[(&str, &str)] = &[
     ("shellcheck", "/usr/bin/shellcheck"),
 ];
 
-const FOR_FULL: &[(&str, &str)] = &[
+const FOR_CI: &[(&str, &str)] = &[
     ("aardvark-dns", "/usr/lib/podman/aardvark-dns"),
+    ("corosync", "/usr/sbin/corosync"),
+    ("corosync-notifyd", "/usr/sbin/corosync-notifyd"),
+    ("corosync-qdevice", "/usr/sbin/corosync-qdevice"),
+    ("corosync-qnetd", "/usr/bin/corosync-qnetd"),
+    ("dbus", "/usr/bin/dbus-daemon"),
+    ("dmsetup", "/usr/sbin/dmsetup"),
+    ("docker-registry", "/usr/bin/docker-registry"),
+    ("dpkg-dev", "/usr/bin/dpkg-shlibdeps"),
+    ("gawk", "/usr/bin/gawk"),
+    ("haproxy", "/usr/sbin/haproxy"),
+    ("iputils-ping", "/usr/bin/ping"),
+    ("kmod", "/usr/sbin/modprobe"),
+    ("libnss3-tools", "/usr/bin/certutil"),
+    ("libxml2-utils", "/usr/bin/xmllint"),
+    ("openssh-client", "/usr/bin/ssh"),
+    ("pacemaker-resource-agents", "/usr/lib/ocf/resource.d/pacemaker/ping"),
+    ("patchelf", "/usr/bin/patchelf"),
+    ("postgresql-15", "/usr/lib/postgresql/15/bin/initdb"),
+    ("psmisc", "/usr/bin/killall"),
+    ("python3-dacite", "/usr/lib/python3/dist-packages/dacite"),
+    ("python3-dateutil", "/usr/lib/python3/dist-packages/dateutil"),
+    ("python3-lxml", "/usr/lib/python3/dist-packages/lxml"),
+    ("python3-openssl", "/usr/lib/python3/dist-packages/OpenSSL"),
+    ("python3-parallax", "/usr/lib/python3/dist-packages/parallax"),
+    ("python3-pexpect", "/usr/lib/python3/dist-packages/pexpect"),
+    ("python3-pkg-resources", "/usr/lib/python3/dist-packages/pkg_resources"),
+    ("python3-pycurl", "/usr/share/doc/python3-pycurl"),
+    ("python3-pyparsing", "/usr/lib/python3/dist-packages/pyparsing"),
+    ("python3-yaml", "/usr/lib/python3/dist-packages/yaml"),
+    ("sg3-utils", "/usr/bin/sg_persist"),
+    ("systemd", "/lib/systemd/systemd"),
+    ("user-mode-linux", "/usr/bin/linux.uml"),
+];
+
+const FOR_FULL: &[(&str, &str)] = &[
     ("apache2-bin", "/usr/sbin/apache2"),
     ("bind9", "/usr/sbin/named"),
     ("bind9-host", "/usr/bin/host"),
@@ -64,60 +114,33 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("checkpolicy", "/usr/bin/checkpolicy"),
     ("chromium", "/usr/bin/chromium"),
     ("chromium-driver", "/usr/bin/chromedriver"),
-    ("corosync", "/usr/sbin/corosync"),
-    ("corosync-notifyd", "/usr/sbin/corosync-notifyd"),
-    ("corosync-qdevice", "/usr/sbin/corosync-qdevice"),
-    ("corosync-qnetd", "/usr/bin/corosync-qnetd"),
     ("createrepo-c", "/usr/bin/createrepo_c"),
-    ("dbus", "/usr/bin/dbus-daemon"),
-    ("dmsetup", "/usr/sbin/dmsetup"),
     ("dnf", "/usr/bin/dnf"),
-    ("docker-registry", "/usr/bin/docker-registry"),
     ("docker.io", "/usr/sbin/dockerd"),
-    ("dpkg-dev", "/usr/bin/dpkg-shlibdeps"),
     ("fish", "/usr/bin/fish"),
     ("freeipmi-tools", "/usr/sbin/ipmipower"),
-    ("gawk", "/usr/bin/gawk"),
     ("gcc-aarch64-linux-gnu", "/usr/bin/aarch64-linux-gnu-gcc"),
     ("gcc-s390x-linux-gnu", "/usr/bin/s390x-linux-gnu-gcc"),
     ("groff-base", "/usr/bin/groff"),
-    ("haproxy", "/usr/sbin/haproxy"),
-    ("iputils-ping", "/usr/bin/ping"),
-    ("kmod", "/usr/sbin/modprobe"),
     ("ldap-utils", "/usr/bin/ldapsearch"),
     ("libc6-dev-arm64-cross", "/usr/aarch64-linux-gnu/lib/libc.so"),
     ("libc6-dev-s390x-cross", "/usr/s390x-linux-gnu/lib/libc.so"),
     ("libfaketime", "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"),
-    ("libnss3-tools", "/usr/bin/certutil"),
     ("libvirt-clients", "/usr/bin/virsh"),
     ("libvirt-daemon", "/usr/sbin/libvirtd"),
-    ("libxml2-utils", "/usr/bin/xmllint"),
     ("lintian", "/usr/bin/lintian"),
     ("logrotate", "/usr/sbin/logrotate"),
     ("mariadb-server", "/usr/sbin/mariadbd"),
     ("mmdebstrap", "/usr/bin/mmdebstrap"),
     ("nginx-light", "/usr/sbin/nginx"),
-    ("pacemaker-resource-agents", "/usr/lib/ocf/resource.d/pacemaker/ping"),
     ("pgbackrest", "/usr/bin/pgbackrest"),
     ("pgbouncer", "/usr/sbin/pgbouncer"),
     ("policycoreutils", "/usr/sbin/semodule"),
-    ("postgresql-15", "/usr/lib/postgresql/15/bin/initdb"),
-    ("psmisc", "/usr/bin/killall"),
     ("puma", "/usr/bin/puma"),
-    ("python3-dacite", "/usr/lib/python3/dist-packages/dacite"),
-    ("python3-dateutil", "/usr/lib/python3/dist-packages/dateutil"),
-    ("python3-lxml", "/usr/lib/python3/dist-packages/lxml"),
-    ("python3-openssl", "/usr/lib/python3/dist-packages/OpenSSL"),
-    ("python3-pexpect", "/usr/lib/python3/dist-packages/pexpect"),
     ("python3-pip", "/usr/bin/pip3"),
-    ("python3-parallax", "/usr/lib/python3/dist-packages/parallax"),
-    ("python3-pkg-resources", "/usr/lib/python3/dist-packages/pkg_resources"),
-    ("python3-pycurl", "/usr/share/doc/python3-pycurl"),
     ("python3-pyghmi", "/usr/lib/python3/dist-packages/pyghmi"),
-    ("python3-pyparsing", "/usr/lib/python3/dist-packages/pyparsing"),
     ("python3-requests", "/usr/lib/python3/dist-packages/requests"),
     ("python3-tornado", "/usr/lib/python3/dist-packages/tornado"),
-    ("python3-yaml", "/usr/lib/python3/dist-packages/yaml"),
     ("qemu-system-x86", "/usr/bin/qemu-system-x86_64"),
     ("qemu-user", "/usr/bin/qemu-s390x"),
     ("rabbitmq-server", "/usr/sbin/rabbitmqctl"),
@@ -130,11 +153,8 @@ const FOR_FULL: &[(&str, &str)] = &[
     ("ruby-ethon", "/usr/share/doc/ruby-ethon"),
     ("ruby-sinatra", "/usr/share/doc/ruby-sinatra"),
     ("selinux-utils", "/usr/sbin/selabel_lookup"),
-    ("sg3-utils", "/usr/bin/sg_persist"),
     ("slapd", "/usr/sbin/slapd"),
-    ("systemd", "/lib/systemd/systemd"),
     ("tgt", "/usr/sbin/tgtd"),
-    ("user-mode-linux", "/usr/bin/linux.uml"),
     ("vsftpd", "/usr/sbin/vsftpd"),
     ("wget", "/usr/bin/wget"),
     ("xinetd", "/usr/sbin/xinetd"),
@@ -146,68 +166,71 @@ const KERNEL: &str = "linux-image-amd64";
 
 /// Packages that are only unpacked, because they depend on Pacemaker's tools or on many unneeded packages, or
 /// change this machine's settings.
-const UNPACKED: &[&str] = &[
-    "booth",
-    "booth-pacemaker",
+const UNPACKED_FOR_CI: &[&str] = &[
     "crmsh",
-    "dlm-controld",
     "drbd-utils",
     "fence-agents",
-    "gfs2-utils",
-    "keyutils",
-    "kpartx",
     "libaio1",
-    "libcfg-dev",
     "libcib27",
-    "libcmap-dev",
-    "libcorosync-common-dev",
-    "libcpg-dev",
     "libcrmcluster29",
     "libcrmcommon34",
     "libcrmservice28",
     "libdevmapper-event1.02.1",
+    "libisns0",
+    "libopeniscsiusr",
+    "libpe-rules26",
+    "libpe-status28",
+    "libstonithd26",
+    "lvm2",
+    "open-iscsi",
+    "openssh-server",
+    "pacemaker-common",
+    "pcs",
+    "sbd",
+];
+
+const UNPACKED_FOR_FULL: &[&str] = &[
+    "booth",
+    "booth-pacemaker",
+    "dlm-controld",
+    "gfs2-utils",
+    "keyutils",
+    "kpartx",
+    "libcfg-dev",
+    "libcmap-dev",
+    "libcorosync-common-dev",
+    "libcpg-dev",
     "libdlm3",
     "libdlmcontrol3",
-    "libisns0",
     "libjson-c5",
     "liblrmd28",
     "libnfsidmap1",
-    "libopeniscsiusr",
     "libpacemaker1",
     "libpcp-pmda3",
     "libpcp3",
-    "libpe-rules26",
-    "libpe-status28",
     "libqb-dev",
     "libquorum-dev",
     "libsam-dev",
     "libsam4",
     "libsanlock-client1",
-    "libstonithd26",
     "liburcu8",
     "libvotequorum-dev",
     "libwrap0",
     KERNEL,
-    "lvm2",
     "lvm2-lockd",
     "multipath-tools",
     "nfs-common",
     "nfs-kernel-server",
     "ocfs2-tools",
-    "open-iscsi",
-    "openssh-server",
     "pacemaker",
     "pacemaker-cli-utils",
-    "pacemaker-common",
     "pacemaker-remote",
     "pcp",
     "pcp-conf",
-    "pcs",
     "prometheus",
     "prometheus-hacluster-exporter",
     "resource-agents-paf",
     "rpcbind",
-    "sbd",
     "udev",
 ];
 /// PyPI packages that Debian lacks, with their versions: an OpenAPI client generator, and the message
@@ -229,12 +252,52 @@ pub(crate) fn can_install() -> Result<(), String> {
     Ok(())
 }
 
+/// Installs what CI needs.
+pub(crate) fn setup() -> anyhow::Result<()> {
+    can_install().map_err(|reason| anyhow!(reason))?;
+    install(&BASIC)?;
+    install(&CI)?;
+
+    // Debian unstable changes daily, and must not keep a change from landing.
+    if let Err(error) = install_guest_kernel() {
+        eprintln!("warning: guests will use Debian 12's slower kernel: {error:#}");
+    }
+    Ok(())
+}
+
+/// Installs what the full run needs.
+pub(crate) fn setup_full() -> anyhow::Result<()> {
+    setup()?;
+    install(&FULL)?;
+    install_from_conda()
+}
+
+/// Fails with the reason if [`setup`] is still necessary.
+pub(crate) fn is_set_up() -> Result<(), String> {
+    let absent = [BASIC.not_installed(), CI.not_installed(), CI.not_unpacked()].concat();
+    match absent.first() {
+        Some(package) => Err(format!("needs the package {package}: run 'cargo xtask setup'")),
+        None => Ok(()),
+    }
+}
+
+fn install_guest_kernel() -> anyhow::Result<()> {
+    const NAME: &str = "guest-kernel";
+    if !is_new(NAME) {
+        return Ok(());
+    }
+
+    println!("Unpacking Debian unstable's User-Mode Linux in {UNPACKED_IN}/{NAME}");
+    apt(&["update", "-q"])?;
+    let mut script = Command::new("sh");
+    script.args(["-c", include_str!("guest_kernel.sh"), "guest_kernel.sh"]);
+    crate::quiet(script.arg(Path::new(UNPACKED_IN).join(NAME)))
+}
+
 /// Prints and installs the missing packages.
 pub(crate) fn install(packages: &Packages) -> anyhow::Result<()> {
-    let absent = packages.installed.iter().filter(|(_, file)| !Path::new(file).exists());
-    let absent: Vec<&str> = absent.map(|(package, _)| *package).collect();
-    let is_new = |package: &str| !Path::new(UNPACKED_IN).join(package).exists();
-    let unpacked: Vec<&str> = packages.unpacked.iter().copied().filter(|p| is_new(p)).collect();
+    let absent = packages.not_installed();
+    let unpacked = packages.not_unpacked();
     if !absent.is_empty() || !unpacked.is_empty() {
         apt(&["update", "-q"])?;
     }
@@ -247,7 +310,7 @@ pub(crate) fn install(packages: &Packages) -> anyhow::Result<()> {
 }
 
 /// Installs a current Docker Compose, PostgreSQL 16 to 18 and RHEL 9's glibc, which Debian 12 lacks, from conda-forge.
-pub(crate) fn install_from_conda() -> anyhow::Result<()> {
+fn install_from_conda() -> anyhow::Result<()> {
     for (directory, file, packages) in [
         ("postgresql-16", "bin/postgres", &["postgresql=16"][..]),
         ("docker-compose", "bin/docker-compose", &["docker-compose"]),
@@ -310,12 +373,24 @@ fn unpack(package: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The programs through which Debian's packages start and enable services.
+const SERVICE_HELPERS: [&str; 5] =
+    ["deb-systemd-helper", "deb-systemd-invoke", "invoke-rc.d", "systemctl", "update-rc.d"];
+
+/// The packages' scripts find `true` under the names of those programs. `policy-rc.d` would not keep a service from
+/// being enabled, and could outlast an interruption.
 fn apt(words: &[&str]) -> anyhow::Result<()> {
-    // The installation must not start services: the tests start those that they need.
+    let stand_ins = tempfile::tempdir()?;
+    for name in SERVICE_HELPERS {
+        std::os::unix::fs::symlink("/bin/true", stand_ins.path().join(name))?;
+    }
+
     let status = Command::new("apt-get")
+        .arg(format!("-oDPkg::Path={}:/usr/sbin:/usr/bin:/sbin:/bin", stand_ins.path().display()))
         .args(words)
         .env("DEBIAN_FRONTEND", "noninteractive")
-        .env("RUNLEVEL", "1")
+        // For the packages that call systemctl by its path.
+        .env("SYSTEMD_OFFLINE", "1")
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .status()

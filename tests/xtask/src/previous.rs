@@ -4,19 +4,20 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use crate::nextest;
-use crate::{RELEASE, built, in_repository, output, plain_cargo, quiet, run, target};
+use crate::{in_repository, output, plain_cargo, quiet, run, target};
 
 /// The commit of the last release.
 pub(crate) const LAST_RELEASE: &str = "373f0230";
 /// The upgrade tests in `tests/lab`, as a filter.
 pub(crate) const TESTS: &str = "test(/^releases::.*_of_an_earlier_version_/)";
 
-/// Upgrades a cluster of this commit to the release build.
-pub(crate) fn upgrade_from(name: &str) -> anyhow::Result<()> {
+/// Builds a commit. `test` then runs [`TESTS`] with the given environment variable.
+pub(crate) fn upgrade_from(
+    name: &str,
+    test: impl FnOnce((&str, &Path)) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     let earlier = build(name)?;
-    let mut test = nextest::end_to_end("full", TESTS, &built(RELEASE));
-    run(test.env("SYSTOLE_PREVIOUS", earlier)).with_context(|| {
+    test(("SYSTOLE_PREVIOUS", &earlier)).with_context(|| {
         format!(
             "a cluster of {name} was not upgraded to this version. If nodes or tools of the two did \
              not understand each other, a message has changed that {name} sends: see 'Change a \

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, bail, ensure};
 
 use crate::steps::Steps;
-use crate::{PROFILE, built, full, gate, in_repository, packages, run};
+use crate::{PROFILE, built, gate, in_repository, nextest, packages, run};
 
 /// More than any search uses in one turn.
 const SEEDS_PER_TURN: u64 = 1000;
@@ -108,7 +108,7 @@ fn program(name: &str) -> String {
 }
 
 fn tests(selection: &str) -> String {
-    format!("cargo test --quiet --profile {PROFILE} -p tests-features {selection}")
+    format!("cargo test --quiet -p tests-features {selection}")
 }
 
 /// Runs the named searches, or all, in turn. The one that is running when the time is up is completed.
@@ -124,10 +124,10 @@ pub(crate) fn search(minutes: &str, names: &[&str]) -> anyhow::Result<()> {
         }
         ensure!(!searches.is_empty(), "no search can run: {reason}");
     } else if searches.iter().any(|search| search.needs_root) {
-        packages::install(&packages::GATE)?;
+        packages::install(&packages::BASIC)?;
         packages::install(&packages::CHAOS)?;
     }
-    full::prepare(false)?;
+    nextest::build()?;
 
     let end = Instant::now() + Duration::from_mins(minutes.into());
     let mut seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() * SEEDS_PER_TURN;

@@ -10,8 +10,18 @@ enum Outcome {
     Passed(Duration),
     Failed(String),
     Skipped(String),
-    /// The step passed in the resumed run, on this version of the source.
+    /// The step passed in the resumed run, on these commits.
     PassedEarlier(String),
+}
+
+/// The policy for steps that cannot run on this machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Missing {
+    /// Report them as skipped.
+    Skip,
+    /// Like `Skip`, and also skip steps that need root even when running as root.
+    SkipRoot,
+    Fail,
 }
 
 /// The steps so far.
@@ -38,6 +48,24 @@ impl Steps {
         println!("== {name}: {outcome}");
         self.outcomes.push((name.to_owned(), outcome));
         passed
+    }
+
+    /// Runs a step with its prerequisite, unless there is a reason why this machine lacks that.
+    pub(crate) fn run_with<T>(
+        &mut self,
+        name: &str,
+        missing: Missing,
+        prerequisite: Result<T, String>,
+        step: impl FnOnce(T) -> anyhow::Result<()>,
+    ) -> bool {
+        match prerequisite {
+            Ok(found) => self.run(name, || step(found)),
+            Err(reason) if missing == Missing::Fail => self.run(name, || anyhow::bail!(reason)),
+            Err(reason) => {
+                self.skip(name, &reason);
+                false
+            }
+        }
     }
 
     pub(crate) fn skip(&mut self, name: &str, reason: &str) {
@@ -77,7 +105,7 @@ impl fmt::Display for Outcome {
             Outcome::Passed(time) => write!(f, "passed in {} s", time.as_secs()),
             Outcome::Failed(reason) => write!(f, "FAILED: {reason}"),
             Outcome::Skipped(reason) => write!(f, "SKIPPED: {reason}"),
-            Outcome::PassedEarlier(version) => write!(f, "passed earlier, on tree {version}"),
+            Outcome::PassedEarlier(version) => write!(f, "passed earlier, on {version}"),
         }
     }
 }

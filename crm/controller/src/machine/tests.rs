@@ -46,13 +46,8 @@ impl Test {
             start_standby: None,
             watchdog: None,
         });
-        let mut test = Test {
-            controller,
-            view: 0,
-            seen: Vec::new(),
-            nobody_new: true,
-            quorate: true,
-        };
+        let mut test =
+            Test { controller, view: 0, seen: Vec::new(), nobody_new: true, quorate: true };
         test.view(&[(1, 1), (2, 2), (3, 3)]);
         test
     }

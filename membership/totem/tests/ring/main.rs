@@ -36,7 +36,7 @@ fn formed(seed: u64, count: u32) -> World {
     world
 }
 
-/// `SEEDS=from-to` selects other seeds. `cargo xtask test --full` runs 60 new ones with it.
+/// `SEEDS=from-to` selects other seeds. `cargo xtask soak` runs new ones with it.
 fn seeds() -> std::ops::Range<u64> {
     let given = std::env::var("SEEDS").ok();
     let parsed = given.as_deref().and_then(|s| s.split_once('-'));

@@ -3,14 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use tests_lab::{Cluster, Database, Runtime, Shop};
+use tests_lab::{Cluster, Database, Runtime, ServerOptions, Servers, Shop};
 
 /// The names and contents of a recording's files.
 type Files = Vec<(&'static str, String)>;
 type Recorder = fn() -> anyhow::Result<Files>;
 
-const RECORDINGS: [(&str, Recorder); 4] =
-    [("cluster", cluster), ("restore", restore), ("application", application), ("loss", loss)];
+const RECORDINGS: [(&str, Recorder); 5] = [
+    ("cluster", cluster),
+    ("restore", restore),
+    ("application", application),
+    ("loss", loss),
+    ("volume", volume),
+];
 
 fn main() -> anyhow::Result<()> {
     let release = std::env::args_os().nth(1).context("usage: record-cluster DIRECTORY")?;
@@ -157,4 +162,29 @@ fn loss() -> anyhow::Result<Files> {
     cluster.power_on("node3")?;
     wait_stored("node1", "is_dismissed");
     Ok(vec![("cib.xml", cluster.sh("node1", STORED)?)])
+}
+
+/// A replicated volume of which one copy has been replaced, with what its agent has stored on that node.
+fn volume() -> anyhow::Result<Files> {
+    let servers = Servers::start(Servers::lab("record", 2), &ServerOptions::default())?;
+    for node in servers.nodes() {
+        servers.run(node, "vgcreate systole /dev/ubdb");
+    }
+    let run = |script: &str| servers.try_run("node2", script);
+
+    run("systole volume create data --size 64M")?;
+    let before = run("cibadmin --query")?;
+    run("systole volume replace data node2 --device /dev/ubdc")?;
+
+    let last_block = "$(($(blockdev --getsize64 /dev/ubdc) / 4096 - 1))";
+    let superblock = format!(
+        "dd if=/dev/ubdc bs=4096 skip={last_block} count=1 iflag=direct status=none | od -An -v -tx1 -N128"
+    );
+    Ok(vec![
+        ("before.xml", before),
+        ("cib.xml", run("cibadmin --query")?),
+        ("site.backup", run("systole cluster backup - --with-secrets 2>/dev/null")?),
+        ("drbd.res", run("cat /etc/drbd.d/*data.res")?),
+        ("superblock.hex", run(&superblock)?),
+    ])
 }

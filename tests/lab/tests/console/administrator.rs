@@ -7,6 +7,7 @@ use super::updates::api;
 use super::{Browser, URL, make_administrator, start};
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_administrator_has_every_page_and_manages_constraints() {
     let cluster = start();
     cluster.make_fence_devices();

@@ -6,6 +6,7 @@ use super::updates::api;
 use super::{Browser, wait_healthy};
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_application_is_shown_and_rolled_back() {
     let lab = Cluster::lab("console", 3).env("WEB_OPTIONS", "--tls off --listen 127.0.0.1:7630");
     let shop = Shop::start_on(lab, Runtime::Podman).unwrap();

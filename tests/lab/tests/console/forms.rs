@@ -20,6 +20,7 @@ fn submit(browser: &Browser<'_>, next: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_operator_creates_edits_and_deletes_resources_and_fences_a_node() {
     let cluster = start();
     cluster.make_fence_device("node1");

@@ -18,6 +18,7 @@ fn inspect(browser: &Browser<'_>, name: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn incidents_come_first_and_their_pages_fit_a_phone() {
     let cluster = start();
     cluster.make_fence_devices();

@@ -5,6 +5,7 @@ use tests_lab::{Cluster, Database, PASSWORD};
 use super::{Browser, OPTIONS, wait_healthy};
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_overview_shows_lag_dead_replicas_and_a_missing_primary() {
     let cluster = Cluster::with_web_on(Database::lab("shop", 3), OPTIONS);
     wait_healthy(&cluster);

@@ -7,6 +7,7 @@ use super::{Browser, start};
 use crate::failover_readiness::{install, start_stranded};
 
 #[test]
+#[ignore = "needs root and packages"]
 fn readiness_page_follows_a_repair() {
     let cluster = start();
     start_stranded(&cluster);

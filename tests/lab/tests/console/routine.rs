@@ -5,6 +5,7 @@ use tests_lab::{Cluster, PASSWORD, REBOOTS};
 use super::{Browser, OPTIONS, make_administrator, wait_healthy};
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_operator_restores_a_backup_and_reboots_a_node() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = Cluster::with_web_on(

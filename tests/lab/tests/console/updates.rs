@@ -16,6 +16,7 @@ pub(super) fn api(browser: &Browser<'_>, method: &str, path: &str, body: Option<
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_rolling_update_is_begun_resumed_and_aborted() {
     let cluster = start();
     cluster.make_fence_devices();

@@ -79,16 +79,19 @@ fn deployments_lose_no_request(runtime: Runtime) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn deployments_with_podman_lose_no_request() {
     deployments_lose_no_request(Runtime::Podman);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn deployments_with_docker_lose_no_request() {
     deployments_lose_no_request(Runtime::Docker);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_application_survives_failures_and_a_restore_on_wiped_nodes() {
     let shop = Shop::start(Runtime::Podman).unwrap();
     let with_files = "    environment: {GREETING: \"a 'b'\"}\n    volumes: [./greeting:/etc/greeting:ro]\n    ports:";
@@ -146,6 +149,7 @@ fn an_application_survives_failures_and_a_restore_on_wiped_nodes() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_node_in_standby_holds_up_neither_a_deployment_nor_its_undo() {
     let shop = Shop::start(Runtime::Podman).unwrap();
     deploy(&shop, "1");

@@ -143,6 +143,7 @@ fn comparable(shop: &Shop, node: &str, container: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn containers_are_the_same_as_under_docker_compose() {
     let shop = Shop::start(Runtime::Docker).unwrap();
     shop.prepare("node2").unwrap();
@@ -182,6 +183,7 @@ volumes: {data: {}}
 ";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn services_find_each_other_and_keep_their_data() {
     let shop = Shop::start(Runtime::Podman).unwrap();
     assert!(deploy(&shop, CONNECTED).contains("db cannot fail over"));
@@ -242,6 +244,7 @@ fn services_find_each_other_and_keep_their_data() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_dependency_orders_starts_but_restarts_nothing() {
     const FILE: &str = "services:
   db: {image: 'REGISTRY/postgres:17', command: [sh, -c, 'sleep 4; exec database'], healthcheck: {test: pg_isready}}
@@ -267,6 +270,7 @@ fn a_dependency_orders_starts_but_restarts_nothing() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_address_that_changes_its_service_is_never_on_two_nodes() {
     let shop = Shop::start(Runtime::Podman).unwrap();
     let with_address_on = |owner: &str, last_image: &str| {
@@ -293,6 +297,7 @@ fn an_address_that_changes_its_service_is_never_on_two_nodes() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_moved_tag_is_followed_or_the_command_fails() {
     let shop = Shop::start(Runtime::Podman).unwrap();
     let image = format!("{}/shop", Shop::REGISTRY);
@@ -330,6 +335,7 @@ fn a_moved_tag_is_followed_or_the_command_fails() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_remote_node_has_the_image_and_the_network_before_a_failover() {
     let lab = Cluster::lab("shop", 2)
         .outsider("far")
@@ -387,6 +393,7 @@ volumes: {data: {}}
 ";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_application_of_the_previous_release_is_deployed_where_its_data_is() {
     let shop = Shop::start(Runtime::Podman).unwrap();
     for node in shop.nodes() {

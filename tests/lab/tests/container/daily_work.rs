@@ -87,17 +87,20 @@ fn commands_find_the_node_of_a_service(runtime: Runtime) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn commands_find_the_node_of_a_service_with_podman() {
     commands_find_the_node_of_a_service(Runtime::Podman);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn commands_find_the_node_of_a_service_with_docker() {
     commands_find_the_node_of_a_service(Runtime::Docker);
 }
 
 /// A container keeps a file system mounted after the host has unmounted it.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_one_off_container_outlasts_neither_its_storage_nor_its_daemon() {
     const FILE: &str = "services:
   db: {image: 'REGISTRY/postgres:17', volumes: ['data:/var/lib/postgresql/data'], stop_grace_period: 1s}

@@ -228,6 +228,7 @@ fn compare_file(
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_blog_that_exits_without_its_database() {
     let text = "services:
   blog: {command: strict DB, ports: ['8080:80'], restart: always}
@@ -237,6 +238,7 @@ volumes: {db: }";
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_proxy_an_application_and_a_database() {
     let text = "services:
   nginx: {command: proxy APP, ports: ['8080:80'], depends_on: [app], restart: unless-stopped}
@@ -246,6 +248,7 @@ fn a_proxy_an_application_and_a_database() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_poll_with_a_queue_and_replicated_workers() {
     let text = "services:
   vote: {command: server REDIS, ports: ['8080:80'], networks: [front, back], restart: always}
@@ -256,6 +259,7 @@ networks: {front: , back: }";
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_migration_between_a_healthy_database_and_its_application() {
     let text = "services:
   db:
@@ -277,6 +281,7 @@ volumes: {data: }";
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_job_that_collects_the_files_of_a_web_server() {
     let text = "services:
   collect: {command: job, volumes: ['static:/data']}
@@ -292,6 +297,7 @@ volumes: {static: }";
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn replicas_behind_a_proxy() {
     let text = "services:
   proxy: {command: proxy APP, ports: ['8080:80'], restart: always}
@@ -300,6 +306,7 @@ fn replicas_behind_a_proxy() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_service_in_the_network_namespace_of_a_gateway() {
     let text = "services:
   vpn: {command: 'server 127.0.0.1:81', ports: ['8080:80'], restart: unless-stopped}
@@ -308,6 +315,7 @@ fn a_service_in_the_network_namespace_of_a_gateway() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_forge_that_finds_its_peers_by_other_names() {
     let text = "services:
   forge: {command: strict FORGE-DB SEARCH, ports: ['8080:80'], links: ['index:search'], restart: always}
@@ -317,6 +325,7 @@ fn a_forge_that_finds_its_peers_by_other_names() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_dashboard_that_includes_its_data_source() {
     const FILES: [(&str, &str); 4] = [
         (
@@ -336,6 +345,7 @@ services:
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_cloud_with_an_internal_network_and_a_named_volume() {
     let text = "services:
   cloud:

@@ -6,6 +6,7 @@ use super::start;
 use crate::operator::schema::Schema;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn logs_are_read_from_any_node_and_outlast_the_container_and_its_node() {
     let directory = tempfile::tempdir().unwrap();
     let groups = ControlGroups::default();

@@ -26,6 +26,7 @@ fn nodes_of(shop: &Shop, asked: &str, name: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_members_of_a_network_stay_together_and_rivals_for_a_port_apart() {
     const FRONT: &str =
         "services: {proxy: {image: 'REGISTRY/shop:1', ports: ['80:80'], networks: [edge]}}
@@ -68,6 +69,7 @@ networks: {edge: {name: edge}}";
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_service_obeys_its_placement_and_waits_for_a_resource() {
     const FRONT: &str = "services:
   proxy: {image: 'REGISTRY/shop:1', networks: [edge], restart: always}
@@ -115,6 +117,7 @@ const PUSH_HAPROXY: &str = r#"d=$(mktemp -d -p /srv)
     podman push --quiet REGISTRY/haproxy:3.2"#;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn haproxy_as_a_service_balances_the_replicas_behind_one_address() {
     let shop = Shop::start(Runtime::Podman).unwrap();
     shop.run("node1", &PUSH_HAPROXY.replace("REGISTRY", Shop::REGISTRY)).unwrap();

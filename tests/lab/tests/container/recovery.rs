@@ -90,6 +90,7 @@ fn a_service_that_exits_is_retried_until_its_dependency_is_back(runtime: Runtime
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_update_is_undone_if_an_unchanged_service_does_not_come_back() {
     let shop = start(Runtime::Podman);
     let file = IMPATIENT
@@ -106,11 +107,13 @@ fn an_update_is_undone_if_an_unchanged_service_does_not_come_back() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn podman_retries_a_service_until_its_dependency_is_back() {
     a_service_that_exits_is_retried_until_its_dependency_is_back(Runtime::Podman);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn docker_retries_a_service_until_its_dependency_is_back() {
     a_service_that_exits_is_retried_until_its_dependency_is_back(Runtime::Docker);
 }
@@ -123,6 +126,7 @@ volumes: {log: {x-systole: {per_node: true}}}
 ";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_task_runs_once_and_a_restart_limit_holds_on_all_nodes() {
     let shop = start(Runtime::Podman);
     deploy(&shop, TASKS);
@@ -235,16 +239,19 @@ fn images_and_their_volumes_outlast_their_containers(runtime: Runtime) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn podman_keeps_deployed_builds_and_image_volumes() {
     images_and_their_volumes_outlast_their_containers(Runtime::Podman);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn docker_keeps_deployed_builds_and_image_volumes() {
     images_and_their_volumes_outlast_their_containers(Runtime::Docker);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_replaced_container_keeps_its_addresses() {
     const FILE: &str = "services:
   client: {BOX, restart: always, networks: [front, back], command: ['sleep 9999']}
@@ -282,16 +289,19 @@ fn an_address_breaks_no_valid_service(runtime: Runtime) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_address_breaks_no_valid_service_with_podman() {
     an_address_breaks_no_valid_service(Runtime::Podman);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_address_breaks_no_valid_service_with_docker() {
     an_address_breaks_no_valid_service(Runtime::Docker);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_deployment_fails_if_a_container_is_unhealthy_or_another_service_is_down() {
     const FILE: &str = "services:
   db: {image: 'REGISTRY/shop:1', restart: always, network_mode: none, x-systole: {nodes: [node2]}}
@@ -318,6 +328,7 @@ fn a_deployment_fails_if_a_container_is_unhealthy_or_another_service_is_down() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_undo_removes_its_images_and_leaves_a_disabled_service_stopped() {
     const FILE: &str = "services:
   web: {image: 'REGISTRY/shop:1', restart: always, network_mode: none,

@@ -122,6 +122,7 @@ fn update(tag: &str, options: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_clone_is_updated_under_load_and_a_broken_image_is_rolled_back() {
     let service = Service::cloned();
     service.expect("node2", &update("typo", ""), false, "cannot pull");
@@ -151,6 +152,7 @@ fn a_clone_is_updated_under_load_and_a_broken_image_is_rolled_back() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_update_and_a_rollback_continue_when_the_dc_loses_power() {
     let service = Service::cloned();
     let (dc, other) = service.dc();
@@ -175,6 +177,7 @@ fn an_update_and_a_rollback_continue_when_the_dc_loses_power() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_bundle_is_updated_after_approval_and_a_broken_file_is_rolled_back() {
     let create = format!(
         "systole resource bundle create site meta disruption-min-running=2 podman image={REGISTRY}/web:1 \
@@ -203,6 +206,7 @@ fn a_bundle_is_updated_after_approval_and_a_broken_file_is_rolled_back() {
 
 /// The clone has the native agent, and the bundle the stock one.
 #[test]
+#[ignore = "needs root and packages"]
 fn containers_start_once_their_registry_is_back() {
     let service = Service::cloned();
     let cluster = &service.cluster;

@@ -36,6 +36,7 @@ fn start_plain_server(db: &Database, data: &str, options: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_running_debian_instance_is_adopted() {
     let mut db =
         Database::without_database(Database::lab("db-adopt", 3).persistent("/etc/postgresql"))
@@ -65,6 +66,7 @@ fn a_running_debian_instance_is_adopted() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_database_of_the_pgsql_agent_is_adopted_without_a_copy() {
     let mut db = Database::without_database(Database::lab("db-pgsql", 3)).unwrap();
     Postgresql::initialise(&db).unwrap();
@@ -86,6 +88,7 @@ fn a_database_of_the_pgsql_agent_is_adopted_without_a_copy() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_debian_instance_keeps_its_logins_and_settings() {
     let lab = Database::lab("db-debian", 2).persistent("/etc/postgresql");
     let mut db = Database::without_database(lab.persistent("/var/log/postgresql")).unwrap();
@@ -131,6 +134,7 @@ fn a_debian_instance_keeps_its_logins_and_settings() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_rpm_instance_is_adopted_once_its_unit_is_disabled_and_its_configuration_works() {
     const DATA: &str = "/var/lib/pgsql/15/data";
     const UNIT: &str = "/etc/systemd/system/postgresql-15.service";
@@ -181,6 +185,7 @@ fn an_rpm_instance_is_adopted_once_its_unit_is_disabled_and_its_configuration_wo
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_old_server_returns_if_it_does_not_start_under_the_agent() {
     const DATA: &str = "/var/lib/postgresql/live";
     let db = Database::without_database(Database::lab("db-hand-back", 2)).unwrap();

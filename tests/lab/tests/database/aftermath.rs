@@ -58,16 +58,19 @@ fn vacuum_goes_on(name: &str, version: u32, settings: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn feedback_holds_back_no_vacuum_without_its_standby_on_15() {
     vacuum_goes_on("db-vacuum-15", 15, "hot_standby_feedback=on");
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn feedback_holds_back_no_vacuum_without_its_standby_on_18() {
     vacuum_goes_on("db-vacuum-18", 18, "wal_level=logical");
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_old_transaction_and_a_full_tablespace_are_reported() {
     let db = start("db-horizon", 2, "");
     db.must_sh(
@@ -101,6 +104,7 @@ fn an_old_transaction_and_a_full_tablespace_are_reported() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_paused_delayed_standby_keeps_its_data_and_a_diverged_primary_is_copied_on_18() {
     let db = start_version("db-proof", 3, 18);
     db.must_sql("node1", "create table precious ()");
@@ -135,6 +139,7 @@ fn a_paused_delayed_standby_keeps_its_data_and_a_diverged_primary_is_copied_on_1
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn settings_that_would_end_replication_are_refused_on_17() {
     let db = start_version("db-own-login", 2, 17);
     let directory = "/var/lib/postgresql";
@@ -157,6 +162,7 @@ fn settings_that_would_end_replication_are_refused_on_17() {
 
 /// A history file on the target stands for a promotion that has failed after it was recorded.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_restore_passes_a_skipped_timeline_on_18() {
     let db = start_version("db-skipped", 2, 18);
     let archive = tempfile::tempdir().unwrap();

@@ -39,6 +39,7 @@ fn wait_until_clean(db: &Database) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_standby_returns_after_two_promotions_within_one_segment() {
     let db = start("db-partial", 3, "");
     db.must("node1", "database set pg archive_mode=on archive_command=true");
@@ -59,6 +60,7 @@ fn a_standby_returns_after_two_promotions_within_one_segment() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn pending_wal_survives_a_rewind_and_a_rebuild() {
     let (db, old, pending) =
         with_backlog("db-archive", &format!("'archive_command=cp %p {ARCHIVE}/%f'"));
@@ -78,6 +80,7 @@ fn pending_wal_survives_a_rewind_and_a_rebuild() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_new_primary_gives_a_library_the_wal_of_a_lost_node() {
     let settings =
         format!("archive_library=basic_archive basic_archive.archive_directory={ARCHIVE}");
@@ -90,6 +93,7 @@ fn the_new_primary_gives_a_library_the_wal_of_a_lost_node() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_hanging_command_neither_blocks_a_switchover_nor_leaves_a_gap() {
     let settings = format!("'archive_command=cp %p {ARCHIVE}/%f || sleep 9999'");
     let (db, old, pending) = with_backlog("db-hanging", &settings);
@@ -103,6 +107,7 @@ fn a_hanging_command_neither_blocks_a_switchover_nor_leaves_a_gap() {
 
 /// The command has the form in PostgreSQL's manual, which never replaces a partial file.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_planned_stop_leaves_only_whole_files_in_a_slow_archive() {
     let db = start("db-slow-archive", 2, "");
     on_all(&db, &format!("install -d -o postgres {ARCHIVE}"));
@@ -132,6 +137,7 @@ fn a_planned_stop_leaves_only_whole_files_in_a_slow_archive() {
 
 /// A promotion that failed has archived its history file, of which the target keeps a placeholder.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_placeholder_that_the_archive_refuses_is_no_gap() {
     let db = start("db-collision", 2, "");
     let archive = tempfile::tempdir().unwrap();

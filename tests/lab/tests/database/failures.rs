@@ -9,6 +9,7 @@ use super::{SERVER_PROCESSES, assert_no_failures, bring_back, lose, problem, sta
 const HOME: &str = Database::HOME;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_killed_or_hung_postmaster_recovers_in_place() {
     let db = start("db-postmaster", 3, "response_timeout=3");
     let primary = db.wait_redundant();
@@ -28,6 +29,7 @@ fn a_killed_or_hung_postmaster_recovers_in_place() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_stop_ends_all_processes_of_a_crashed_instance() {
     let db = start("db-crashed", 3, "");
     let old = db.wait_redundant();
@@ -49,6 +51,7 @@ fn a_stop_ends_all_processes_of_a_crashed_instance() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_isolated_primary_is_fenced_and_its_waiting_clients_are_reset() {
     let db = start("db-isolated", 3, "");
     let old = db.wait_redundant();
@@ -68,6 +71,7 @@ fn an_isolated_primary_is_fenced_and_its_waiting_clients_are_reset() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_short_pause_and_a_daemon_restart_change_nothing() {
     let db = start("db-pause", 3, "");
     let (primary, since) = (db.wait_redundant(), Instant::now());
@@ -86,6 +90,7 @@ fn a_short_pause_and_a_daemon_restart_change_nothing() {
 
 /// A named pipe without a reader blocks the agent's write.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_primary_whose_storage_hangs_fails_over() {
     let db = start("db-storage", 3, "response_timeout=3");
     let old = db.wait_redundant();
@@ -99,6 +104,7 @@ fn a_primary_whose_storage_hangs_fails_over() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_full_disk_is_reported_and_avoided() {
     let db = Database::without_database(Database::lab("db-full", 3)).unwrap();
     db.must_sh(
@@ -118,6 +124,7 @@ fn a_full_disk_is_reported_and_avoided() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn all_nodes_lose_power_and_the_stale_one_boots_first() {
     let db = start("db-blackout", 3, "");
     db.must("node1", "database switchover pg --to node2");
@@ -134,6 +141,7 @@ fn all_nodes_lose_power_and_the_stale_one_boots_first() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_standby_is_copied_once_its_wal_is_gone_even_if_a_copy_is_interrupted() {
     let db = start("db-copy", 3, "");
     let primary = db.wait_redundant();
@@ -170,6 +178,7 @@ fn a_standby_is_copied_once_its_wal_is_gone_even_if_a_copy_is_interrupted() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn foreign_data_is_never_deleted_and_changes_by_hand_are_undone() {
     let db = start("db-by-hand", 3, "");
     assert_eq!(db.wait_redundant(), "node1");
@@ -208,6 +217,7 @@ fn foreign_data_is_never_deleted_and_changes_by_hand_are_undone() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_primary_without_free_connections_stays() {
     let db = start("db-overload", 3, "response_timeout=1 settings=max_connections=12");
     let primary = db.wait_redundant();
@@ -222,6 +232,7 @@ fn a_primary_without_free_connections_stays() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn logical_failover_slots_follow_the_primary_and_other_slots_stay() {
     let db = start(
         "db-logical",
@@ -253,6 +264,7 @@ fn logical_failover_slots_follow_the_primary_and_other_slots_stay() {
 
 /// The manual documents this limit of PostgreSQL.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_cancelled_commit_is_visible_without_a_standby_having_it() {
     let db = start("db-cancel", 2, "durability=strict");
     let primary = db.wait_redundant();
@@ -278,6 +290,7 @@ fn a_cancelled_commit_is_visible_without_a_standby_having_it() {
 
 /// A standby receives the first segment of a new timeline from its beginning, which takes a while if it is full.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_primary_that_is_lost_right_after_its_promotion_is_replaced() {
     let db = start("db-short-reign", 3, "");
     let first = db.wait_redundant();

@@ -42,6 +42,7 @@ fn copies(db: &Database, node: &str) -> usize {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_primary_with_damaged_wal_fails_over_after_a_crash_or_a_blackout() {
     let db = start("db-wal", 3, "");
     let first = db.wait_redundant();
@@ -62,6 +63,7 @@ fn a_primary_with_damaged_wal_fails_over_after_a_crash_or_a_blackout() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_restart_verifies_the_wal_only_if_the_shutdown_fails() {
     let db = start("db-forced", 2, "");
     let primary = db.wait_redundant();
@@ -89,6 +91,7 @@ fn a_restart_verifies_the_wal_only_if_the_shutdown_fails() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_standby_with_damaged_files_heals() {
     let db = start("db-heal", 3, "");
     let primary = db.wait_redundant();
@@ -112,6 +115,7 @@ fn a_standby_with_damaged_files_heals() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_only_copy_of_acknowledged_rows_is_kept_and_reported() {
     let db = start("db-kept", 2, "");
     assert_eq!(db.wait_redundant(), "node1");
@@ -144,6 +148,7 @@ fn the_only_copy_of_acknowledged_rows_is_kept_and_reported() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_refused_connection_does_not_turn_a_rewind_into_a_copy() {
     let db = start("db-refused", 2, "");
     assert_eq!(db.wait_redundant(), "node1");
@@ -162,6 +167,7 @@ fn a_refused_connection_does_not_turn_a_rewind_into_a_copy() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_backup_that_replaces_an_interrupted_copy_is_adopted() {
     let db = start("db-restored", 2, "");
     assert_eq!(db.wait_redundant(), "node1");

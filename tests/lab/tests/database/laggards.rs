@@ -27,6 +27,7 @@ fn assert_not_waited_for(db: &Database, backlog_end: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_switchover_waits_only_for_its_successor_on_18() {
     let db = start("db-laggard", 3, &format!("bin_dir={} never_synchronous=node3", programs(18)));
     hold_back_node3(&db);
@@ -38,6 +39,7 @@ fn a_switchover_waits_only_for_its_successor_on_18() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn degrade_does_not_wait_for_a_standby_that_lags_on_17() {
     let db = start("db-degrade", 3, &format!("bin_dir={} durability=degrade", programs(17)));
     db.wait_redundant();

@@ -7,6 +7,7 @@ use super::{as_postgres, assert_mentions, fail_over, problem, refusal, start, un
 const NOT_READY: &str = "not ready to take over";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_rebuild_and_a_rewind_keep_the_layout_of_the_node() {
     let db = start("db-layout", 2, "");
     assert_eq!(db.wait_redundant(), "node1");
@@ -56,6 +57,7 @@ fn a_rebuild_and_a_rewind_keep_the_layout_of_the_node() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_restore_that_copies_only_links_leaves_the_files_behind_them_alone() {
     let db = start("db-links", 2, "");
     let primary = db.wait_redundant();
@@ -107,6 +109,7 @@ fn assert_own_layout(db: &Database) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_standby_that_differs_from_the_primary_is_not_ready_and_is_the_last_resort() {
     let db = start("db-differs", 3, "");
     assert_eq!(db.wait_redundant(), "node1");

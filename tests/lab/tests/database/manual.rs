@@ -13,11 +13,13 @@ fn block(heading: &str, number: usize) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn with_postgresql_15() {
     follow_the_page("db-15", "", "15");
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn with_postgresql_18() {
     follow_the_page("db-18", &format!("bin_dir={UNPACKED}/postgresql-18/bin"), "18");
 }

@@ -24,6 +24,7 @@ fn wait_for_pair(db: &Database, primary: &str, successor: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_standby_is_kept_from_promotion_cascaded_and_delayed() {
     let db = start("db-members", 3, "durability=degrade");
     assert_eq!(db.wait_redundant(), "node1");
@@ -99,6 +100,7 @@ fn slot_query(slot: &str, expression: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_physical_slot_follows_its_consumer_and_a_lost_logical_slot_is_reported() {
     let (db, old) = with_slots("db-slots-15", 15);
     let standby = db.another(&[&old]);
@@ -144,6 +146,7 @@ fn a_physical_slot_follows_its_consumer_and_a_lost_logical_slot_is_reported() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_logical_slot_misses_no_change_in_a_failover_of_postgresql_17() {
     let (db, old) = with_slots("db-slots-17", 17);
     let standby = db.another(&[&old]);

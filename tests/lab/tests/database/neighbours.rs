@@ -5,6 +5,7 @@ use tests_lab::Database;
 use super::{SERVER_PROCESSES, assert_no_failures};
 
 #[test]
+#[ignore = "needs root and packages"]
 fn databases_start_and_stop_independently() {
     let db = Database::without_database(Database::lab("db-many", 2)).unwrap();
     let query = |number: u32| {

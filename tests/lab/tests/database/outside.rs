@@ -34,6 +34,7 @@ fn start_outside_primary(db: &Database) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_database_follows_an_outside_primary_until_it_is_promoted() {
     let mut db = Database::without_database(Database::lab("db-outside", 2)).unwrap();
     let address = start_outside_primary(&db);

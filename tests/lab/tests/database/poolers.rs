@@ -18,6 +18,7 @@ fn wait_served(db: &Database, clients: &PooledClients) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn clients_that_never_retry_see_no_error_during_planned_work() {
     let db = start("db-pooler", 2, "");
     let pooler = PgBouncer::start(&db, 6432).unwrap();
@@ -43,6 +44,7 @@ fn clients_that_never_retry_see_no_error_during_planned_work() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_pooler_is_resumed_after_a_power_cut_during_its_pause() {
     let db = start("db-pooler-cut", 2, "");
     let pooler = PgBouncer::start(&db, 6432).unwrap();
@@ -68,6 +70,7 @@ fn a_pooler_is_resumed_after_a_power_cut_during_its_pause() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_pause_that_arrives_late_does_not_outlast_the_switchover() {
     let db = start("db-pooler-late", 2, "");
     let pooler = PgBouncer::start(&db, 6432).unwrap();
@@ -89,6 +92,7 @@ fn a_pause_that_arrives_late_does_not_outlast_the_switchover() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_unreachable_pooler_is_reported_and_stops_neither_switchover_nor_failover() {
     let db = start("db-pooler-lost", 2, "");
     let working = PgBouncer::start(&db, 6432).unwrap();

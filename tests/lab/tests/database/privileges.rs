@@ -10,6 +10,7 @@ fn accepts(db: &Database, node: &str, password: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_password_is_rotated_while_nodes_are_down_or_failing() {
     let db = start("db-password", 3, "");
     let primary = db.wait_redundant();
@@ -42,6 +43,7 @@ fn the_password_is_rotated_while_nodes_are_down_or_failing() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn commands_follow_the_access_to_the_resource() {
     let db = start("db-acl", 2, "");
     db.wait_redundant();
@@ -113,6 +115,7 @@ fn commands_follow_the_access_to_the_resource() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn special_files_do_not_make_a_stop_fail() {
     let db = start("db-files", 2, "");
     db.wait_redundant();
@@ -130,6 +133,7 @@ fn special_files_do_not_make_a_stop_fail() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_partial_view_does_not_bypass_the_guard() {
     let db = start("db-partial-view", 3, "");
     let primary = db.wait_redundant();

@@ -42,6 +42,7 @@ fn with_pgbackrest(name: &str, directory: &std::path::Path) -> Database {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn pgbackrest_brings_back_a_dropped_table_between_failovers() {
     let directory = tempfile::tempdir().unwrap();
     let db = with_pgbackrest("db-pgbackrest", directory.path());
@@ -75,6 +76,7 @@ fn pgbackrest_brings_back_a_dropped_table_between_failovers() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_restore_goes_back_to_before_the_latest_change_of_primary() {
     let directory = tempfile::tempdir().unwrap();
     let db = with_pgbackrest("db-earlier", directory.path());
@@ -114,6 +116,7 @@ fn create_a_clone(db: &Database, primary: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_failed_cancelled_or_interrupted_restore_returns_to_the_old_data() {
     let db = start("db-unrestored", 2, "");
     let primary = db.wait_redundant();
@@ -170,21 +173,25 @@ fn assert_old_data_is_back(db: &Database) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn postgresql_15_fails_over_rejoins_and_is_restored() {
     fail_over_and_restore(15);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn postgresql_16_fails_over_rejoins_and_is_restored() {
     fail_over_and_restore(16);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn postgresql_17_fails_over_rejoins_and_is_restored() {
     fail_over_and_restore(17);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn postgresql_18_fails_over_rejoins_and_is_restored() {
     fail_over_and_restore(18);
 }
@@ -227,6 +234,7 @@ fn fail_over_and_restore(version: u32) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_major_upgrade_keeps_rows_logins_and_settings() {
     let lab =
         Database::lab("db-upgrade", 2).persistent("/usr/pgsql-16").persistent("/usr/pgsql-17");

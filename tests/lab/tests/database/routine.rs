@@ -13,6 +13,7 @@ fn reboots(db: &Database, node: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn one_command_reboots_all_nodes_and_loses_no_write() {
     let directory = tempfile::tempdir().unwrap();
     let db = Database::start(Database::lab("db-reboot", 3).reboots(directory.path()).unwrap(), "")
@@ -44,6 +45,7 @@ fn one_command_reboots_all_nodes_and_loses_no_write() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_failed_command_stops_the_reboot_until_it_is_resumed() {
     let directory = tempfile::tempdir().unwrap();
     let db =
@@ -92,6 +94,7 @@ fn a_failed_command_stops_the_reboot_until_it_is_resumed() {
 
 /// The backup names a primary whose data is stale by the time of each restore.
 #[test]
+#[ignore = "needs root and packages"]
 fn a_backup_restores_a_running_and_a_wiped_cluster_without_losing_rows() {
     let db = start("db-backup", 3, "");
     let old = db.wait_redundant();

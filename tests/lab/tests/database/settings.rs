@@ -21,6 +21,7 @@ fn has_pending_restart(db: &Database, node: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn settings_that_would_break_a_server_or_have_no_effect_are_refused() {
     let db = start("db-settings", 2, "");
     let primary = db.wait_redundant();
@@ -63,6 +64,7 @@ fn settings_that_would_break_a_server_or_have_no_effect_are_refused() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_replaced_binary_shows_as_a_pending_restart() {
     let mut db = Database::without_database(Database::lab("db-minor", 2)).unwrap();
     install_private_programs(&db);
@@ -104,6 +106,7 @@ fn a_replaced_binary_shows_as_a_pending_restart() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_database_without_an_address_is_paused_stopped_by_hand_and_resumed() {
     let db = Database::without_database(Database::lab("db-pause", 2)).unwrap();
     let create =

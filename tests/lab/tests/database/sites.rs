@@ -110,11 +110,13 @@ fn swap_repeatedly(name: &str, version: u32, swaps: usize) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn sites_swap_ten_times_there_and_back_without_a_loss_or_a_copy() {
     swap_repeatedly("db-swap-15", 15, 20);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn sites_swap_there_and_back_on_18() {
     swap_repeatedly("db-swap-18", 18, 2);
 }
@@ -168,16 +170,19 @@ fn promote_while_cut_off(name: &str, version: u32, promotions: usize) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_site_that_was_cut_off_is_promoted_only_by_consent_and_the_other_is_rewound() {
     promote_while_cut_off("db-disaster", 17, 0);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_lost_site_is_rewound_although_it_has_begun_timelines_of_its_own() {
     promote_while_cut_off("db-lost-site", 15, 2);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_hung_standby_of_the_other_site_holds_up_neither_a_switchover_nor_a_swap() {
     let db = start_sites("db-hung-site", 17);
     let hang_node4 = || {

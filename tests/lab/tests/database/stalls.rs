@@ -40,6 +40,7 @@ fn wait_for_report(db: &Database, node: &str, text: &str) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn hung_storage_is_named_and_bypassed() {
     let db = start_on_disks("db-hung");
     let old = db.wait_redundant();
@@ -59,6 +60,7 @@ fn hung_storage_is_named_and_bypassed() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_pause_of_all_storage_fences_nobody() {
     let db = start_on_disks("db-pause");
     let primary = db.wait_redundant();
@@ -76,6 +78,7 @@ fn a_pause_of_all_storage_fences_nobody() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn io_errors_are_named_and_a_missing_mount_is_awaited() {
     let db = start_on_disks("db-disk");
     let old = db.wait_redundant();
@@ -98,6 +101,7 @@ fn io_errors_are_named_and_a_missing_mount_is_awaited() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_primary_that_cannot_replicate_is_replaced() {
     let db = start("db-blocked", 3, "");
     let first = db.wait_redundant();
@@ -115,6 +119,7 @@ fn a_primary_that_cannot_replicate_is_replaced() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_fault_on_all_nodes_leaves_the_choice_to_the_operator() {
     let db = start("db-all-blocked", 3, "");
     let primary = db.wait_redundant();
@@ -135,6 +140,7 @@ fn a_fault_on_all_nodes_leaves_the_choice_to_the_operator() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_server_that_rejects_all_connections_is_replaced_and_copied() {
     let db = start("db-rejects", 3, "");
     for damage in [": > global/pg_filenode.map", "find . -ignore_readdir_race -type f -delete"] {
@@ -147,6 +153,7 @@ fn a_server_that_rejects_all_connections_is_replaced_and_copied() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_primary_that_rejects_new_connections_serves_its_clients_during_maintenance() {
     let db = start("db-rejects-unmanaged", 3, "");
     let old = db.wait_redundant();
@@ -166,6 +173,7 @@ fn a_primary_that_rejects_new_connections_serves_its_clients_during_maintenance(
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn stalled_replay_and_a_zeroed_certificate_are_repaired() {
     let db = start("db-replay", 3, "");
     let primary = db.wait_redundant();
@@ -188,6 +196,7 @@ fn stalled_replay_and_a_zeroed_certificate_are_repaired() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn conflicting_queries_on_all_standbys_yield_to_a_promotion() {
     let db = start("db-queries", 3, "settings=max_standby_streaming_delay=-1");
     let old = db.wait_redundant();

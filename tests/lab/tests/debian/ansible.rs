@@ -9,6 +9,7 @@ use super::hosts::Hosts;
 const PAGE: &str = include_str!("../../../../manual/src/ansible.md");
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_playbook_forms_a_cluster_and_then_changes_nothing() {
     let hosts = Hosts::boot("ansible", 2);
     hosts.on_all(

@@ -125,6 +125,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn one_command_takes_over_and_one_hands_back() {
     let site = Site::start("takeover-ssh", 3);
     let hosts = &site.hosts;
@@ -171,6 +172,7 @@ fn one_command_takes_over_and_one_hands_back() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_switch_node_by_node_is_interrupted_reversed_and_resumed() {
     let site = Site::start("takeover-each", 2);
     let hosts = &site.hosts;

@@ -19,6 +19,7 @@ fn block(heading: &str, number: usize) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn with_a_file_system() {
     let arguments = format!("mem=400M packages={UNPACKED} ubd0={DISK}");
     let lab = lab("life-drbd", 2, 60_000).persistent("/srv").persistent("/var/lib/drbd");

@@ -47,6 +47,7 @@ fn copy_database() -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn with_the_pgsql_agent() {
     let site = Site::start(lab("life-pgsql", 3, 10_000).persistent(HOME));
     Postgresql::initialise(site.cluster()).unwrap();
@@ -61,6 +62,7 @@ fn with_the_pgsql_agent() {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn with_paf() {
     // The agent finds its modules relative to its real path. `systemd-tmpfiles` runs at boot.
     let boot = format!(

@@ -27,6 +27,7 @@ unset CIB_file
 systole cib push /run/after.xml --base /run/before.xml";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn with_the_redis_agent() {
     let site = Site::start(lab("life-redis", 3, 10_000).persistent("/srv"));
     site.cluster().nodes().iter().for_each(|node| _ = site.must(node, PREPARE));

@@ -4,9 +4,10 @@ use std::path::Path;
 
 use tests_lab::UNPACKED;
 
-use super::{packages, shell};
+use super::{rpms, shell};
 
 #[test]
+#[ignore = "needs root and packages"]
 fn programs_and_libraries_load_with_the_glibc_of_rhel_9() {
     let glibc = Path::new(UNPACKED).join("glibc-2.34/x86_64-conda-linux-gnu/sysroot/lib64");
     let directory = tempfile::tempdir().unwrap();
@@ -15,7 +16,7 @@ fn programs_and_libraries_load_with_the_glibc_of_rhel_9() {
     let unpack = r#"for rpm in "$1"/*-1.0-1.*.rpm; do rpm2archive -n - <"$rpm" | tar -x; done
         cp -rL "$2" lib64
         cp -L "$2"/../../../lib/libgcc_s.so.1 lib64"#;
-    shell(root, unpack, &[packages(), &glibc]);
+    shell(root, unpack, &[rpms(), &glibc]);
     let run = |command: &str| shell(root, &format!("LD_BIND_NOW=1 chroot . {command} 2>&1"), &[]);
     assert!(run("/lib64/ld-linux-x86-64.so.2 --version").contains("version 2.34"));
     assert!(run("/usr/sbin/cibadmin --empty").contains("<configuration>"));

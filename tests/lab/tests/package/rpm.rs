@@ -12,6 +12,7 @@ const OTHERS: &str =
 const ENABLED: &str = "find /etc/systemd/system -type l \\( -name 'systole*' -o -name 'pacemaker*' -o -name 'corosync*' \\)";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_rpm_does_not_disturb_a_running_node_until_it_is_removed() {
     let host = Rhel::boot("rpm", 9);
     let cluster = &host.cluster;
@@ -65,11 +66,13 @@ fn fresh_installation(release: u32) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn installs_on_rhel_9() {
     fresh_installation(9);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn installs_on_rhel_10() {
     fresh_installation(10);
 }
@@ -133,16 +136,19 @@ fn round_trip(release: u32) {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn replaces_pacemaker_and_returns_to_it_on_rhel_9() {
     round_trip(9);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn replaces_pacemaker_and_returns_to_it_on_rhel_10() {
     round_trip(10);
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn replaces_pacemaker_remote_and_returns_to_it() {
     let host = Rhel::boot("rpm-remote", 9);
     host.dnf("install pacemaker-remote pcs");

@@ -5,6 +5,7 @@ use super::stubs::Rhel;
 const SCRIPT: &str = "/var/lib/pacemaker/bundles/start";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_rpm_installs_and_removes_its_policy_module() {
     let host = Rhel::boot("selinux", 9);
     // The kernel is this machine's, and must never load the stub policy.

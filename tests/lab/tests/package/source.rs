@@ -2,7 +2,7 @@
 
 use tests_lab::systole;
 
-use super::{pack, packages, shell, stubs};
+use super::{pack, rpms, shell, stubs};
 
 /// The programs under test take the place of the spec's `%build` step, which would be a second release build.
 /// Only `xtask` is compiled from the vendored crates; the others are resolved.
@@ -28,6 +28,7 @@ build -bb --short-circuit
 "#;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn the_tarball_yields_the_same_files_offline() {
     let directory = tempfile::tempdir().unwrap();
     let top = directory.path();
@@ -38,5 +39,5 @@ fn the_tarball_yields_the_same_files_offline() {
         r#"rpm --dbpath "$PWD/db" -qp --provides --qf '[%{filemodes:perms} %{filenames}\n]'"#;
     let built = shell(top, &format!("{list} RPMS/*/*.rpm"), &[]);
     assert!(built.contains("-rwxr-xr-x /usr/lib/ocf/resource.d/pacemaker/ping\n"), "{built}");
-    assert_eq!(built, shell(top, &format!(r#"{list} "$1"/*-1.0-1.*.rpm"#), &[packages()]));
+    assert_eq!(built, shell(top, &format!(r#"{list} "$1"/*-1.0-1.*.rpm"#), &[rpms()]));
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tests_lab::{Cluster, Lab};
 
-use super::{boot, packages, shell};
+use super::{boot, rpms, shell};
 
 /// Builds a repository of stubs in `directory/UPDATE`. `update` is the packages' release number.
 pub(super) fn build(directory: &Path, rhel: u32, update: u32) {
@@ -52,7 +52,7 @@ impl Rhel {
 
     /// Runs a script in the directory with Systole's packages. Each of its commands must succeed.
     pub(super) fn run(&self, script: &str) -> String {
-        let script = format!("cd {}\n{script}", packages().display());
+        let script = format!("cd {}\n{script}", rpms().display());
         let done = self.cluster.exec("node1", &["sh", "-ec", &script], Duration::from_secs(300));
         let done = done.unwrap();
         assert!(done.success(), "{script}\n{}{}", done.stdout, done.stderr);

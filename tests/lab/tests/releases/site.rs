@@ -92,6 +92,7 @@ fn running_program(db: &Database, host: &str, unit: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_site_of_an_earlier_version_is_upgraded_under_systemd() {
     let [earlier, current] = programs();
     let current = current.to_str().unwrap();

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use tests_lab::{CLIENT, ServerOptions, Servers};
+use tests_lab::{CLIENT, Kernel, ServerOptions, Servers};
 
 use super::client::Client;
 use super::{fail_over, start, wait_healthy};
@@ -30,6 +30,7 @@ volumes:
 "#;
 
 #[test]
+#[ignore = "needs root and packages"]
 fn an_application_survives_a_power_cut_with_its_rows_and_files() {
     let directory = tempfile::tempdir().unwrap();
     let archive = directory.path().join("image.tar");
@@ -41,7 +42,7 @@ fn an_application_survives_a_power_cut_with_its_rows_and_files() {
     shell(directory.path(), "dpkg -x systole_*.deb package", &[]);
     let own_package = Some(directory.path().join("package"));
     let options = ServerOptions { own_package, ..ServerOptions::default() };
-    let servers = &start(Servers::lab("application", 2), &options);
+    let servers = &start(Servers::lab("application", 2).guest_kernel(Kernel::Debian12), &options);
 
     // The image must have the same id on both nodes, so it is imported only once.
     let podman =

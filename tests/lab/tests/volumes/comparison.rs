@@ -13,8 +13,12 @@ const POWER_CUTS: usize = 2;
 
 /// Prints the times for the manual.
 #[test]
+#[ignore = "needs root and packages"]
 fn systole_and_pacemaker_fail_over_the_same_resources() {
-    let servers = &start(Servers::lab("comparison", 2), &ServerOptions::default());
+    let servers = &start(
+        Servers::lab("comparison", 2).guest_kernel(tests_lab::Kernel::Debian12),
+        &ServerOptions::default(),
+    );
     servers.run("node1", "systole volume create data --size 64M");
     let create = format!("systole resource create {} --volume data", ledger_resource(DIRECTORY));
     servers.run("node1", &create);

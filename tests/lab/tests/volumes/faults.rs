@@ -52,6 +52,7 @@ fn setting(name: &str, default: u64) -> u64 {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn random_faults_lose_no_write_and_need_a_command_only_for_a_lost_disk() {
     let servers = &start(Servers::lab("faults", 2), &ServerOptions::default());
     servers.run("node1", "systole volume create data --size 32M");

@@ -11,6 +11,7 @@ use super::{
 const DIRECTORY: &str = "/srv/data";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_volume_keeps_its_writes_from_creation_to_deletion() {
     let servers = &start(Servers::lab("volume", 2), &ServerOptions::default());
     refuses_a_used_device(servers);
@@ -47,6 +48,34 @@ fn a_volume_keeps_its_writes_from_creation_to_deletion() {
         delete(servers);
         let read = "mount -o ro -t ext4 /dev/ubdc /mnt; cat /mnt/ledger";
         client.assert_nothing_lost(|| servers.run(device, read));
+    });
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_volume_fails_over_to_its_new_disk_after_an_old_backup_is_restored() {
+    let servers = &start(Servers::lab("volume-restore", 2), &ServerOptions::default());
+    servers.run("node1", "systole property set fencing-race-margin=5s");
+    servers.run("node1", "systole volume create data --size 64M");
+    let create = format!("systole resource create {} --volume data", ledger_resource(DIRECTORY));
+    servers.run("node1", &create);
+
+    let write = |number| write_to_any_node(servers, number);
+    Client::during(write, |client| {
+        let home = home_of(servers, DIRECTORY);
+        let other = servers.another(&[home]);
+        servers.run(home, "systole cluster backup /root/site.backup");
+        servers.run(home, &format!("systole volume replace data {other} --device /dev/ubdc"));
+
+        let said = servers.run(home, "systole cluster restore /root/site.backup --yes");
+        assert!(said.contains("volume data keeps its size and its disks"), "{said}");
+        wait_healthy(servers);
+        client.wait_for_writes(servers);
+
+        servers.power_off(home).unwrap();
+        client.wait_for_writes(servers);
+        client.assert_nothing_lost(|| servers.run(other, "cat /srv/data/ledger"));
+        servers.run(other, "drbdsetup show data | grep /dev/ubdc");
     });
 }
 

@@ -13,6 +13,7 @@ fn block(page: &str, number: usize) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn mariadb_keeps_its_commits() {
     let page = include_str!("../../../../manual/src/mariadb.md");
     let servers = &start(Servers::lab("mariadb", 2), &ServerOptions::default());
@@ -44,6 +45,7 @@ fn mariadb_keeps_its_commits() {
 
 /// The client is a third guest, as this machine's kernel has no NFS. Its writes fail if it loses the lock.
 #[test]
+#[ignore = "needs root and packages"]
 fn an_nfs_client_keeps_its_lock_and_its_writes() {
     let page = include_str!("../../../../manual/src/nfs.md");
     let options = ServerOptions {

@@ -15,6 +15,7 @@ fn block(heading: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_volume_group_is_active_on_one_node_and_keeps_its_writes() {
     let directory = tempfile::tempdir().unwrap();
     let disk = directory.path().join("shared");

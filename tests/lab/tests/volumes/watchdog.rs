@@ -8,6 +8,7 @@ use super::{MAKE_GROUP, fail_over, home_of, wait_healthy};
 const DIRECTORY: &str = "/srv/data";
 
 #[test]
+#[ignore = "needs root and packages"]
 fn a_primary_that_is_split_off_acknowledges_no_write_that_is_lost() {
     let lab = Servers::lab("volume-witness", 2).witness_with("timeout: 10000", "tls: off");
     let options =

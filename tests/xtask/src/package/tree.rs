@@ -136,8 +136,11 @@ fn manual(tree: &Path, program: &Path, is_ours: impl Fn(&str) -> bool) -> anyhow
 /// The libraries that are linked into the programs, with their licences.
 pub(super) fn contained() -> anyhow::Result<String> {
     let words = ["tree", "--locked", "--offline", "-e", "normal"];
-    let format = ["--prefix", "none", "--no-dedupe", "-f", "{p}: {l}; {r}"];
-    let tree = output(cargo(&words).args(format))?;
+    let format = ["--prefix", "none", "-f", "{p}: {l}; {r}"];
+    let programs = ["-p", "cli-systole", "-p", "membership-libraries", "-p", "web-server"];
+
+    // Cargo marks the crates that it has listed before.
+    let tree = output(cargo(&words).args(programs).args(format))?.replace(" (*)", "");
     let mut lines: Vec<&str> = tree.lines().filter(|line| !line.contains(" (/")).collect();
     lines.sort_unstable();
     lines.dedup();

@@ -42,3 +42,26 @@ fn find(mut device: &File) -> io::Result<Option<(u64, u64)>> {
     device.read_exact_at(&mut uuid, start + uuid_at)?;
     Ok(Some((start, u64::from_be_bytes(uuid))))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs::read_to_string;
+
+    use super::*;
+
+    #[test]
+    fn a_disk_of_release_0_3_0_has_the_mark_of_its_definition() {
+        let recorded = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fixtures/0.3.0/volume");
+        let hex = read_to_string(format!("{recorded}/superblock.hex")).unwrap();
+        let bytes: Vec<u8> =
+            hex.split_whitespace().map(|byte| u8::from_str_radix(byte, 16).unwrap()).collect();
+        let disk = tempfile::tempfile().unwrap();
+        disk.set_len(2 * BLOCK + 512).unwrap();
+        disk.write_all_at(&bytes, BLOCK).unwrap();
+
+        let (_, mark) = find(&disk).unwrap().unwrap();
+
+        let cib = read_to_string(format!("{recorded}/cib.xml")).unwrap();
+        assert!(cib.contains(&format!("device=/dev/ubdc,mark={mark:x}")), "{mark:x}");
+    }
+}

@@ -1,0 +1,33 @@
+#!/bin/sh
+# Unpacks Debian unstable's User-Mode Linux in the directory $1, with the glibc that it needs. Its seccomp mode starts
+# programs twice as fast as Debian 12's kernel. The machine's own sources and packages stay as they are.
+set -eu
+to=$1
+work=$to.new
+rm -rf "$work"
+mkdir -p "$work/lists/partial"
+cd "$work"
+
+# shellcheck disable=SC2016
+mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)
+echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror sid main" >sources.list
+: >status
+
+unstable() {
+    apt-get -qq -o "Dir::Etc::sourcelist=$work/sources.list" -o Dir::Etc::sourceparts=- \
+        -o "Dir::State::lists=$work/lists" -o "Dir::State::status=$work/status" -o "Dir::Cache=$work" \
+        -o APT::Sandbox::User=root -o Acquire::Languages=none \
+        -o Acquire::IndexTargets::deb::DEP-11::DefaultEnabled=false "$@"
+}
+unstable update
+unstable download user-mode-linux libc6
+for package in ./*.deb; do
+    dpkg -x "$package" tree
+done
+
+# The kernel executes itself again, so it cannot be started through the loader.
+libraries=$to/usr/lib/x86_64-linux-gnu
+patchelf --set-interpreter "$libraries/ld-linux-x86-64.so.2" --set-rpath "$libraries" tree/usr/bin/linux.uml
+
+mv tree "$to"
+rm -r "$work"
