@@ -13,7 +13,7 @@ use std::net::Ipv4Addr;
 
 use crate::agent::built_in_for_bmc;
 use crate::device::Device;
-use crate::readiness::WRONG_HOST;
+use crate::fault::Contradiction;
 use crate::targets::bmc_address;
 use crate::{BmcAddresses, Effect, Fencer, Message};
 
@@ -23,11 +23,6 @@ pub(crate) const ATTRIBUTE: &str = "fence-uuid";
 
 /// The permanent node attribute that replaces the addresses that a node reports for its BMC.
 const ADDRESS_ATTRIBUTE: &str = "fence-address";
-
-/// Parts of the reasons for a contradiction. Members exchange reasons as text.
-const UUID_OF_MEMBER: &str = "according to its system UUID";
-const UNRELATED_UUID: &str = "the device reports the system UUID";
-const ADDRESS_OF_MEMBER: &str = "is that of the BMC of node";
 
 /// Placeholder values reported by boards without a UUID.
 const PLACEHOLDERS: [u128; 3] = [0, u128::MAX, 0x0300_0200_0400_0500_0006_0007_0008_0009];
@@ -125,10 +120,10 @@ impl Fencer {
         device: &Device,
         node: &str,
         output: Option<&str>,
-    ) -> Option<String> {
+    ) -> Option<Contradiction> {
         let expected = self.expected_uuid(node);
         let uuids = expected.zip(output.and_then(Uuid::parse));
-        let earlier = self.trust.contradiction(&device.id, node).unwrap_or_default();
+        let earlier = self.trust.contradiction(&device.id, node);
         // The built-in agent may be unable to use a BMC that the configured agent can.
         let is_uuid_unread = expected.is_some() && output.is_none();
 
@@ -137,33 +132,41 @@ impl Fencer {
                 return None;
             }
             if let Some(owner) = self.member_with(reported) {
-                return Some(format!(
-                    "the device is the BMC of node {owner}, {UUID_OF_MEMBER}: {WRONG_HOST}. Correct its \
-                     address"
-                ));
+                return Some(Contradiction::UuidOfMember { owner: owner.clone() });
             }
-        } else if is_uuid_unread && earlier.contains(UUID_OF_MEMBER) {
-            return Some(earlier.to_owned());
+        } else if is_uuid_unread && let Some(Contradiction::UuidOfMember { .. }) = earlier {
+            return earlier.cloned();
         }
 
         if let Some(address) = bmc_address(device, node) {
-            match self.owner_of(address) {
-                Some(owner) if owner == node => return None,
-                Some(owner) => return Some(wrong_address(address, &owner, node)),
-                None if self.is_owner_absent(earlier, address, node) => {
-                    return Some(earlier.to_owned());
+            match (self.owner_of(address), earlier) {
+                (Some(owner), _) if owner == node => return None,
+                (Some(owner), _) => {
+                    return Some(Contradiction::AddressOfMember {
+                        address,
+                        owner,
+                        node: node.to_owned(),
+                    });
                 }
-                None => {}
+                // A node stops reporting its address when its daemon stops, but its BMC keeps it.
+                (None, Some(Contradiction::AddressOfMember { owner, .. }))
+                    if !self.members.contains(owner) =>
+                {
+                    return earlier.cloned();
+                }
+                (None, _) => {}
             }
         }
 
-        if let Some((expected, reported)) = uuids {
-            return Some(format!(
-                "{UNRELATED_UUID} {reported}, but node {node} has {expected}: {WRONG_HOST}. Correct its \
-                 address; if the address is correct, set the node attribute {ATTRIBUTE} to the reported UUID"
-            ));
+        match (uuids, earlier) {
+            (Some((expected, reported)), _) => Some(Contradiction::UnrelatedUuid {
+                reported: reported.to_string(),
+                node: node.to_owned(),
+                expected: expected.to_string(),
+            }),
+            (None, Some(Contradiction::UnrelatedUuid { .. })) if is_uuid_unread => earlier.cloned(),
+            (None, _) => None,
         }
-        (is_uuid_unread && earlier.contains(UNRELATED_UUID)).then(|| earlier.to_owned())
     }
 
     fn member_with(&self, uuid: Uuid) -> Option<&String> {
@@ -172,20 +175,6 @@ impl Fencer {
         };
         self.members.iter().find(has_it)
     }
-
-    /// Whether an earlier contradiction names a node that has left. A node stops reporting its address when
-    /// its daemon stops, but its BMC keeps it.
-    fn is_owner_absent(&self, earlier: &str, address: Ipv4Addr, node: &str) -> bool {
-        let is_named = |member: &String| earlier == wrong_address(address, member, node);
-        earlier.contains(ADDRESS_OF_MEMBER) && !self.members.iter().any(is_named)
-    }
-}
-
-fn wrong_address(address: Ipv4Addr, owner: &str, node: &str) -> String {
-    format!(
-        "the device's address {address} {ADDRESS_OF_MEMBER} {owner}: {WRONG_HOST}. Correct it; if it is \
-         correct, set {node}'s node attribute {ADDRESS_ATTRIBUTE} to it"
-    )
 }
 
 #[cfg(test)]

@@ -7,11 +7,8 @@ use cib_model::WATCHDOG_AGENT;
 use serde::{Deserialize, Serialize};
 
 use crate::device::{Agents, Configuration, Device};
+use crate::fault::Fault;
 use crate::targets::SharedTarget;
-
-/// Marker in every reason which contradicts a device: it works, but not for this node. Members exchange reasons
-/// as text, also with earlier releases.
-pub(crate) const WRONG_HOST: &str = "it would fence another host";
 
 /// The result of one member's device check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +19,7 @@ pub struct Check {
     /// Members that the device can fence, if it had to be queried for them.
     pub lists: Vec<String>,
     /// The error, if the device is unusable.
-    pub problem: Option<String>,
+    pub problem: Option<Fault>,
     /// Time of the check by the member's clock, in seconds since the epoch.
     pub at_s: u64,
 }
@@ -267,8 +264,8 @@ impl Evidence<'_> {
             if checks.peek().is_none() {
                 return DeviceHealth::Unknown;
             }
-            if let Some(reason) = checks.find_map(|check| check.problem.as_deref()) {
-                out.note(Some(&device.id), None, reason);
+            if let Some(fault) = checks.find_map(|check| check.problem.as_ref()) {
+                out.note(Some(&device.id), None, &fault.to_string());
             }
         }
         if out.problems.is_empty() {
@@ -327,7 +324,7 @@ impl Evidence<'_> {
                     best = DeviceHealth::Yes;
                     out.verified_s = out.verified_s.max(check.map(|check| check.at_s));
                 }
-                Some(Some(reason)) => out.note(Some(&device.id), Some(member), reason),
+                Some(Some(fault)) => out.note(Some(&device.id), Some(member), &fault.to_string()),
             }
         }
         best

@@ -15,8 +15,9 @@ use membership_base::mutant::{Mutant, mutant};
 use crate::Fencer;
 use crate::agent::is_bmc_agent;
 use crate::device::Device;
+use crate::fault::{Contradiction, Fault};
 use crate::identity;
-use crate::readiness::{Check, Refusals, WRONG_HOST};
+use crate::readiness::{Check, Refusals};
 
 /// A device and a node.
 type Pair = (String, String);
@@ -26,7 +27,7 @@ enum Standing {
     /// The device has read the running node's state, in a check that took this long.
     Confirmed { takes: Option<Duration> },
     /// The device controls another host, or reads "off" for the running node.
-    Contradicted { reason: String },
+    Contradicted { reason: Contradiction },
 }
 
 #[derive(Clone, Debug)]
@@ -51,10 +52,8 @@ impl Trust {
         let Some(node) = &check.target else { return };
         let standing = match &check.problem {
             None => Standing::Confirmed { takes: took },
-            Some(reason) if reason.contains(WRONG_HOST) => {
-                Standing::Contradicted { reason: reason.clone() }
-            }
-            Some(_) => return,
+            Some(Fault::Contradicted(reason)) => Standing::Contradicted { reason: reason.clone() },
+            Some(Fault::Failed(_)) => return,
         };
 
         // The members' clocks may differ, so they only decide between repeated results, and never in favour of
@@ -81,7 +80,7 @@ impl Trust {
         self.0.retain(|(device, node), _| is_current(device, node));
     }
 
-    pub(crate) fn contradiction(&self, device: &str, node: &str) -> Option<&str> {
+    pub(crate) fn contradiction(&self, device: &str, node: &str) -> Option<&Contradiction> {
         match &self.0.get(&pair(device, node))?.standing {
             Standing::Contradicted { reason } => Some(reason),
             Standing::Confirmed { .. } => None,
@@ -107,7 +106,7 @@ impl Trust {
                     device: device.clone(),
                     target: Some(node.clone()),
                     lists: Vec::new(),
-                    problem: Some(reason.clone()),
+                    problem: Some(Fault::Contradicted(reason.clone())),
                     at_s: entry.at_s,
                 });
             }
@@ -135,7 +134,7 @@ impl Fencer {
 
         for Check { device, target, problem, .. } in self.trust.contradictions() {
             if let (Some(node), Some(reason)) = (target, problem) {
-                refusals.entry(node).or_default().insert(device, reason);
+                refusals.entry(node).or_default().insert(device, reason.to_string());
             }
         }
         refusals

@@ -15,8 +15,9 @@ use membership_base::Instant;
 
 use crate::agent::SYSTEM_UUID;
 use crate::device::{Configuration, Device, HostCheck, listed_hosts};
+use crate::fault::{Contradiction, Fault};
 use crate::identity;
-use crate::readiness::{Check, Checks, Evidence, Readiness, Ready, WRONG_HOST};
+use crate::readiness::{Check, Checks, Evidence, Readiness, Ready};
 use crate::{AgentFailure, Effect, Fencer, Message, RunFor, RunId, STATUS_OFF};
 
 /// Timeout of a check, unless the device sets its own.
@@ -70,9 +71,9 @@ impl Task {
     ///
     /// A contradiction makes the device unusable, so it has to be seen twice in a row. Between the two checks,
     /// the ring has delivered messages with the node as a member, so the node was running after the first one.
-    fn count(&mut self, problem: Option<&str>) -> bool {
+    fn count(&mut self, problem: Option<&Fault>) -> bool {
         self.is_first = false;
-        let is_contradicted = problem.is_some_and(|reason| reason.contains(WRONG_HOST));
+        let is_contradicted = problem.is_some_and(Fault::is_contradiction);
         let was_contradicted = std::mem::replace(&mut self.was_contradicted, is_contradicted);
         self.failures = if problem.is_some() { self.failures.saturating_add(1) } else { 0 };
 
@@ -98,6 +99,14 @@ enum Stage {
         /// The node's state has been read, and this run reads the UUID.
         identifies: bool,
     },
+}
+
+/// The result of a check's last run.
+enum Answer {
+    Output(String),
+    /// The device reads the node as off.
+    Off,
+    Fault(Fault),
 }
 
 /// The state of the verification.
@@ -443,7 +452,7 @@ impl Fencer {
             task.failures = FAILURES;
         }
         let reason = "its agent is hung and cannot be terminated".to_owned();
-        self.conclude(now, key, &device, Err(reason.into()));
+        self.conclude(now, key, &device, Answer::Fault(Fault::Failed(reason)));
     }
 
     /// Handles the end of a verification run.
@@ -466,8 +475,8 @@ impl Fencer {
                 } else if let Some(agent) = next {
                     self.start_check(now, key, device, SYSTEM_UUID, agent);
                 } else {
-                    let result = self.identified(&key, device, result, identifies);
-                    self.conclude(now, key, device, result);
+                    let answer = self.identified(&key, device, result, identifies);
+                    self.conclude(now, key, device, answer);
                 }
             }
             _ => {}
@@ -482,39 +491,36 @@ impl Fencer {
         device: &Device,
         result: Result<String, AgentFailure>,
         identifies: bool,
-    ) -> Result<String, AgentFailure> {
-        let Some(node) = target else { return result };
-        let uuid = match result {
-            _ if identifies => result.ok(),
-            Ok(_) => None,
-            Err(failure) => return Err(failure),
+    ) -> Answer {
+        let (node, uuid) = match (target, result) {
+            (Some(node), result) if identifies => (node, result.ok()),
+            (Some(node), Ok(_)) => (node, None),
+            (Some(_), Err(failure)) if failure.code == Some(STATUS_OFF) => return Answer::Off,
+            (None, Ok(output)) => return Answer::Output(output),
+            (_, Err(failure)) => {
+                let message = failure.reason.chars().take(REASON_MAX).collect();
+                return Answer::Fault(Fault::Failed(message));
+            }
         };
 
         match self.mismatch(device, node, uuid.as_deref()) {
-            Some(reason) => Err(reason.into()),
-            None => Ok(String::new()),
+            Some(contradiction) => Answer::Fault(Fault::Contradicted(contradiction)),
+            None => Answer::Output(String::new()),
         }
     }
 
     /// Records the result of a check.
-    fn conclude(
-        &mut self,
-        now: Instant,
-        key: Key,
-        device: &Device,
-        result: Result<String, AgentFailure>,
-    ) {
+    fn conclude(&mut self, now: Instant, key: Key, device: &Device, answer: Answer) {
         self.verifier.stage = Stage::Idle;
-        let lists = self.listed_by(&key, device, &result);
-        let has_answered =
-            result.as_ref().err().is_none_or(|failure| failure.code == Some(STATUS_OFF));
-        let problem = self.problem_of(&key, device, result);
+        let lists = self.listed_by(&key, device, &answer);
+        let has_answered = !matches!(answer, Answer::Fault(_));
+        let problem = self.problem_of(&key, device, answer);
 
         let mut found = Vec::new();
         if self.config.devices.get(&device.id) == Some(device)
             && let Some(task) = self.verifier.tasks.get_mut(&key)
         {
-            let is_certain = task.count(problem.as_deref());
+            let is_certain = task.count(problem.as_ref());
             self.plan_next_check(now, &key, is_certain, has_answered);
 
             let (device, target) = key;
@@ -560,17 +566,15 @@ impl Fencer {
 
     /// The members that a device can fence, if it must be queried. While it does not respond, its last list
     /// is used.
-    fn listed_by(
-        &self,
-        key: &Key,
-        device: &Device,
-        result: &Result<String, AgentFailure>,
-    ) -> Vec<String> {
+    fn listed_by(&self, key: &Key, device: &Device, answer: &Answer) -> Vec<String> {
         let agent = self.agents.get(&device.agent);
-        let off = |failure: &AgentFailure| failure.code == Some(STATUS_OFF) && key.1.is_some();
-        let answer =
-            result.as_ref().map_or_else(|failure| off(failure).then_some(""), |text| Some(text));
-        match (device.host_check(agent), answer) {
+        let output = match answer {
+            Answer::Output(text) => Some(text.as_str()),
+            Answer::Off => Some(""),
+            Answer::Fault(_) => None,
+        };
+
+        match (device.host_check(agent), output) {
             (HostCheck::None | HostCheck::StaticList, _) => Vec::new(),
             (HostCheck::DynamicList, _) if key.1.is_some() => Vec::new(),
             (HostCheck::Status, Some(_)) => key.1.iter().cloned().collect(),
@@ -588,23 +592,16 @@ impl Fencer {
     }
 
     /// Returns the reason if the result shows that the device is unusable.
-    fn problem_of(
-        &self,
-        (_, target): &Key,
-        device: &Device,
-        result: Result<String, AgentFailure>,
-    ) -> Option<String> {
-        let failure = result.err()?;
-        let target = target.as_ref().filter(|_| failure.code == Some(STATUS_OFF));
-        match target {
+    fn problem_of(&self, (_, target): &Key, device: &Device, answer: Answer) -> Option<Fault> {
+        match answer {
+            Answer::Output(_) => None,
+            Answer::Fault(fault) => Some(fault),
             // For an unfencing device, "off" only means that the node has no storage access.
-            Some(_) if device.must_unfence(self.agents.get(&device.agent)) => None,
-            Some(node) if self.members.contains(node) => Some(format!(
-                "the device reports that node {node} is off, but the node is up: {WRONG_HOST}, or its \
-                 reading is wrong. Correct its address, pcmk_host_list or pcmk_host_map, or reset the BMC"
-            )),
-            Some(_) => None,
-            None => Some(failure.reason.chars().take(REASON_MAX).collect()),
+            Answer::Off if device.must_unfence(self.agents.get(&device.agent)) => None,
+            Answer::Off => {
+                let node = target.clone().filter(|node| self.members.contains(node))?;
+                Some(Fault::Contradicted(Contradiction::ReadsOff { node }))
+            }
         }
     }
 
@@ -668,9 +665,8 @@ impl Fencer {
     /// Keeps readiness from reporting what a later check by `member` has refuted.
     fn forget_refuted_contradictions(&mut self, member: &str) {
         let is_refuted = |check: &Check| match (&check.target, &check.problem) {
-            (Some(node), Some(reason)) => {
-                reason.contains(WRONG_HOST)
-                    && self.trust.contradiction(&check.device, node).is_none()
+            (Some(node), Some(Fault::Contradicted(_))) => {
+                self.trust.contradiction(&check.device, node).is_none()
             }
             _ => false,
         };

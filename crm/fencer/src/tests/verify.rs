@@ -307,7 +307,10 @@ fn unkillable_agent_counts_as_a_failure_and_blocks_further_checks() {
     let (fencer, now) = (&mut bench.fencers[0], &mut at(0));
     let (hanging, device) = next(fencer, now).unwrap();
     let found = next(fencer, now).unwrap_err();
-    assert_eq!(found[0].problem.as_deref(), Some("its agent is hung and cannot be terminated"));
+    assert_eq!(
+        found[0].problem,
+        Some(Fault::Failed("its agent is hung and cannot be terminated".into()))
+    );
     for _ in 0..5 {
         let (run, other) = next(fencer, now).unwrap();
         assert_ne!(other, device, "a second one would hang as well");
@@ -380,7 +383,7 @@ fn latest_check_result_wins() {
         device: "f-b".into(),
         target: target.map(str::to_owned),
         lists: Vec::new(),
-        problem: problem.map(str::to_owned),
+        problem: problem.map(|message| Fault::Failed(message.into())),
         at_s,
     };
     let found = vec![check(None, Some("no answer"), 1), check(Some("b"), None, 2)];
