@@ -45,6 +45,8 @@ const REST_MAX: Duration = Duration::from_secs(10);
 const SETTLE: Duration = Duration::from_secs(120);
 /// Maximum number of stored checks per member.
 const CHECKS_MAX: usize = 4096;
+/// Maximum number of messages in the [`Backlog`]. The oldest are dropped.
+const BACKLOG_MAX: usize = 256;
 /// Maximum length of a broadcast reason, in characters.
 const REASON_MAX: usize = 300;
 
@@ -109,11 +111,27 @@ enum Answer {
     Fault(Fault),
 }
 
+/// The members send their results when a view begins, but a daemon that has just started learns its devices only
+/// once the CIB is in sync.
+#[derive(Debug)]
+enum Backlog {
+    /// Each result with its member, and the duration of its check.
+    Collecting(Vec<(String, Vec<Check>, Option<Duration>)>),
+    Configured,
+}
+
+impl Default for Backlog {
+    fn default() -> Backlog {
+        Backlog::Collecting(Vec::new())
+    }
+}
+
 /// The state of the verification.
 #[derive(Debug, Default)]
 pub(crate) struct Verifier {
     /// Verification interval; `None` if disabled.
     every: Option<Duration>,
+    backlog: Backlog,
     tasks: BTreeMap<Key, Task>,
     stage: Stage,
     /// Claimed devices, with the holder and the time of the claim.
@@ -154,7 +172,9 @@ impl Fencer {
         self.members.iter().map(|node| evidence.readiness(node)).collect()
     }
 
+    /// The node sends this after the devices.
     pub(crate) fn verify_every(&mut self, now: Instant, every: Option<Duration>) {
+        let backlog = std::mem::replace(&mut self.verifier.backlog, Backlog::Configured);
         if self.verifier.every != every {
             self.verifier.every = every;
             self.verifier.tasks.clear();
@@ -162,6 +182,12 @@ impl Fencer {
                 // The results would be stale when verification is enabled again.
                 self.verifier.checks.clear();
                 self.trust.retain(|_, _| false);
+            }
+
+            if let Backlog::Collecting(results) = backlog {
+                for (member, found, took) in results {
+                    self.store_checks(now, &member, found, took);
+                }
             }
             self.plan_checks(now);
         }
@@ -615,6 +641,25 @@ impl Fencer {
             // Jitter keeps the same member from always winning the next claim.
             rests.insert(device, now + self.rng.between(longest / 2, longest));
         }
+
+        match &mut self.verifier.backlog {
+            Backlog::Configured => self.store_checks(now, member, found, took),
+            Backlog::Collecting(results) => {
+                if results.len() == BACKLOG_MAX {
+                    results.remove(0);
+                }
+                results.push((member.to_owned(), found, took));
+            }
+        }
+    }
+
+    fn store_checks(
+        &mut self,
+        now: Instant,
+        member: &str,
+        found: Vec<Check>,
+        took: Option<Duration>,
+    ) {
         if found.is_empty() || self.verifier.every.is_none() {
             return;
         }

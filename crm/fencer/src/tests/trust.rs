@@ -213,3 +213,30 @@ fn a_fence_ends_only_readings_that_log_out_and_retries_after_the_others() {
         assert_eq!(described(&bench.started()), expected[expected.len() - 1..]);
     }
 }
+
+#[test]
+fn a_restarted_member_keeps_the_results_that_precede_its_configuration() {
+    let config = cluster(STOCK_BMC).fencers[0].config.clone();
+    let check = |node: &str, problem| Check {
+        device: node.into(),
+        target: Some(node.into()),
+        lists: Vec::new(),
+        problem,
+        at_s: 0,
+    };
+    let reads_off = Fault::Contradicted(Contradiction::ReadsOff { node: "b".into() });
+
+    let mut fencer = Fencer::new("a", Incarnation(2), 0);
+    for input in [
+        Input::View(vec!["a".into(), "b".into(), "c".into()]),
+        Input::Delivered("b".into(), Message::Verified(vec![check("c", None)])),
+        Input::Delivered("c".into(), Message::Verified(vec![check("b", Some(reads_off))])),
+        Input::Configure(config),
+        Input::VerifyEvery(Some(Duration::from_secs(100))),
+    ] {
+        fencer.handle(at(0), input);
+    }
+
+    assert!(fencer.trust.reading_takes("c", "c").is_some());
+    assert!(fencer.refused_devices("b").contains_key("b"));
+}
