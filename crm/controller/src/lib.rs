@@ -58,6 +58,7 @@ use serde::{Deserialize, Serialize};
 pub use in_flight::InFlightOperation;
 pub use load::Load;
 pub use machine::Controller;
+pub use missing_nodes::MINORITY_QUERIES_MAX;
 pub use watchdogs::Announcement;
 
 /// A controller's startup parameters.
@@ -152,6 +153,8 @@ pub struct Options {
     pub stops_without_quorum: bool,
     /// `no-quorum-policy` is `fence`: a node that loses quorum reboots.
     pub ends_without_quorum: bool,
+    /// `no-quorum-policy` is `ignore`: a partition without quorum fences the other nodes.
+    pub ignores_quorum: bool,
     /// `shutdown-lock`: resources wait for a node that was shut down to return.
     pub shutdown_lock: bool,
     /// `have-watchdog`, as last written by the DC.
@@ -180,6 +183,7 @@ impl Default for Options {
             transition_delay_ms: 0,
             stops_without_quorum: true,
             ends_without_quorum: false,
+            ignores_quorum: false,
             shutdown_lock: false,
             have_watchdog: false,
             fences: true,

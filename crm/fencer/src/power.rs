@@ -31,8 +31,8 @@ pub(crate) enum Wait {
 }
 
 impl Fencer {
-    /// Queries the devices that would fence the node, if they can answer within `left`. Fencing does not wait
-    /// for these queries, so they do not count towards `pcmk_action_limit`.
+    /// Queries the devices that would fence the node, if they can answer within `left`. The queries of a device
+    /// stay within its `pcmk_action_limit`, but a fence does not wait for them.
     pub(crate) fn check_power(&mut self, target: &str, wait: Wait, left: Duration) {
         self.off.retain(|(node, _)| node != target);
 
@@ -49,9 +49,11 @@ impl Fencer {
 
         for device in devices {
             let purpose = RunFor::Power { target: target.to_owned(), device: device.id.clone() };
-            if self.running.values().any(|known| *known == purpose) {
+            let is_repeated = self.running.values().any(|known| *known == purpose);
+            if is_repeated || self.queries_of(&device.id).len() >= device.action_limit() {
                 continue;
             }
+
             let timeout_ms = device.timeout_ms("status").unwrap_or(TIMEOUT_MS);
             self.start_run(purpose, &device, "status", Some(target), timeout_ms);
         }
@@ -96,15 +98,19 @@ impl Fencer {
         );
     }
 
-    /// Frees a device for an attempt to fence, which may need its only session.
-    pub(crate) fn end_power_checks_of(&mut self, device: &str) {
+    fn queries_of(&self, device: &str) -> Vec<RunId> {
         let mut runs = Vec::new();
         for (run, purpose) in &self.running {
             if matches!(purpose, RunFor::Power { device: asked, .. } if asked == device) {
                 runs.push(*run);
             }
         }
-        for run in runs {
+        runs
+    }
+
+    /// Frees a device for an attempt to fence, which may need its only session.
+    pub(crate) fn end_power_checks_of(&mut self, device: &str) {
+        for run in self.queries_of(device) {
             self.end_reading(run);
         }
     }
@@ -123,9 +129,7 @@ impl Fencer {
 
     /// Whether a query or any member's verification is using the device.
     pub(crate) fn is_being_read(&self, device: &str) -> bool {
-        let is_query =
-            |run: &RunFor| matches!(run, RunFor::Power { device: asked, .. } if asked == device);
-        self.is_claimed(device) || self.running.values().any(is_query)
+        self.is_claimed(device) || !self.queries_of(device).is_empty()
     }
 
     /// Whether the device results show that a node is off. A node with several power supplies has a level

@@ -153,6 +153,7 @@ pub(crate) fn controller_options(set: &cib_model::Options) -> Options {
         fences_pending: pending > 0 && pending <= hello_timeout_ms,
         transition_delay_ms: ms("transition-delay"),
         stops_without_quorum: matches!(policy, Policy::Stop | Policy::Demote | Policy::Fence),
+        ignores_quorum: policy == Policy::Ignore,
         ends_without_quorum: policy == Policy::Fence && set.flag("fencing-enabled"),
         shutdown_lock: set.flag("shutdown-lock"),
         have_watchdog: set.flag("have-watchdog"),

@@ -240,3 +240,22 @@ fn a_restarted_member_keeps_the_results_that_precede_its_configuration() {
     assert!(fencer.trust.reading_takes("c", "c").is_some());
     assert!(fencer.refused_devices("b").contains_key("b"));
 }
+
+#[test]
+fn queries_stay_within_the_action_limit_of_a_shared_device() {
+    for limit in [1, 2] {
+        let parameters = format!("pcmk_host_list=b,c,d pcmk_action_limit={limit}");
+        let pdu = device_of("fence_apc", "pdu", &parameters);
+        let mut bench =
+            Bench::with_agent(&["a"], &config(&format!("<resources>{pdu}</resources>")), STOCK_BMC);
+        bench.run_until(0, works);
+
+        for target in ["b", "c", "d"] {
+            bench.confirm_devices(target);
+            bench.fencers[0]
+                .handle(at(0), Input::CheckPower { target: target.into(), timeout_ms: 3000 });
+        }
+
+        assert_eq!(bench.started().len(), limit);
+    }
+}

@@ -57,7 +57,13 @@ impl Node {
         }
         wait.check_at = now + CHECK_INTERVAL;
 
-        let missing = wait.missing.clone();
+        // The number of queries is limited, so the nodes without an answer come first.
+        let mut missing = wait.missing.clone();
+        missing.sort_by_key(|node| wait.off.contains(node));
+        if 2 * missing.len() > self.view.members.len() {
+            missing.truncate(crm_controller::MINORITY_QUERIES_MAX);
+        }
+
         for target in self.names_of(&missing) {
             let check = crm_fencer::Input::CheckPower { target, timeout_ms: CHECK_TIMEOUT_MS };
             self.fencer.handle(now, check);

@@ -61,3 +61,18 @@ fn a_node_that_is_off_is_not_awaited() {
     test.handle(Input::PoweredOff { target: "n3".into() });
     assert_eq!(test.controller.cluster.awaited(NOW), None);
 }
+
+#[test]
+fn a_device_is_polled_only_if_its_answer_can_lead_to_a_decision() {
+    let queries = |quorate, ignores_quorum| {
+        let mut test = extended(1);
+        test.handle(Input::Options(Options { ignores_quorum, ..Options::default() }));
+        test.quorate = quorate;
+        let effects = test.view(&ALL[..1]);
+        effects.iter().filter(|effect| matches!(effect, Effect::CheckPower { .. })).count()
+    };
+
+    assert_eq!(queries(true, false), 2);
+    assert_eq!(queries(false, true), 2);
+    assert_eq!(queries(false, false), 0);
+}
