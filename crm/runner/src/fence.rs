@@ -3,7 +3,7 @@
 //! Source: the fence-agents API (`FenceAgentAPI.md` of the fence-agents project).
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -82,12 +82,11 @@ fn timed_out(agent: &str, timeout_ms: u64, killed: &AgentFailure) -> AgentFailur
 /// failure.
 async fn run(
     agent: &str,
-    options: Vec<(String, String)>,
+    mut options: Vec<(String, String)>,
     secrets: &[String],
-    kill: oneshot::Receiver<()>,
+    mut kill: oneshot::Receiver<()>,
 ) -> Result<String, AgentFailure> {
-    let missing = |reason| AgentFailure { code: None, cause: Cause::Missing, reason };
-    let (mut command, mut options) = (command(agent).map_err(missing)?, options);
+    let mut command = command(agent, &mut kill).await?;
     if ENVIRONMENT.get().is_none() {
         use_environment(&environment::read().map_err(|error| error.to_string())?);
     }
@@ -165,25 +164,27 @@ async fn call(
 }
 
 /// The installed agent of this name, or else the built-in one.
-fn command(agent: &str) -> Result<Command, String> {
+async fn command(agent: &str, kill: &mut oneshot::Receiver<()>) -> Result<Command, AgentFailure> {
+    let missing = |reason| AgentFailure { code: None, cause: Cause::Missing, reason };
     if !is_agent_name(agent) {
-        return Err(format!("'{agent}' is not a valid fence agent name"));
+        return Err(missing(format!("'{agent}' is not a valid fence agent name")));
     }
-    if let Some(path) = installed(agent) {
-        return Ok(Command::new(path));
+
+    let own = std::env::var_os("HA_SBIN_DIR").map(PathBuf::from);
+    for directory in own.into_iter().chain(AGENT_DIRS.map(PathBuf::from)) {
+        let path = directory.join(agent);
+        let exists = crate::lookup::exists(&path, kill).await;
+        if exists.map_err(|error| format!("{agent} {KILLED}: {error}"))? {
+            return Ok(Command::new(path));
+        }
     }
+
     if BUILT_IN.contains(&agent) {
         let mut command = Command::new("/proc/self/exe");
         command.arg(agent);
         return Ok(command);
     }
-    Err(format!("the fence agent {agent} is not installed on this node"))
-}
-
-fn installed(agent: &str) -> Option<PathBuf> {
-    let own = std::env::var_os("HA_SBIN_DIR").map(PathBuf::from);
-    let directories = own.into_iter().chain(AGENT_DIRS.map(PathBuf::from));
-    directories.map(|directory| directory.join(agent)).find(|path: &PathBuf| Path::exists(path))
+    Err(missing(format!("the fence agent {agent} is not installed on this node")))
 }
 
 /// Builds the device from an operation on a fence device resource.

@@ -28,7 +28,7 @@ use crate::process::{self, Ended};
 use crate::secrets::Secrets;
 use crate::service_logs::ServiceLogs;
 use crate::sink::Inputs;
-use crate::{bundles, fence, stderr, systemd, tasks};
+use crate::{bundles, fence, lookup, stderr, systemd, tasks};
 
 /// Directory for agent state that must not survive a reboot (`HA_RSCTMP`). Usually created by systemd.
 const TEMPORARY: &str = "/run/resource-agents";
@@ -154,10 +154,8 @@ impl Agents {
             "ocf" => exits.during(&operation, self.metered_ocf(&operation, &hidden, kill)).await,
             "stonith" => self.device(&operation, &hidden, kill).await,
             "lsb" => lsb(&operation, &hidden, kill).await,
-            "service" if Path::new("/etc/init.d").join(&operation.agent.name).exists() => {
-                lsb(&operation, &hidden, kill).await
-            }
-            "systemd" | "service" => exits.during(&operation, systemd::run(&operation, kill)).await,
+            "service" => self.service(&operation, &hidden, kill).await,
+            "systemd" => exits.during(&operation, systemd::run(&operation, kill)).await,
             class => Outcome::broken(
                 Status::NotInstalled,
                 code::NOT_INSTALLED,
@@ -171,18 +169,36 @@ impl Agents {
         }
     }
 
+    /// Calls the init script of this name, or else uses the unit.
+    async fn service(
+        &self,
+        operation: &Operation,
+        secrets: &[String],
+        mut kill: oneshot::Receiver<()>,
+    ) -> Outcome {
+        let script = Path::new("/etc/init.d").join(&operation.agent.name);
+        match lookup::exists(&script, &mut kill).await {
+            Ok(true) => lsb(operation, secrets, kill).await,
+            Ok(false) => self.exits.during(operation, systemd::run(operation, kill)).await,
+            Err(error) => outcome(operation, secrets, Err(error)),
+        }
+    }
+
     /// Calls an OCF agent, and tells the executor about overload that may extend its timeout.
     async fn metered_ocf(
         &self,
         operation: &Operation,
         secrets: &[String],
-        kill: oneshot::Receiver<()>,
+        mut kill: oneshot::Receiver<()>,
     ) -> Outcome {
         if operation.allowance().is_zero() {
             return ocf(operation, secrets, &self.log, kill).await;
         }
 
-        let mut command = ocf_command(operation);
+        let mut command = match ocf_command(operation, &mut kill).await {
+            Ok(command) => command,
+            Err(error) => return outcome(operation, secrets, Err(error)),
+        };
         command.envs(self.log.for_agents());
         let (spawned, agent) = oneshot::channel();
         let reporter =
@@ -384,11 +400,14 @@ fn probed_without_secrets(outcome: Outcome, reason: String) -> Outcome {
     }
 }
 
-fn ocf_command(operation: &Operation) -> Command {
+async fn ocf_command(
+    operation: &Operation,
+    kill: &mut oneshot::Receiver<()>,
+) -> std::io::Result<Command> {
     let provider = operation.agent.provider.as_deref().unwrap_or("heartbeat");
     let name = &operation.agent.name;
     let path = environment::ocf_path(provider, name);
-    let mut command = if provider != NATIVE_PROVIDER || path.exists() {
+    let mut command = if provider != NATIVE_PROVIDER || lookup::exists(&path, kill).await? {
         let mut command = Command::new(&path);
         command.arg(&operation.action);
         command
@@ -398,16 +417,19 @@ fn ocf_command(operation: &Operation) -> Command {
         command
     };
     command.envs(INHERITED).envs(environment::of_ocf_agent(operation)).current_dir("/");
-    command
+    Ok(command)
 }
 
 async fn ocf(
     operation: &Operation,
     secrets: &[String],
     log: &Log,
-    kill: oneshot::Receiver<()>,
+    mut kill: oneshot::Receiver<()>,
 ) -> Outcome {
-    let mut command = ocf_command(operation);
+    let mut command = match ocf_command(operation, &mut kill).await {
+        Ok(command) => command,
+        Err(error) => return outcome(operation, secrets, Err(error)),
+    };
     command.envs(log.for_agents());
     outcome(operation, secrets, process::run(command, Vec::new(), kill).await)
 }
@@ -511,12 +533,13 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_level_of_a_check_is_not_a_parameter_of_the_agent() {
+    #[tokio::test]
+    async fn the_level_of_a_check_is_not_a_parameter_of_the_agent() {
         let mut operation = operation("heartbeat", "Filesystem");
         operation.params =
             vec![("OCF_CHECK_LEVEL".into(), "10".into()), ("device".into(), "/dev/sdb".into())];
-        let command = ocf_command(&operation);
+        let (_never, mut kill) = oneshot::channel();
+        let command = ocf_command(&operation, &mut kill).await.unwrap();
         let value = |wanted: &str| {
             let mut all = command.as_std().get_envs();
             all.find(|(name, _)| *name == wanted).and_then(|(_, value)| value?.to_str())
