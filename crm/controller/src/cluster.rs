@@ -9,6 +9,7 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::timers::{self, AbsenceMeter};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
+use crate::fate::{Fate, Grace, InCib};
 use crate::remotes::Remotes;
 use crate::watchdogs::Watchdogs;
 use crate::{Fenced, Hello, IncarnationState, Load, Options, Seen, Setup, WatchdogOf};
@@ -32,6 +33,7 @@ pub(crate) struct Cluster {
     pub(crate) synced: Option<Vec<Seen>>,
     /// The cluster no longer waits for nodes that have not started.
     pub(crate) started: bool,
+    fates: BTreeMap<NodeId, Fate>,
     /// Nodes whose fencing was confirmed, each with the earliest time at which a member can have seen it
     /// again.
     confirmed: BTreeMap<NodeId, Option<Instant>>,
@@ -110,6 +112,7 @@ impl Cluster {
             published: BTreeSet::new(),
             synced: None,
             started: false,
+            fates: BTreeMap::new(),
             confirmed: BTreeMap::new(),
             added: BTreeSet::new(),
             removed: BTreeSet::new(),
@@ -144,9 +147,60 @@ impl Cluster {
         self.added.extend(self.setup.nodes.keys().filter(is_new));
         self.missing.retain(|node, _| self.setup.nodes.contains_key(node));
         self.read_as_off.retain(|node, _| self.setup.nodes.contains_key(node));
+
+        for node in self.setup.nodes.keys().filter(|node| !old.contains_key(node)) {
+            self.fates.entry(*node).or_default().added();
+        }
+        for (node, fate) in &mut self.fates {
+            if !self.setup.nodes.contains_key(node) {
+                fate.stop_waiting();
+            }
+        }
+
         self.removed.extend(old.into_keys());
         self.removed.retain(|node| !self.setup.nodes.contains_key(node));
         self.note_complete();
+    }
+
+    pub(crate) fn assert_agreement(&self, now: Instant) {
+        for node in self.setup.nodes.keys().chain(self.fates.keys()).copied() {
+            let fate = self.fate(node);
+            let since = self.missing.get(&node).copied();
+            debug_assert_eq!(fate.missing_since(), since);
+            debug_assert_eq!(
+                fate.fence_due_at(self.grace(node)),
+                since.map(|at| self.grace_ends(node, at))
+            );
+            debug_assert_eq!(fate.presence(self.in_cib(node), false), self.presence(node, false));
+            debug_assert_eq!(fate.incarnation(), self.incarnation(node));
+            debug_assert_eq!(fate.may_be_apart() && !self.view.sole, self.is_rival(node));
+            debug_assert_eq!(fate.is_fenced(), self.is_confirmed(node));
+            debug_assert_eq!(fate.superseded_at(), self.confirmed.get(&node).copied().flatten());
+            if fate.fence_due_at(self.grace(node)).is_none_or(|due| due <= now) {
+                debug_assert_eq!(fate.grace_left(now), self.grace_left(now, node));
+            }
+        }
+    }
+
+    pub(crate) fn fate(&self, node: NodeId) -> Fate {
+        self.fates.get(&node).copied().unwrap_or_default()
+    }
+
+    fn fate_mut(&mut self, node: NodeId) -> &mut Fate {
+        self.fates.entry(node).or_default()
+    }
+
+    fn grace(&self, node: NodeId) -> Grace {
+        Grace { period: self.grace_period(), is_joining: self.joining.contains(&node) }
+    }
+
+    fn in_cib(&self, node: NodeId) -> InCib {
+        InCib::of(node, self.synced.as_deref())
+    }
+
+    /// The incarnation that a member has announced in this view.
+    fn heard(&self, node: NodeId) -> Option<Incarnation> {
+        self.hellos.get(&node).map(|hello| hello.incarnation)
     }
 
     /// The name of a configured node.
@@ -187,7 +241,11 @@ impl Cluster {
         self.incarnations.get(&node).copied()
     }
 
-    pub(crate) fn fate(&self, node: NodeId, incarnation: Option<Incarnation>) -> IncarnationState {
+    pub(crate) fn incarnation_state(
+        &self,
+        node: NodeId,
+        incarnation: Option<Incarnation>,
+    ) -> IncarnationState {
         match self.hellos.get(&node) {
             None => IncarnationState::Unknown,
             Some(hello) if Some(hello.incarnation) == incarnation => IncarnationState::Alive,
@@ -300,6 +358,9 @@ impl Cluster {
     /// Handles a wall clock step, after which earlier timestamps are no longer comparable.
     pub(crate) fn set_clock(&mut self, wall_ms: u64) {
         self.setup.wall_ms = wall_ms;
+        for fate in self.fates.values_mut() {
+            fate.clock_stepped();
+        }
         self.confirmed.retain(|_, since| since.is_none());
     }
 
@@ -316,6 +377,9 @@ impl Cluster {
         for (node, ago_ms) in missing {
             let ago = Duration::from_millis(*ago_ms);
             let counts = ago < self.grace_period() && self.setup.nodes.contains_key(node);
+            if counts {
+                self.fate_mut(*node).reported_missing(now, ago);
+            }
             if counts && !self.is_member(*node) {
                 let since = before(now, ago);
                 let known = self.missing.entry(*node).or_insert(since);
@@ -326,6 +390,8 @@ impl Cluster {
 
     /// Records that a missing node is powered off. Returns whether it could still have returned.
     pub(crate) fn powered_off(&mut self, node: NodeId) -> bool {
+        let grace = self.grace(node);
+        self.fate_mut(node).read_as_off(grace);
         let Some(since) = self.missing.remove(&node) else { return false };
         self.read_as_off.insert(node, self.grace_ends(node, since));
         true
@@ -379,6 +445,16 @@ impl Cluster {
         let returned: Vec<(NodeId, Duration)> =
             returned.map(|(node, since)| (node, now.since(since))).collect();
         let grace_period = self.grace_period();
+        for member in &view.members {
+            self.fates.entry(*member).or_default();
+        }
+        for (node, fate) in &mut self.fates {
+            let missed = fate.enter(now, *node, &view, grace_period);
+            debug_assert_eq!(
+                missed,
+                returned.iter().find(|(id, _)| id == node).map(|(_, time)| *time)
+            );
+        }
         self.reprieved.retain(|node, _| !view.members.contains(node));
         self.read_as_off.retain(|node, _| !view.members.contains(node));
         if !view.quorate {
@@ -427,6 +503,9 @@ impl Cluster {
         }
         if view.quorate && !self.view.quorate {
             self.quorum_gained_at = Some(now);
+            for fate in self.fates.values_mut() {
+                fate.quorum_gained(now);
+            }
             for node in self.missing.keys() {
                 self.reprieved.entry(*node).or_insert(now);
             }
@@ -462,6 +541,7 @@ impl Cluster {
     /// Records the eviction of a member that missed the join timeout.
     pub(crate) fn expel(&mut self, node: NodeId, since_s: u64) {
         if self.options.fences_pending {
+            self.fate_mut(node).expelled(since_s);
             self.expelled.insert(node, since_s);
         }
     }
@@ -487,6 +567,7 @@ impl Cluster {
         self.awaiting_hello.retain(|node| !self.hellos.contains_key(node));
         let mut restarted = Vec::new();
         for (node, hello) in &self.hellos {
+            self.fates.entry(*node).or_default().greeted(hello.incarnation);
             let old = self.incarnations.insert(*node, hello.incarnation);
             restarted.extend(old.filter(|old| *old != hello.incarnation).map(|_| *node));
         }
@@ -563,6 +644,14 @@ impl Cluster {
     pub(crate) fn note_fence(&mut self, fenced: &Fenced) -> Option<NodeId> {
         let ended =
             fenced.error.is_none() && fenced.action != "on" && !self.may_have_restarted(fenced);
+        if let Some(node) = self.node_id(&fenced.target) {
+            let heard = self.heard(node);
+            debug_assert_eq!(
+                self.fate(node).may_have_restarted(fenced, heard),
+                self.may_have_restarted(fenced)
+            );
+            self.fate_mut(node).fence_ended(fenced, heard);
+        }
         let node = self.node_id(&fenced.target).filter(|_| ended)?;
         self.confirmed.insert(node, None);
         self.missing.remove(&node);
@@ -639,7 +728,7 @@ mod tests {
             incarnation: incarnation.map(Incarnation),
             outdated: false,
             is_left_off: false,
-            is_by_watchdog: false,
+            proof: crate::Proof::Device,
         }
     }
 

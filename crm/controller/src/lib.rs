@@ -24,6 +24,7 @@ mod cluster;
 mod connecting;
 mod dc;
 mod fail_counts;
+mod fate;
 mod fence_limit;
 mod fences;
 mod history;
@@ -55,6 +56,7 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Guarantee, Incarnation, Instant, NodeId, View};
 use serde::{Deserialize, Serialize};
 
+pub use fate::Proof;
 pub use in_flight::InFlightOperation;
 pub use load::Load;
 pub use machine::Controller;
@@ -432,8 +434,15 @@ pub struct Fenced {
     pub outdated: bool,
     /// The device has only powered the node off, and it is not booting yet.
     pub is_left_off: bool,
-    /// The node's watchdog has fenced it.
-    pub is_by_watchdog: bool,
+    /// What a success rests on.
+    pub proof: Proof,
+}
+
+impl Fenced {
+    /// Whether the operation has succeeded, and was no unfencing.
+    pub(crate) fn has_cut_off(&self) -> bool {
+        self.error.is_none() && self.action != "on"
+    }
 }
 
 /// The kinds of CIB change that affect plans.

@@ -155,6 +155,7 @@ impl Controller {
             Input::Load(load) => self.note_load(load),
             Input::Shutdown => self.shutdown(now),
         }
+        self.cluster.assert_agreement(now);
         self.report_remote_nodes();
         self.advance_dc(now);
     }
@@ -264,7 +265,7 @@ impl Controller {
 
     /// The state of this incarnation of a member.
     pub fn fate(&self, node: NodeId, incarnation: Option<Incarnation>) -> IncarnationState {
-        self.cluster.fate(node, incarnation)
+        self.cluster.incarnation_state(node, incarnation)
     }
 
     /// The watchdog of a node.
@@ -803,7 +804,7 @@ impl Controller {
     fn fenced(&mut self, now: Instant, fenced: Fenced) {
         let own = fenced.target == self.cluster.local_name()
             && fenced.incarnation == Some(self.cluster.setup.incarnation);
-        if fenced.error.is_none() && own && fenced.action != "on" {
+        if fenced.has_cut_off() && own {
             let client = &fenced.client;
             let reason =
                 format!("this node was fenced on behalf of {client}, but is still running");
@@ -813,9 +814,9 @@ impl Controller {
             });
             return;
         }
-        let has_ended = fenced.error.is_none() && fenced.action != "on" && !fenced.outdated;
+        let has_ended = fenced.has_cut_off() && !fenced.outdated;
         if has_ended && self.cluster.node_id(&fenced.target).is_none() {
-            self.remote_fenced(&fenced.target);
+            self.remote_fenced(&fenced.target, fenced.proof);
         }
         let ended = self.cluster.note_fence(&fenced);
         let arrived = ended.map(|node| self.migrations.end(node)).unwrap_or_default();

@@ -164,7 +164,7 @@ impl Dc {
             // The only pseudo-action that gets here is the fencing of a guest node.
             (ActionKind::Pseudo, _) => {
                 let guest = action.on_node.as_deref().unwrap_or_default();
-                self.guest_fenced(now, cluster, guest);
+                self.guest_fenced(cluster, guest);
                 self.completed(action.id);
             }
             (ActionKind::Cluster, "clear_failcount") => {

@@ -1,7 +1,6 @@
 //! The DC's fencing requests and its handling of their results.
 
 use cib_model::write as cib;
-use cib_model::write::{Presence, RemotePresence};
 use crm_attributes::{Change, Update};
 use crm_graph::{NODE_UNFENCED, UNFENCING_FAILED};
 use membership_base::Instant;
@@ -10,12 +9,7 @@ use super::Dc;
 use crate::cluster::Cluster;
 use crate::fence_limit::FenceLimiter;
 use crate::fences::Request;
-use crate::{Effect, Fenced, Level, Message, Options, Subject};
-
-/// What shows that a node is fenced.
-fn means(fenced: &Fenced) -> &'static str {
-    if fenced.is_by_watchdog { "by its watchdog" } else { "confirmed by its device" }
-}
+use crate::{Effect, Fenced, Level, Message, Options, Proof, Subject};
 
 impl Dc {
     /// Requests the fencing that is due, subject to the rate limit.
@@ -41,21 +35,22 @@ impl Dc {
         let Fenced { target, action, .. } = fenced;
         let restarted = cluster.may_have_restarted(fenced);
         let request = self.fences.answered((target, action), &fenced.tickets);
-        if fenced.error.is_none() && !restarted {
-            self.record_fence(now, cluster, (target, action), request.as_ref());
+
+        if fenced.has_cut_off() && !restarted {
+            self.record_down(cluster, target, fenced.proof);
             // The node's in-flight operations have ended with it.
             let ended = match cluster.node_id(target) {
-                _ if action == "on" => false,
                 Some(id) => !self.pending.lost(&[id]).is_empty(),
                 None => self.pending.unanswered(target),
             };
             if ended {
                 self.want("a node was fenced");
             }
-            if action != "on" {
-                self.absences.fenced(now, cluster, target);
-            }
+            self.absences.fenced(now, cluster, target);
+        } else if fenced.error.is_none() && !restarted {
+            self.record_unfencing(now, cluster, target, request.as_ref());
         }
+
         match &fenced.error {
             None if restarted => self.fenced_too_late(now, cluster, fenced, request.as_ref()),
             None if action == "on"
@@ -78,39 +73,39 @@ impl Dc {
 
     /// Treats a guest node as fenced because the resource that it runs in was stopped, or its host was
     /// fenced.
-    pub(super) fn guest_fenced(&mut self, now: Instant, cluster: &Cluster, guest: &str) {
-        self.record_fence(now, cluster, (guest, "off"), None);
+    pub(super) fn guest_fenced(&mut self, cluster: &Cluster, guest: &str) {
+        self.record_down(cluster, guest, Proof::GuestStopped);
         self.pending.unanswered(guest);
         self.broadcast(Message::GuestFenced { node: guest.to_owned() });
-        let text = format!("guest node {guest} is down because its guest resource was stopped");
+        let text = format!("guest node {guest} is down {}", Proof::GuestStopped.phrase());
         let subject = Subject::fence(guest, "off");
         self.effects.push_back(Effect::LogAbout(Level::Notice, text, subject));
     }
 
-    fn record_fence(
+    fn record_unfencing(
         &mut self,
         now: Instant,
         cluster: &Cluster,
-        (target, action): (&str, &str),
+        target: &str,
         request: Option<&Request>,
     ) {
-        if action == "on" {
-            let at = cluster.wall_s(now).to_string();
-            let mut updates = vec![
-                Update::set(target, NODE_UNFENCED, &at),
-                Update::new(target, UNFENCING_FAILED, Change::Delete),
-            ];
-            let devices = self.fences.unfenced_by(target, request);
-            updates.extend(devices.iter().map(|(name, value)| Update::set(target, name, value)));
-            self.effects.push_back(Effect::Attributes(updates));
-            return;
-        }
+        let at = cluster.wall_s(now).to_string();
+        let mut updates = vec![
+            Update::set(target, NODE_UNFENCED, &at),
+            Update::new(target, UNFENCING_FAILED, Change::Delete),
+        ];
+        let devices = self.fences.unfenced_by(target, request);
+        updates.extend(devices.iter().map(|(name, value)| Update::set(target, name, value)));
+        self.effects.push_back(Effect::Attributes(updates));
+    }
+
+    fn record_down(&mut self, cluster: &Cluster, target: &str, proof: Proof) {
         let update = match cluster.node_id(target) {
-            Some(id) => cib::Update::Presence(cluster.identity(id), Presence::Fenced),
+            Some(id) => cib::Update::Presence(cluster.identity(id), proof.presence()),
             None => {
                 let (node, prefix) = (target.to_owned(), String::new());
                 self.effects.push_back(Effect::ClearAttributes { node, prefix });
-                cib::Update::Remote(target.to_owned(), RemotePresence::Fenced)
+                cib::Update::Remote(target.to_owned(), proof.remote_presence())
             }
         };
         self.effects.push_back(Effect::Cib(vec![update]));
@@ -141,7 +136,7 @@ impl Dc {
         };
         let text = format!(
             "node {target} is fenced ({action}), {}, but it had already rejoined{consequence}",
-            means(fenced)
+            fenced.proof.phrase()
         );
         self.log(Level::Notice, text);
     }
@@ -162,7 +157,7 @@ impl Dc {
         }
         let text = match action.as_str() {
             "on" => format!("node {target} is unfenced, confirmed by its devices"),
-            _ => format!("node {target} is fenced ({action}), {}", means(fenced)),
+            _ => format!("node {target} is fenced ({action}), {}", fenced.proof.phrase()),
         };
         let subject = Subject::fence(target, action);
         self.effects.push_back(Effect::LogAbout(Level::Notice, text, subject));

@@ -162,12 +162,12 @@ impl Controller {
     }
 
     /// Handles the confirmed fencing of a remote node.
-    pub(super) fn remote_fenced(&mut self, node: &str) {
+    pub(super) fn remote_fenced(&mut self, node: &str, proof: crate::Proof) {
         self.cluster.remotes.fenced(node);
         if self.histories.contains_key(node) {
             self.remote_lost(node, "it was fenced", false, false);
             // Order this after this node's earlier writes.
-            let fenced = Update::Remote(node.to_owned(), RemotePresence::Fenced);
+            let fenced = Update::Remote(node.to_owned(), proof.remote_presence());
             self.effects.push_back(Effect::Cib(vec![fenced]));
         }
     }

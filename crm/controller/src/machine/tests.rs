@@ -257,7 +257,7 @@ fn is_fenced(node: u32, outdated: bool) -> Input {
         incarnation: Some(Incarnation(u64::from(node))),
         outdated,
         is_left_off: false,
-        is_by_watchdog: false,
+        proof: crate::Proof::Device,
     })
 }
 

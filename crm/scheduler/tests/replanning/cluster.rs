@@ -332,7 +332,7 @@ impl Cluster {
                         incarnation,
                         outdated,
                         is_left_off: false,
-                        is_by_watchdog: false,
+                        proof: crm_controller::Proof::Device,
                     };
                     self.in_flight.push(InFlight::Fence(fence));
                 }

@@ -39,7 +39,7 @@ fn a_dc_that_is_being_fenced_leaves_the_others_to_the_next_one() {
         incarnation: Some(Incarnation(1)),
         outdated: false,
         is_left_off: false,
-        is_by_watchdog: false,
+        proof: crate::Proof::Device,
     };
     let effects = test.handle(Input::Fenced(fenced));
     assert_eq!(fences(&effects).first().map(|f| f.0), Some("n2"), "{effects:?}");
@@ -111,7 +111,7 @@ fn third_is_fenced(ticket: u64) -> Input {
         incarnation: Some(Incarnation(3)),
         outdated: true,
         is_left_off: false,
-        is_by_watchdog: false,
+        proof: crate::Proof::Device,
     })
 }
 
@@ -342,7 +342,7 @@ fn dc_being_unfenced_also_unfences_others_and_records_the_devices() {
         incarnation: Some(Incarnation(1)),
         outdated: false,
         is_left_off: false,
-        is_by_watchdog: false,
+        proof: crate::Proof::Device,
     };
     let effects = test.handle(Input::Fenced(fenced));
     let written = effects.iter().find_map(|effect| match effect {

@@ -249,7 +249,7 @@ fn fence_limit_applies_to_failed_stops_on_a_remote_node() {
             incarnation: None,
             outdated: false,
             is_left_off: false,
-            is_by_watchdog: false,
+            proof: crate::Proof::Device,
         }));
     };
     assert_eq!(fences, 2, "{effects:?}");
