@@ -6,10 +6,10 @@ use std::time::Duration;
 use cib_model::write::{NodeIdentity, Presence};
 use crm_history::Absence;
 use membership_base::mutant::{Mutant, mutant};
-use membership_base::timers::{self, AbsenceMeter};
+use membership_base::timers;
 use membership_base::{Incarnation, Instant, NodeId, View};
 
-use crate::fate::{Fate, Grace, InCib};
+use crate::fate::{Fate, Grace, InCib, Proof};
 use crate::remotes::Remotes;
 use crate::watchdogs::Watchdogs;
 use crate::{Fenced, Hello, IncarnationState, Load, Options, Seen, Setup, WatchdogOf};
@@ -34,41 +34,17 @@ pub(crate) struct Cluster {
     /// The cluster no longer waits for nodes that have not started.
     pub(crate) started: bool,
     fates: BTreeMap<NodeId, Fate>,
-    /// Nodes whose fencing was confirmed, each with the earliest time at which a member can have seen it
-    /// again.
-    confirmed: BTreeMap<NodeId, Option<Instant>>,
-    /// Nodes that were added while this node was running, and have not been members since.
-    added: BTreeSet<NodeId>,
     /// Nodes that were removed while this node was running.
     pub(crate) removed: BTreeSet<NodeId>,
     /// The last known load of each node.
     pub(crate) loads: BTreeMap<NodeId, Load>,
-    /// The last known incarnation of each node.
-    incarnations: BTreeMap<NodeId, Incarnation>,
     pub(crate) watchdogs: Watchdogs,
-    /// Nodes that have joined from another view since their last join message, so their incarnation may have
-    /// changed.
-    awaiting_hello: BTreeSet<NodeId>,
-    /// Missing nodes that may still return, with the time at which they left. They left without notice, and
-    /// are not known to be down.
-    missing: BTreeMap<NodeId, Instant>,
-    /// Nodes that are no longer waited for because a device reads them as off, with the time at which their
-    /// grace period would have ended. The reading may be false until they are fenced.
-    read_as_off: BTreeMap<NodeId, Instant>,
     /// Time at which a vote-only node or the witness's vote went missing, if this partition has had no quorum since.
     voter_missing: Option<Instant>,
-    /// Members evicted for missing the join timeout, if such nodes are fenced; each with the time at which it
-    /// became a member, in seconds since the epoch.
-    expelled: BTreeMap<NodeId, u64>,
-    /// The recent absences of each node from a partition with quorum.
-    absence_meters: BTreeMap<NodeId, AbsenceMeter>,
     /// The last time at which this partition lost quorum.
     quorum_lost_at: Option<Instant>,
     /// The last time at which it gained quorum, unless all nodes have been members since.
     pub(crate) quorum_gained_at: Option<Instant>,
-    /// Missing nodes whose grace period began again because this partition gained quorum, with that time.
-    /// This happens once per absence, so that unstable quorum cannot postpone a fence indefinitely.
-    reprieved: BTreeMap<NodeId, Instant>,
     /// See [`crate::Input::Joining`].
     pub(crate) joining: Vec<NodeId>,
     /// See [`crate::Input::GraceExtension`].
@@ -94,11 +70,6 @@ pub(crate) struct Difference {
     pub(crate) returned: Vec<(NodeId, Duration)>,
 }
 
-/// The instant `ago` before `now`.
-fn before(now: Instant, ago: Duration) -> Instant {
-    Instant(now.0.saturating_sub(u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX)))
-}
-
 impl Cluster {
     pub(crate) fn new(setup: Setup) -> Cluster {
         Cluster {
@@ -113,21 +84,12 @@ impl Cluster {
             synced: None,
             started: false,
             fates: BTreeMap::new(),
-            confirmed: BTreeMap::new(),
-            added: BTreeSet::new(),
             removed: BTreeSet::new(),
             loads: BTreeMap::new(),
-            incarnations: BTreeMap::new(),
             watchdogs: Watchdogs::default(),
-            awaiting_hello: BTreeSet::new(),
-            missing: BTreeMap::new(),
-            read_as_off: BTreeMap::new(),
             voter_missing: None,
-            expelled: BTreeMap::new(),
-            absence_meters: BTreeMap::new(),
             quorum_lost_at: None,
             quorum_gained_at: None,
-            reprieved: BTreeMap::new(),
             joining: Vec::new(),
             grace_extension: Duration::ZERO,
             has_unprotected: false,
@@ -143,10 +105,6 @@ impl Cluster {
         assert!(nodes.contains_key(&self.setup.local), "a node never removes itself");
         let old = std::mem::replace(&mut self.setup.nodes, nodes);
         self.setup.grace_period = grace_period;
-        let is_new = |node: &&NodeId| !old.contains_key(node);
-        self.added.extend(self.setup.nodes.keys().filter(is_new));
-        self.missing.retain(|node, _| self.setup.nodes.contains_key(node));
-        self.read_as_off.retain(|node, _| self.setup.nodes.contains_key(node));
 
         for node in self.setup.nodes.keys().filter(|node| !old.contains_key(node)) {
             self.fates.entry(*node).or_default().added();
@@ -160,26 +118,6 @@ impl Cluster {
         self.removed.extend(old.into_keys());
         self.removed.retain(|node| !self.setup.nodes.contains_key(node));
         self.note_complete();
-    }
-
-    pub(crate) fn assert_agreement(&self, now: Instant) {
-        for node in self.setup.nodes.keys().chain(self.fates.keys()).copied() {
-            let fate = self.fate(node);
-            let since = self.missing.get(&node).copied();
-            debug_assert_eq!(fate.missing_since(), since);
-            debug_assert_eq!(
-                fate.fence_due_at(self.grace(node)),
-                since.map(|at| self.grace_ends(node, at))
-            );
-            debug_assert_eq!(fate.presence(self.in_cib(node), false), self.presence(node, false));
-            debug_assert_eq!(fate.incarnation(), self.incarnation(node));
-            debug_assert_eq!(fate.may_be_apart() && !self.view.sole, self.is_rival(node));
-            debug_assert_eq!(fate.is_fenced(), self.is_confirmed(node));
-            debug_assert_eq!(fate.superseded_at(), self.confirmed.get(&node).copied().flatten());
-            if fate.fence_due_at(self.grace(node)).is_none_or(|due| due <= now) {
-                debug_assert_eq!(fate.grace_left(now), self.grace_left(now, node));
-            }
-        }
     }
 
     pub(crate) fn fate(&self, node: NodeId) -> Fate {
@@ -238,7 +176,7 @@ impl Cluster {
 
     /// The last known incarnation of a node.
     pub(crate) fn incarnation(&self, node: NodeId) -> Option<Incarnation> {
-        self.incarnations.get(&node).copied()
+        self.fate(node).incarnation()
     }
 
     pub(crate) fn incarnation_state(
@@ -271,10 +209,11 @@ impl Cluster {
         }
         if !self.view.quorate {
             let until = self.stops_at().filter(|until| now < *until)?;
-            return Some((self.lost().map(|(node, _)| *node).collect(), until));
+            return Some((self.lost().map(|(node, _)| node).collect(), until));
         }
 
-        let ends = self.lost().map(|(node, since)| (*node, self.grace_ends(*node, *since)));
+        let due_at = |node| self.fate(node).fence_due_at(self.grace(node));
+        let ends = self.lost().filter_map(|(node, _)| Some((node, due_at(node)?)));
         let (nodes, ends): (Vec<NodeId>, Vec<Instant>) = ends.filter(|(_, end)| now < *end).unzip();
         Some((nodes, ends.into_iter().max()?))
     }
@@ -298,20 +237,9 @@ impl Cluster {
         self.options.fences && !self.has_unprotected
     }
 
-    /// When a partition with quorum stops waiting for a missing node. After an outage of the whole network,
-    /// the node cannot be blamed for the time until quorum returned.
-    fn grace_ends(&self, node: NodeId, missing_since: Instant) -> Instant {
-        let grace_period = self.grace_period();
-        let since = self.reprieved.get(&node).map_or(missing_since, |at| missing_since.max(*at));
-        if self.joining.contains(&node) {
-            return since + grace_period + timers::joining(grace_period);
-        }
-        since + grace_period
-    }
-
     /// When a partition without quorum stops waiting for the nodes or votes that it has lost.
     fn stops_at(&self) -> Option<Instant> {
-        let first_loss = self.lost().map(|(_, since)| *since).chain(self.voter_missing).min()?;
+        let first_loss = self.lost().map(|(_, since)| since).chain(self.voter_missing).min()?;
         let grace_period = self.grace_period();
         let is_protected = self.is_protected_by_fencing();
         let wait = timers::without_quorum(grace_period, is_protected);
@@ -321,7 +249,7 @@ impl Cluster {
         }
 
         let since = self.quorum_lost_at.map_or(first_loss, |at| first_loss.max(at));
-        if self.lost().any(|(node, _)| self.joining.contains(node)) {
+        if self.lost().any(|(node, _)| self.joining.contains(&node)) {
             return Some(since + wait + timers::joining(grace_period));
         }
         Some(since + wait)
@@ -329,30 +257,31 @@ impl Cluster {
 
     /// The missing nodes that are not known to be down, with the time at which they left. This includes nodes
     /// unknown to the CIB, which may come from a member of another partition.
-    pub(crate) fn lost(&self) -> impl Iterator<Item = (&NodeId, &Instant)> {
-        let is_down =
-            |presence| matches!(presence, Presence::Fenced | Presence::Lost { known_down: true });
-        let may_return = move |node: NodeId| !self.presence(node, false).is_some_and(is_down);
-        self.missing.iter().filter(move |(node, _)| may_return(**node))
+    pub(crate) fn lost(&self) -> impl Iterator<Item = (NodeId, Instant)> {
+        self.missing_since().filter(|(node, _)| self.proof(*node).is_none())
     }
 
     /// The nodes that have left the membership, with the time and whether they shut down gracefully.
     pub(crate) fn absent(&self) -> impl Iterator<Item = (NodeId, Instant, bool)> {
-        self.missing.iter().map(|(node, since)| {
-            let down = Some(Presence::Lost { known_down: true });
-            (*node, *since, self.presence(*node, false) == down)
-        })
+        self.missing_since()
+            .map(|(node, since)| (node, since, self.proof(node) == Some(Proof::Recorded)))
     }
 
-    /// Whether a node's fencing was confirmed, and no member can have seen it since.
-    pub(crate) fn is_confirmed(&self, node: NodeId) -> bool {
-        self.confirmed.get(&node) == Some(&None)
+    fn missing_since(&self) -> impl Iterator<Item = (NodeId, Instant)> {
+        self.fates.iter().filter_map(|(node, fate)| Some((*node, fate.missing_since()?)))
+    }
+
+    fn proof(&self, node: NodeId) -> Option<Proof> {
+        self.fate(node).proof(self.in_cib(node))
     }
 
     /// Nodes whose fencing was confirmed, each with the earliest time at which a member can have seen it
     /// again, in milliseconds since the epoch.
     pub(crate) fn confirmed(&self) -> impl Iterator<Item = (NodeId, Option<u64>)> {
-        self.confirmed.iter().map(|(node, since)| (*node, since.map(|since| self.wall_ms(since))))
+        self.fates.iter().filter_map(|(node, fate)| match fate.superseded_at() {
+            Some(since) => Some((*node, Some(self.wall_ms(since)))),
+            None => fate.is_fenced().then_some((*node, None)),
+        })
     }
 
     /// Handles a wall clock step, after which earlier timestamps are no longer comparable.
@@ -361,14 +290,13 @@ impl Cluster {
         for fate in self.fates.values_mut() {
             fate.clock_stepped();
         }
-        self.confirmed.retain(|_, since| since.is_none());
     }
 
     /// The missing nodes to announce in the join message. A member from another partition has not seen them
     /// leave, and may become the DC.
     pub(crate) fn missing(&self, now: Instant) -> Vec<(NodeId, u64)> {
         let ago_ms = |since| u64::try_from(now.since(since).as_millis()).unwrap_or(u64::MAX);
-        self.missing.iter().map(|(node, since)| (*node, ago_ms(*since))).collect()
+        self.missing_since().map(|(node, since)| (node, ago_ms(since))).collect()
     }
 
     /// Merges the missing nodes reported by another member. Entries older than the grace period are
@@ -376,14 +304,8 @@ impl Cluster {
     pub(crate) fn learn_missing(&mut self, now: Instant, missing: &[(NodeId, u64)]) {
         for (node, ago_ms) in missing {
             let ago = Duration::from_millis(*ago_ms);
-            let counts = ago < self.grace_period() && self.setup.nodes.contains_key(node);
-            if counts {
+            if ago < self.grace_period() && self.setup.nodes.contains_key(node) {
                 self.fate_mut(*node).reported_missing(now, ago);
-            }
-            if counts && !self.is_member(*node) {
-                let since = before(now, ago);
-                let known = self.missing.entry(*node).or_insert(since);
-                *known = since.max(*known);
             }
         }
     }
@@ -391,21 +313,12 @@ impl Cluster {
     /// Records that a missing node is powered off. Returns whether it could still have returned.
     pub(crate) fn powered_off(&mut self, node: NodeId) -> bool {
         let grace = self.grace(node);
-        self.fate_mut(node).read_as_off(grace);
-        let Some(since) = self.missing.remove(&node) else { return false };
-        self.read_as_off.insert(node, self.grace_ends(node, since));
-        true
+        self.fate_mut(node).read_as_off(grace)
     }
 
     /// Whether a missing node may also have quorum, and fence this partition.
     pub(crate) fn is_rival(&self, node: NodeId) -> bool {
-        let may_run = self.missing.contains_key(&node) || self.read_as_off.contains_key(&node);
-        !self.view.sole && may_run
-    }
-
-    /// The part of a node's grace period that an "off" reading has cut short.
-    pub(crate) fn grace_left(&self, now: Instant, node: NodeId) -> Duration {
-        self.read_as_off.get(&node).map_or(Duration::ZERO, |end| end.since(now))
+        !self.view.sole && self.fate(node).may_be_apart()
     }
 
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
@@ -441,52 +354,23 @@ impl Cluster {
         let old = &self.view;
         let lost = old.members.iter().filter(|m| !view.members.contains(m));
         let lost: Vec<NodeId> = lost.copied().collect();
-        let returned = self.missing.extract_if(.., |node, _| view.members.contains(node));
-        let returned: Vec<(NodeId, Duration)> =
-            returned.map(|(node, since)| (node, now.since(since))).collect();
-        let grace_period = self.grace_period();
+        let newcomers = view.members.iter().filter(|m| !view.transitional_members.contains(m));
+        let newcomers: Vec<NodeId> = newcomers.copied().collect();
+
         for member in &view.members {
             self.fates.entry(*member).or_default();
         }
+        let grace_period = self.grace_period();
+        let mut returned = Vec::new();
         for (node, fate) in &mut self.fates {
-            let missed = fate.enter(now, *node, &view, grace_period);
-            debug_assert_eq!(
-                missed,
-                returned.iter().find(|(id, _)| id == node).map(|(_, time)| *time)
-            );
-        }
-        self.reprieved.retain(|node, _| !view.members.contains(node));
-        self.read_as_off.retain(|node, _| !view.members.contains(node));
-        if !view.quorate {
-            // The fault may be this partition's own.
-            self.absence_meters.clear();
-        }
-        for (node, meter) in &mut self.absence_meters {
-            if view.members.contains(node) {
-                meter.returned(now, grace_period);
+            if let Some(missed) = fate.enter(now, *node, &view, grace_period) {
+                returned.push((*node, missed));
             }
         }
-        for node in &lost {
-            let mut used = Duration::ZERO;
-            if view.quorate {
-                used = self.absence_meters.entry(*node).or_default().left(now, grace_period);
-            }
-            self.missing.insert(*node, before(now, used));
-        }
-        self.added.retain(|node| !view.members.contains(node));
-        self.expelled.retain(|node, _| !view.members.contains(node));
-        let newcomers = view.members.iter().filter(|m| !view.transitional_members.contains(m));
-        let newcomers: Vec<NodeId> = newcomers.copied().collect();
-        // A node that rejoins from another view may have had a fenced node as a member since.
-        for (node, since) in &mut self.confirmed {
-            if !newcomers.is_empty() || view.members.contains(node) {
-                since.get_or_insert(now);
-            }
-        }
+
         self.remotes.enter(&view.members);
         let is_silent = |member: &NodeId| !self.hellos.contains_key(member);
         self.all_sent_hello = !old.members.iter().any(is_silent);
-        self.awaiting_hello.extend(&newcomers);
         self.hellos.clear();
         self.published.clear();
         self.detained.clear();
@@ -505,9 +389,6 @@ impl Cluster {
             self.quorum_gained_at = Some(now);
             for fate in self.fates.values_mut() {
                 fate.quorum_gained(now);
-            }
-            for node in self.missing.keys() {
-                self.reprieved.entry(*node).or_insert(now);
             }
         }
         if view.quorate {
@@ -542,7 +423,6 @@ impl Cluster {
     pub(crate) fn expel(&mut self, node: NodeId, since_s: u64) {
         if self.options.fences_pending {
             self.fate_mut(node).expelled(since_s);
-            self.expelled.insert(node, since_s);
         }
     }
 
@@ -564,12 +444,11 @@ impl Cluster {
     pub(crate) fn learn_from_greetings(&mut self) -> Vec<NodeId> {
         self.started |= self.view.members.len() >= self.setup.nodes.len()
             || self.hellos.values().any(|hello| hello.started);
-        self.awaiting_hello.retain(|node| !self.hellos.contains_key(node));
         let mut restarted = Vec::new();
         for (node, hello) in &self.hellos {
-            self.fates.entry(*node).or_default().greeted(hello.incarnation);
-            let old = self.incarnations.insert(*node, hello.incarnation);
-            restarted.extend(old.filter(|old| *old != hello.incarnation).map(|_| *node));
+            if self.fates.entry(*node).or_default().greeted(hello.incarnation) {
+                restarted.push(*node);
+            }
         }
         restarted
     }
@@ -618,63 +497,26 @@ impl Cluster {
         self.unpublished().next().is_none()
     }
 
-    /// Whether the target may be in a later incarnation than the fenced one. The node can reboot and rejoin
-    /// before the fencing result is delivered. The result then applies to an earlier incarnation, even if the
-    /// current one has not sent its join message or is already lost again. This does not apply to a member
-    /// that has announced the fenced incarnation.
+    /// See [`Fate::may_have_restarted`]. A remote node has no incarnation.
     pub(crate) fn may_have_restarted(&self, fenced: &Fenced) -> bool {
-        let node = self.node_id(&fenced.target);
-        let heard = node.and_then(|id| self.hellos.get(&id)).map(|hello| hello.incarnation);
-        let awaiting_hello = node.is_some_and(|id| self.awaiting_hello.contains(&id));
-        let known = node.and_then(|id| self.incarnation(id));
-        match (fenced.incarnation, heard) {
-            (Some(incarnation), Some(heard)) => incarnation != heard,
-            // A node that joined and left again before its join message received no requests. It is in doubt
-            // only if it joined during the operation that has just ended.
-            (Some(incarnation), None) => {
-                let is_member = node.is_some_and(|id| self.is_member(id));
-                let doubtful = awaiting_hello && (fenced.outdated || is_member);
-                doubtful || known.is_some_and(|known| known != incarnation)
-            }
-            (None, _) => fenced.outdated || node.is_some_and(|id| self.is_member(id)),
+        match self.node_id(&fenced.target) {
+            Some(node) => self.fate(node).may_have_restarted(fenced, self.heard(node)),
+            None => Fate::default().may_have_restarted(fenced, None),
         }
     }
 
     /// Records a fencing result, and returns the node that is thereby known to be down.
     pub(crate) fn note_fence(&mut self, fenced: &Fenced) -> Option<NodeId> {
-        let ended =
-            fenced.error.is_none() && fenced.action != "on" && !self.may_have_restarted(fenced);
-        if let Some(node) = self.node_id(&fenced.target) {
-            let heard = self.heard(node);
-            debug_assert_eq!(
-                self.fate(node).may_have_restarted(fenced, heard),
-                self.may_have_restarted(fenced)
-            );
-            self.fate_mut(node).fence_ended(fenced, heard);
-        }
-        let node = self.node_id(&fenced.target).filter(|_| ended)?;
-        self.confirmed.insert(node, None);
-        self.missing.remove(&node);
-        self.read_as_off.remove(&node);
-        self.expelled.remove(&node);
-        Some(node)
+        let node = self.node_id(&fenced.target)?;
+        let heard = self.heard(node);
+        self.fate_mut(node).fence_ended(fenced, heard).then_some(node)
     }
 
-    /// The node state for the DC to record; `None` if the node has never been a member. A newly added node
-    /// runs nothing of this cluster, so it counts as already fenced; otherwise it would be fenced before its
-    /// first start.
+    /// See [`Fate::presence`].
     pub(crate) fn presence(&self, node: NodeId, leaving: bool) -> Option<Presence> {
-        if self.is_member(node) {
-            Some(Presence::Member { leaving })
-        } else if self.is_confirmed(node) {
-            Some(Presence::Fenced)
-        } else if let Some(since_s) = self.expelled.get(&node) {
-            Some(Presence::Pending { since_s: *since_s })
-        } else {
-            let seen = self.synced.as_ref()?.iter().find(|seen| seen.node == node);
-            let lost = seen.map(|seen| Presence::Lost { known_down: seen.down });
-            lost.or(self.added.contains(&node).then_some(Presence::Fenced))
-        }
+        let presence = self.fate(node).presence(self.in_cib(node), leaving);
+        debug_assert_eq!(self.is_member(node), presence == Some(Presence::Member { leaving }));
+        presence
     }
 }
 

@@ -258,7 +258,7 @@ impl Fences {
             let rival = id.filter(|id| cluster.is_rival(*id)).map(|id| Rival {
                 has_lowest_id: cluster.view.members.iter().all(|member| *member > id),
                 delay_ms: fence.rival_delay_ms,
-                grace_left: cluster.grace_left(now, id),
+                grace_left: cluster.fate(id).grace_left(now),
             });
             let unfenced_by = fence.unfenced_by.clone();
             fence.request =

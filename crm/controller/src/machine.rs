@@ -155,7 +155,6 @@ impl Controller {
             Input::Load(load) => self.note_load(load),
             Input::Shutdown => self.shutdown(now),
         }
-        self.cluster.assert_agreement(now);
         self.report_remote_nodes();
         self.advance_dc(now);
     }

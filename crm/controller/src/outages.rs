@@ -87,7 +87,7 @@ impl Absences {
         let at_ms = cluster.wall_ms(now);
         let back = self.note_returned(now, cluster);
         // A fence that is confirmed before the election has already ended the wait for its node.
-        let is_fenced = |id: &_| cluster.is_confirmed(*id) && !cluster.is_member(*id);
+        let is_fenced = |id: &_| cluster.fate(*id).is_fenced() && !cluster.is_member(*id);
         let fenced =
             cluster.setup.nodes.keys().copied().filter(is_fenced).map(|id| (id, now, false));
         for (id, since, announced) in cluster.absent().chain(fenced) {
@@ -96,7 +96,7 @@ impl Absences {
                 continue;
             }
             // The fencing of a member is confirmed at about the time when it leaves the membership.
-            let fenced_ms = cluster.is_confirmed(id).then_some(at_ms);
+            let fenced_ms = cluster.fate(id).is_fenced().then_some(at_ms);
             let since_ms = cluster.wall_ms(since);
             self.timelines.push(Absence {
                 node,
@@ -130,7 +130,7 @@ impl Absences {
             return Vec::new();
         }
         let (at_ms, by) = (cluster.wall_ms(now), cluster.local_name());
-        let lost: Vec<&str> = cluster.lost().map(|(id, _)| cluster.name(*id)).collect();
+        let lost: Vec<&str> = cluster.lost().map(|(id, _)| cluster.name(id)).collect();
         let mut effects = Vec::new();
         for story in self.timelines.iter_mut().filter(|story| is_open(story)) {
             if !lost.contains(&story.node.as_str()) {
