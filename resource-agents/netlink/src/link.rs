@@ -157,13 +157,15 @@ impl Netlink {
         const AF_INET: u16 = 2;
         const IFLA_INET_CONF: u16 = 1;
         const IPV4_DEVCONF_PROMOTE_SECONDARIES: u16 = 20;
+        // Linux 7.2 refuses the request without this flag, and earlier kernels ignore it.
+        const NLA_F_NESTED: u16 = 1 << 15;
 
         let mut nested =
             DefaultNla::new(IPV4_DEVCONF_PROMOTE_SECONDARIES, 1u32.to_ne_bytes().to_vec());
         for kind in [IFLA_INET_CONF, AF_INET, IFLA_AF_SPEC] {
             let mut payload = vec![0; nested.buffer_len()];
             nested.emit(&mut payload);
-            nested = DefaultNla::new(kind, payload);
+            nested = DefaultNla::new(kind | NLA_F_NESTED, payload);
         }
 
         self.set_link(index, "turn on promote_secondaries", |message| {

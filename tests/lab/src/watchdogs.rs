@@ -106,6 +106,10 @@ impl Watchdogs {
         Ok(recovery)
     }
 
+    pub fn guests(&self) -> &Guests {
+        &self.guests
+    }
+
     /// The number of watchdog resets of a node.
     fn resets(&self, node: &str) -> anyhow::Result<usize> {
         let console = fs::read(self.guests.cluster.directory(node)?.join("console.log"))?;

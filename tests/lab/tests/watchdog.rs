@@ -60,6 +60,10 @@ fn a_lost_node_resets_itself_if_its_watchdog_does_not_fire() {
     let nodes = Watchdogs::start_silent("silent-watchdogs", "5s").unwrap();
     let recovery = nodes.lose(Loss::Network).unwrap();
     assert!(recovery.dead_for.is_some(), "{recovery:?}");
+
+    // No other test has an address on so recent a kernel, which validates netlink requests more strictly.
+    let consoles = nodes.guests().cluster.whole_consoles();
+    assert!(!consoles.contains("cannot turn on promote_secondaries"), "{consoles}");
 }
 
 const QUICK_START: &str = include_str!("../../../manual/src/quick-start.md");
