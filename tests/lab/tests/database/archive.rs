@@ -133,6 +133,10 @@ fn a_planned_stop_leaves_only_whole_files_in_a_slow_archive() {
         db.must(&old, &format!("node unstandby {old}"));
     }
     repair(&db, &old, &pending[..2]);
+
+    // In a shared archive, the successor would be refused this file for ever.
+    let archived = db.must_sh(db.another(&[&old]), &format!("ls {ARCHIVE}"));
+    assert!(!archived.contains(&pending[0]), "{archived}");
 }
 
 /// A promotion that failed has archived its history file, of which the target keeps a placeholder.

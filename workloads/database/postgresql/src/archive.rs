@@ -67,7 +67,9 @@ impl Archive {
     }
 
     /// For a stop of the instance: returns whether the task in progress, if any, has ended.
-    pub(super) fn wind_down(&self) -> bool {
+    pub(super) fn wind_down(&mut self) -> bool {
+        // The last update must not be skipped.
+        self.stepped = None;
         self.hurries.store(true, Ordering::Relaxed);
         self.worker.as_ref().is_none_or(JoinHandle::is_finished)
     }

@@ -11,6 +11,7 @@ use cib_xml::{Doc, Style};
 use crm_api::{EventKind, Request, Response, exit};
 use crm_attributes::{Change, Update};
 use crm_ipc::Client;
+use database_replication::archive::Progress;
 use database_replication::{Record, Report, Reports, RestoreOrder, Shared, State, names};
 
 use super::processes::as_root;
@@ -149,6 +150,15 @@ impl Amender {
             .into_iter()
             .filter_map(|(_, node, text)| Some((node, Report::decode(&text)?)))
             .collect())
+    }
+
+    pub(super) fn report_archive(&self, progress: &Progress) -> anyhow::Result<()> {
+        let mut published = self.published();
+        let Some(last) = published.as_mut() else { return Ok(()) };
+        last.report.archive.clone_from(progress);
+
+        connect()?.ask(&last.request(&self.id))?;
+        Ok(())
     }
 
     pub(super) fn report_impairment(

@@ -275,6 +275,8 @@ impl Supervisor {
                 PAUSES[1]
             });
         }
+
+        self.hand_over_ledger().unwrap_or_else(|error| self.failed(&error));
         self.release_poolers();
         setup::withdraw(&self.config);
         self.journal.note("instance stopped");

@@ -30,6 +30,8 @@ use placeholders::Refusals;
 const TAKE_OVER_AFTER: Duration = Duration::from_secs(10);
 /// How long a member announces its turn before it runs the command.
 const ANNOUNCE_TIME: Duration = Duration::from_millis(500);
+/// A running member adopts a ledger within two of its steps. Others get it when its owner starts again.
+const HAND_OVER_TIME: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_secs(3);
 /// How long a failure or a gap lasts before it is reported.
 const PROBLEM_AFTER: Duration = Duration::from_secs(5);
@@ -50,6 +52,17 @@ pub struct Progress {
     pub ledger: Ledger,
     /// The member runs the command, or is about to. Others wait, so that no two write the same file.
     pub has_turn: bool,
+}
+
+impl Progress {
+    /// Whether the member `own`, which has stopped and `waited` since, may withdraw its report. Unless another member
+    /// has its ledger, the next primary archives its last files again, which many commands refuse.
+    pub fn may_be_withdrawn(&self, own: &str, reports: &crate::Reports, waited: Duration) -> bool {
+        let mut others = reports.iter().filter(|(node, _)| *node != own).peekable();
+        waited >= HAND_OVER_TIME
+            || others.peek().is_none()
+            || others.any(|(_, report)| report.archive.ledger.includes(&self.ledger))
+    }
 }
 
 /// The state that survives a restart.
@@ -233,7 +246,9 @@ impl Archiver {
         // Without the settings, nothing can be archived, and all pending files are retained.
         let Some(settings) = view.settings else {
             if self.running.is_none() {
-                self.turn_since = None;
+                // The archiver of a former primary goes on while its server stops.
+                let is_finishing = view.is_stopping() && self.memory.leads.is_some();
+                self.turn_since = is_finishing.then_some(view.now);
             }
             return Decision {
                 keeps_log: !view.files.ready.is_empty(),
@@ -345,7 +360,7 @@ impl Archiver {
         }
 
         // This comes last, so that the marks are read once more after the primary has stopped.
-        if view.server.role() != Some(Role::Primary) {
+        if view.server.role() != Some(Role::Primary) && !view.is_stopping() {
             *leads = None;
         }
     }
@@ -601,6 +616,10 @@ impl View<'_> {
         let after_done = numbers(&self.files.done).last().map(|number| number.saturating_add(1));
         let marked = first_ready.into_iter().chain(after_done).min();
         marked.or_else(|| numbers(&self.files.present).first().copied())
+    }
+
+    fn is_stopping(&self) -> bool {
+        matches!(self.server, Server::Stopping(_))
     }
 
     /// Of two members that announce their turn at once, the first by name keeps it.

@@ -1,11 +1,35 @@
 //! Steps the state machines that run beside the member: WAL archiving and the choice of the password.
 
+use std::time::{Duration, Instant};
+
+use database_replication::archive::Progress;
 use database_replication::{Local, Report, Shared};
 
 use super::Supervisor;
 use crate::archive::Instance;
 
+const HAND_OVER_POLL: Duration = Duration::from_millis(50);
+
 impl Supervisor {
+    /// Records what was archived during the stop of the instance, and lets another member adopt that.
+    pub(super) fn hand_over_ledger(&mut self) -> anyhow::Result<()> {
+        let mut report = self.last.clone();
+        if report.archive == Progress::default() {
+            return Ok(());
+        }
+
+        let local = self.observe();
+        self.step_duties(&local, None, &mut report);
+        let amender = self.cluster.amender();
+        amender.report_archive(&report.archive)?;
+
+        let began = Instant::now();
+        while !report.archive.may_be_withdrawn(&self.node, &amender.reports()?, began.elapsed()) {
+            std::thread::sleep(HAND_OVER_POLL);
+        }
+        Ok(())
+    }
+
     /// Must run before the member's action, which may start the server or a repair.
     pub(super) fn step_duties(
         &mut self,

@@ -96,6 +96,12 @@ impl Ledger {
         }
     }
 
+    pub(super) fn includes(&self, other: &Ledger) -> bool {
+        let mut merged = self.clone();
+        merged.merge(other);
+        merged == *self
+    }
+
     pub(super) fn forget_after(&mut self, latest: u32) {
         self.0.retain(|timeline, _| *timeline <= latest);
     }

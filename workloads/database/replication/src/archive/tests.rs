@@ -328,3 +328,35 @@ fn a_placeholder_is_kept_while_the_archive_refuses_everything() {
         assert!(world.switches <= 1 && !world.problems("b").is_empty());
     }
 }
+
+#[test]
+fn a_file_that_is_archived_during_a_shutdown_is_left_to_that_server_and_handed_over() {
+    let mut archiver = Archiver::new(Memory { leads: Some(1), ..Memory::default() });
+    let mut step = |server: Server, next: u64| {
+        archiver.step(&View {
+            now: Duration::ZERO,
+            node: "a",
+            own: &Report::default(),
+            server: &server,
+            shared: None,
+            settings: None,
+            files: &Listing { done: names(1..next), ready: names(next..4), ..Listing::default() },
+            segment_bytes: BYTES,
+            accepts_gap: false,
+        });
+        archiver.progress()
+    };
+
+    let demoted = step(Server::Stopping(Role::Standby), 2);
+    let stopped = step(Server::Down, 3);
+    assert!(demoted.has_turn && !stopped.has_turn);
+    let has = |number| stopped.ledger.contains(Segment { timeline: 1, number });
+    assert!(has(2) && !has(3));
+
+    let may_leave = |of_peer: &Progress, waited| {
+        let peer = Report { archive: of_peer.clone(), ..Report::default() };
+        stopped.may_be_withdrawn("a", &[("b".to_owned(), peer)].into(), waited)
+    };
+    assert!(!may_leave(&demoted, Duration::ZERO));
+    assert!(may_leave(&stopped, Duration::ZERO) && may_leave(&demoted, HAND_OVER_TIME));
+}
