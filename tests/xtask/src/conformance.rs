@@ -376,6 +376,7 @@ esac
     }
 
     #[test]
+    #[ignore = "needs python3"]
     fn cases_in_a_source_tree_fail_only_if_their_meaning_differs() {
         let directory = tempfile::tempdir().unwrap();
         let cases = [
@@ -413,6 +414,7 @@ esac
     }
 
     #[test]
+    #[ignore = "needs python3"]
     fn a_failing_listed_case_fails_the_check() {
         let (_directory, suite, root, systole) = suite(ONE_PASSES, "# 2 cases\na\nb\n");
         assert_eq!(suite.failures(&root, &systole).unwrap(), ["upgrade: b"]);
@@ -420,6 +422,7 @@ esac
     }
 
     #[test]
+    #[ignore = "needs python3"]
     fn a_runner_that_crashes_does_not_pass_on_an_old_result() {
         let (_directory, suite, root, systole) = suite(ONE_PASSES, "# 1 cases\na\n");
         assert!(suite.failures(&root, &systole).unwrap().is_empty());

@@ -15,9 +15,9 @@ use crate::{lint, nextest, packages, selection};
 /// The simulator's fixed seeds.
 pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
 
-/// The ignored unit tests that read the conformance suites.
-pub(crate) const NEEDS_SUITES: &str =
-    "(package(admin-ops) & binary(=text)) | (package(crm-scheduler) & test(/^replanning::/))";
+/// The ignored unit tests that read the conformance suites, or need Python for their runners.
+pub(crate) const NEEDS_SUITES: &str = "(package(admin-ops) & binary(=text)) | (package(crm-scheduler) & test(/^replanning::/)) \
+     | (package(tests-xtask) & test(/^conformance::/))";
 
 /// The whole gate.
 pub(crate) fn test(missing: Missing) -> anyhow::Result<()> {
