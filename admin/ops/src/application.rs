@@ -369,7 +369,7 @@ fn fences<'a>(
 ) -> Option<String> {
     let mut nodes = BTreeSet::new();
     for record in history {
-        let is_fenced = record.action != "on" && record.state == crm_fencer::State::Done;
+        let is_fenced = record.action.cuts_off() && record.state == crm_fencer::State::Done;
         if is_fenced && record.at_s >= since_ms / 1000 {
             nodes.insert(record.target.as_str());
         }

@@ -9,7 +9,7 @@ use admin_base::dates::Date;
 use anyhow::ensure;
 use cib_xml::Doc;
 use crm_procedures::guard::{Rule, listed};
-use crm_procedures::kinds::drill::{ATTRIBUTE, BACK_MS, FENCED_MS, fenced_after};
+use crm_procedures::kinds::drill::{ATTRIBUTE, BACK_MS, DrillResult, FENCED_MS};
 use crm_procedures::kinds::{Drill, Work};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -36,6 +36,9 @@ pub struct Last {
     pub result: Option<String>,
     /// Whether another drill is due.
     pub overdue: bool,
+    /// The time until the fence was confirmed, if the drill has passed.
+    #[serde(skip)]
+    pub fenced_after: Option<Duration>,
 }
 
 /// The last drill of each node. The next is overdue `every` days after a passed one.
@@ -53,23 +56,27 @@ pub fn last(cib: &Doc, every: u32) -> Vec<Last> {
 
 /// By node, the time until the fence was confirmed, if its last drill has passed.
 pub(crate) fn fence_times(cib: &Doc) -> BTreeMap<String, Duration> {
-    let time = |last: Last| Some((last.node, fenced_after(&last.result?)?));
+    let time = |last: Last| Some((last.node, last.fenced_after?));
     last(cib, EVERY_DAYS).into_iter().filter_map(time).collect()
 }
 
 /// Parses the drill attribute, which may hold arbitrary user-written text.
 fn recorded(node: &str, text: Option<&str>, now: i64, every: u32) -> Last {
-    let known = text.and_then(|text| {
-        let end = [" passed", " failed"].into_iter().filter_map(|word| text.find(word)).min()?;
-        Some((Date::parse(&text[..end])?.epoch(), &text[end + 1..]))
-    });
-    let passed = known.filter(|(_, result)| result.starts_with("passed"));
-    Last {
-        node: node.to_owned(),
-        at_s: known.map(|(at_s, _)| at_s),
-        result: known.map(|(_, result)| result).or(text).map(str::to_owned),
-        overdue: passed.is_none_or(|(at_s, _)| now - at_s > i64::from(every) * DAY_S),
+    let result = text.map(str::to_owned);
+    let mut last =
+        Last { node: node.to_owned(), at_s: None, result, overdue: true, fenced_after: None };
+    let Some(text) = text else { return last };
+    let Some((date, result)) = DrillResult::split(text) else { return last };
+    let Some(at_s) = Date::parse(date).map(|date| date.epoch()) else { return last };
+
+    last.at_s = Some(at_s);
+    last.result = Some(text[date.len()..].trim_start().to_owned());
+    last.overdue =
+        matches!(result, DrillResult::Failed(_)) || now - at_s > i64::from(every) * DAY_S;
+    if let DrillResult::Passed { fenced_after, .. } = result {
+        last.fenced_after = Some(fenced_after);
     }
+    last
 }
 
 /// Timings of a passed drill.

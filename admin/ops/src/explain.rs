@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use cib_model::base_name;
 use cib_xml::Doc;
 use crm_health::ClusterState;
+pub use crm_health::fates::down;
 use crm_health::services::lineage;
 use crm_health::status::Status;
 use crm_scheduler::explain::{Explanation, explain};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use admin_base::dates::Date;
 use cib_xml::Doc;
 use crm_health::ClusterState;
+use crm_procedures::fence_waits;
 
 use crate::cluster::is_unavailable;
 use crate::{Cluster, now_ms, settings};
@@ -35,6 +36,7 @@ pub(crate) fn with_cib(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts>
 
     let fences = if_available(cluster.fencing_history())?.unwrap_or_default();
     facts.fences = fences.into_iter().map(|(record, _)| record).collect();
+    facts.fence_waits = read_fence_waits(cluster, &facts)?;
     facts.fence_readiness = if_available(cluster.readiness())?.unwrap_or_default();
     facts.absences = if_available(cluster.absences())?.unwrap_or_default();
     facts.checks = cluster.failover_checks()?;
@@ -42,6 +44,24 @@ pub(crate) fn with_cib(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts>
     facts.idle_settings = settings::without_effect_here().len();
     facts.own_procedures = cluster.procedures()?.unwrap_or_default();
     Ok(facts)
+}
+
+fn read_fence_waits(
+    cluster: &mut Cluster,
+    facts: &Facts,
+) -> anyhow::Result<Vec<crm_fencer::FenceWait>> {
+    let mut waits = Vec::new();
+    if facts.fences.is_empty() {
+        return Ok(waits);
+    }
+
+    let values = if_available(cluster.attributes(Some(fence_waits::ATTRIBUTE.to_owned()), None))?;
+    for (_, node, value) in values.unwrap_or_default() {
+        if !facts.is_absent(&node) {
+            waits.extend(fence_waits::decode(&value));
+        }
+    }
+    Ok(waits)
 }
 
 /// Reads only what [`serving`](crate::status::serving()) needs, because load balancers ask often.

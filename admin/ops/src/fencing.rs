@@ -38,7 +38,16 @@ pub fn history(cluster: &mut Cluster) -> anyhow::Result<Vec<Entry>> {
         let Record { target, action, state, device, executor, client, .. } = record;
         let name = state_name(&state).to_owned();
         let reason = if let State::Failed(reason) = state { Some(reason) } else { None };
-        Entry { target, action, state: name, reason, device, executor, client, at }
+        Entry {
+            target,
+            action: action.to_string(),
+            state: name,
+            reason,
+            device,
+            executor,
+            client,
+            at,
+        }
     });
     Ok(entries.collect())
 }

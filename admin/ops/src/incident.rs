@@ -261,7 +261,7 @@ pub(crate) fn of(events: &[Event], view: &Overview) -> Vec<Incident> {
 
     let (mut all, mut counts) = (Vec::new(), BTreeMap::new());
     for (ix, case) in cases.iter().enumerate() {
-        let mut incident = report::of(case, remaining::of(case, &cases[ix + 1..], view));
+        let mut incident = report::of(case, view, remaining::of(case, &cases[ix + 1..], view));
         let count = counts.entry(incident.id.clone()).and_modify(|count| *count += 1).or_insert(1);
         if *count > 1 {
             incident.id += &format!("-{count}");

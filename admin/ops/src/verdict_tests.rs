@@ -679,6 +679,6 @@ fn a_withdrawn_request_does_not_hide_the_fence_that_made_it_needless() {
     let fencing = Status::of(&facts).fencing;
 
     assert_eq!(fencing.len(), 1);
-    assert_eq!(fencing[0].action, "off");
+    assert_eq!(fencing[0].action.name(), "off");
     assert!(fencing[0].reason.is_none());
 }

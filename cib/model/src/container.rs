@@ -40,8 +40,34 @@ pub const NETWORKS: &str = "networks";
 /// The volumes that the agent prepares, as JSON.
 pub const VOLUMES: &str = "volumes";
 
-/// In the exit reason of a start that the restart policy forbids. A cleanup does not lift that limit.
-pub const NO_FURTHER_TRY: &str = "its restart policy allows no further try";
+/// The exit reason of a start that the restart policy forbids. A cleanup does not lift that limit.
+///
+/// An agent can only report text, so all releases use the same sentence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestartLimit<'a> {
+    pub container: &'a str,
+    /// `None` if the reason was cut off.
+    pub application: Option<&'a str>,
+}
+
+impl<'a> RestartLimit<'a> {
+    const REACHED: &'static str = " has failed, and its restart policy allows no further try";
+    const REMEDY: &'static str = "; run 'systole app restart ";
+
+    pub fn from_exit_reason(reason: &'a str) -> Option<RestartLimit<'a>> {
+        let (subject, remedy) = reason.split_once(Self::REACHED)?;
+        let application = remedy.strip_prefix(Self::REMEDY).and_then(|rest| rest.split_once('\''));
+        Some(RestartLimit {
+            container: subject.rsplit_once("Container ")?.1,
+            application: application.map(|(name, _)| name),
+        })
+    }
+
+    pub fn exit_reason(self) -> String {
+        let remedy = self.application.map(|name| format!("{}{name}'", Self::REMEDY));
+        format!("Container {}{}{}", self.container, Self::REACHED, remedy.unwrap_or_default())
+    }
+}
 
 /// The agent's internal action that runs a command for `systole app exec` or `run`.
 pub const COMMAND: &str = "command";

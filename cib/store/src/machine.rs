@@ -44,6 +44,7 @@
 
 mod agree;
 mod disks;
+mod full_disk;
 mod hung_disk;
 mod losses;
 mod vouching;
@@ -143,6 +144,8 @@ pub enum Input {
         /// The version of [`Effect::Persist`].
         version: Version,
     },
+    /// That write has failed for lack of space. `reason` has the path and the error.
+    DiskFull { reason: String },
     /// An operator ends the wait that [`Effect::QuorumWithheld`] begins.
     StopWaiting,
     /// An operator dismisses the [`Store::losses`].
@@ -193,9 +196,9 @@ pub enum Effect {
     Warning(String),
     /// This node cannot hold the shared CIB and must leave the cluster.
     Failed(String),
-    /// A disk write hangs without reporting an error; the text describes it.
+    /// The node must leave, because its disk hangs or is full; the text describes that.
     CannotWrite(String),
-    /// A disk write is overdue, as the text describes; `None` once it has completed.
+    /// A disk write is overdue or lacks space, as the text describes; `None` once it has completed.
     DiskStalled(Option<String>),
     /// All members of the view have the same CIB.
     Synced { version: Version },
@@ -313,6 +316,7 @@ pub struct Store {
     /// The same for the local disk, and the write in progress.
     local_durable: (Term, Version),
     persisting: Option<disks::Writing>,
+    full_disk: Option<full_disk::FullDisk>,
     /// Changes not yet written.
     unsaved: Unsaved,
     /// During a stream of changes, the end of the delay after the last write.
@@ -371,6 +375,7 @@ impl Store {
             durable: BTreeMap::new(),
             local_durable: (term, version),
             persisting: None,
+            full_disk: None,
             unsaved: Unsaved::default(),
             rest_until: None,
             write_after: None,
@@ -415,6 +420,7 @@ impl Store {
                 self.on_request(id, who, op, force, now_seconds);
             }
             Input::Persisted { version } => self.on_persisted(version),
+            Input::DiskFull { reason } => self.on_disk_full(&reason),
             Input::StopWaiting => self.stop_waiting(),
             Input::DismissLosses => self.dismiss_losses(),
             Input::Votes { votes, expected_votes } => {

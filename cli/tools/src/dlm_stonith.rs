@@ -123,7 +123,7 @@ impl Loss {
             return Ok(Step::Done);
         }
         let is_pending = history.iter().any(|(record, _)| {
-            record.target == *name && record.action != "on" && record.state == State::Pending
+            record.target == *name && record.action.cuts_off() && record.state == State::Pending
         });
         if is_pending || info.awaited.iter().any(|(awaited, _)| awaited == name) {
             return Ok(Step::Busy);
@@ -152,7 +152,7 @@ mod tests {
         let record = Record {
             id,
             target: "n2".to_owned(),
-            action: action.to_owned(),
+            action: action.parse().unwrap(),
             incarnation: None,
             client: "controller".to_owned(),
             state,

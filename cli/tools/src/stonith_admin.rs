@@ -203,7 +203,9 @@ fn was_fenced(target: &str, action: &str, within_s: u64) -> Result<bool, ToolErr
     let all = records(Some(target))?;
     let since = u64::try_from(Date::now().epoch()).unwrap_or(0);
     let since = since.saturating_sub(within_s);
-    Ok(all.iter().any(|(r, at)| r.action == action && r.state == State::Done && *at >= since))
+    Ok(all
+        .iter()
+        .any(|(r, at)| r.action.name() == action && r.state == State::Done && *at >= since))
 }
 
 /// The name of the node with this id.

@@ -57,6 +57,11 @@ fn resource_json(
     if !cluster.outages.is_empty() {
         all["absences"] = serde_json::to_value(&cluster.outages)?;
     }
+
+    let down = explain::down(cluster);
+    if !down.is_empty() {
+        all["down"] = serde_json::to_value(down)?;
+    }
     Ok(all)
 }
 
@@ -91,6 +96,9 @@ fn missing(cluster: &ClusterState) -> String {
     let mut text = String::new();
     for away in &cluster.outages {
         text += &format!("Node {} is not a member: {}\n", away.timeline.node, away.since());
+    }
+    for down in explain::down(cluster) {
+        text += &format!("Node {down}\n");
     }
     text
 }

@@ -11,7 +11,7 @@ pub const DUPLICATE: &str = "#duplicate-";
 pub const REJECTED: &str = "#rejected-";
 /// Large packets to a node are lost.
 pub const SMALL_MTU: &str = "#small-mtu-";
-/// A write to the reporter's own state disk is overdue.
+/// A write to the reporter's own state disk is overdue, or that disk is full.
 pub const DISK_STALLED: &str = "#disk-stalled-";
 /// The reporter is leaving because of its state disk.
 pub const DISK_FAILED: &str = "#disk-failed-";

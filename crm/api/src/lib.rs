@@ -30,7 +30,7 @@ pub const ONLY_ON_CLUSTER_NODES: &str = "this change of the CIB can only be made
 pub const FAILOVER_CHECKS_SINCE: u8 = 4;
 
 /// A tool's request.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, strum::IntoStaticStr)]
 pub enum Request {
     /// Query or change the CIB.
     Cib {

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cib_model::write::{NodeIdentity, Presence};
+use crm_graph::Proof;
 use crm_history::Absence;
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::timers;
 use membership_base::{Incarnation, Instant, NodeId, View};
 
-use crate::fate::{Fate, Grace, InCib, Proof};
+use crate::fate::{Fate, Grace, InCib};
 use crate::remotes::Remotes;
 use crate::watchdogs::Watchdogs;
 use crate::{Fenced, Hello, IncarnationState, Load, Options, Seen, Setup, WatchdogOf};
@@ -501,7 +502,7 @@ impl Cluster {
     pub(crate) fn may_have_restarted(&self, fenced: &Fenced) -> bool {
         match self.node_id(&fenced.target) {
             Some(node) => self.fate(node).may_have_restarted(fenced, self.heard(node)),
-            None => Fate::default().may_have_restarted(fenced, None),
+            None => self.remotes.fate(&fenced.target).may_have_restarted(fenced, None),
         }
     }
 
@@ -564,7 +565,7 @@ mod tests {
         Fenced {
             tickets: Vec::new(),
             target: target.into(),
-            action: "reboot".into(),
+            action: crm_graph::FenceAction::Reboot,
             error: None,
             client: String::new(),
             incarnation: incarnation.map(Incarnation),

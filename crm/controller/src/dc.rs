@@ -89,7 +89,7 @@ pub(crate) struct Dc {
     /// In-flight operations, from any transition or DC.
     pending: PendingOperations,
     post_notifications: PostNotifications,
-    fences: Fences,
+    pub(crate) fences: Fences,
     retries: Retries,
     /// The time at which a throttled node may get another operation.
     room_at: Option<Instant>,

@@ -1,14 +1,11 @@
-//! The fate of each cluster node: when it is due to be fenced, and when it is known to be down.
+//! The fate of each node, member or remote: when it is due to be fenced, and when it is known to be down.
 //!
 //! Every member keeps a [`Fate`] for every node. Its two parts change independently, because a fence can be confirmed
 //! before the ring has noticed the loss: [`Standing`] says whether the node is awaited, and [`Evidence`] whether it is
 //! down. `ARCHITECTURE.md` has their diagrams.
 //!
-//! The scheduler fences an absent node for which [`Fate::proof`] finds nothing, and the DC makes no plan before
-//! [`Fate::fence_due_at`]. These decisions are made elsewhere:
-//! - the scheduler also fences a member whose resource has failed, and spares an unseen node if `startup-fencing` is off;
-//! - the fencer delays a fence to decide a race between two partitions;
-//! - the ring replaces an incarnation of a member with a later one.
+//! The DC makes no plan before [`Fate::fence_due_at`]. The scheduler then fences an absent node for which
+//! [`Fate::proof`] finds nothing. [`crm_graph::Ground`] and [`Proof`] list all grounds and proofs.
 //!
 //! Invariants:
 //! - only a [`Proof`] makes a node count as down. A timer or a reading of its power only ends a wait;
@@ -18,57 +15,25 @@
 use std::time::Duration;
 
 use cib_model::write::{Presence, RemotePresence};
+use crm_graph::Proof;
+use membership_base::mutant::{Mutant, mutant};
 use membership_base::timers::{self, AbsenceMeter};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
 use crate::{Fenced, Seen};
 
-/// What shows that a node runs no resources.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proof {
-    /// A device has cut its power or its storage.
-    Device,
-    /// Its crash kernel has announced a dump.
-    CrashDump,
-    /// The time that it has promised for its watchdog has passed.
-    Watchdog,
-    /// An operator has confirmed that it is down.
-    Operator,
-    /// It is a guest node, and the resource that it runs in was stopped.
-    GuestStopped,
-    /// The CIB says so: it has shut down in order, or a DC has recorded another proof.
-    Recorded,
-    /// It was added, and has not been a member yet. It would otherwise be fenced before its first start.
-    NeverStarted,
+/// What the DC records for a cluster node that is down.
+pub(crate) fn presence_after(proof: Proof) -> Presence {
+    match proof {
+        Proof::Recorded => Presence::Lost { known_down: true },
+        _ => Presence::Fenced,
+    }
 }
 
-impl Proof {
-    /// What the DC records for a cluster node.
-    pub(crate) fn presence(self) -> Presence {
-        match self {
-            Proof::Recorded => Presence::Lost { known_down: true },
-            _ => Presence::Fenced,
-        }
-    }
-
-    /// The same for a remote node.
-    pub(crate) fn remote_presence(self) -> RemotePresence {
-        debug_assert!(!matches!(self, Proof::Recorded | Proof::NeverStarted), "{self:?}");
-        RemotePresence::Fenced
-    }
-
-    /// Continues "the node is fenced,".
-    pub(crate) fn phrase(self) -> &'static str {
-        match self {
-            Proof::Device => "confirmed by its device",
-            Proof::CrashDump => "confirmed by its crash kernel",
-            Proof::Watchdog => "by its watchdog",
-            Proof::Operator => "confirmed by an operator",
-            Proof::GuestStopped => "because its guest resource was stopped",
-            Proof::Recorded => "according to the CIB",
-            Proof::NeverStarted => "because it has never been started",
-        }
-    }
+/// The same for a remote node.
+pub(crate) fn remote_presence_after(proof: Proof) -> RemotePresence {
+    debug_assert!(!matches!(proof, Proof::Recorded | Proof::NeverStarted), "{proof:?}");
+    RemotePresence::Fenced
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,6 +42,8 @@ enum Standing {
     #[default]
     Absent,
     Member,
+    /// A remote node that has answered. The loss of its connection host does not change this.
+    Connected,
     /// It has left, and may return. Recent absences make `since` earlier than that moment.
     Missing {
         since: Instant,
@@ -138,6 +105,9 @@ impl Fate {
         let missing_since = self.missing_since()?;
         let since = self.reprieved_at.map_or(missing_since, |at| missing_since.max(at));
 
+        if mutant(Mutant::EndlessGrace) {
+            return Some(crate::NEVER);
+        }
         if grace.is_joining {
             return Some(since + grace.period + timers::joining(grace.period));
         }
@@ -147,7 +117,7 @@ impl Fate {
     /// Why the node is known to be down, if it is.
     pub(crate) fn proof(&self, seen: InCib) -> Option<Proof> {
         match (self.standing, self.evidence, seen) {
-            (Standing::Member, ..) => None,
+            (Standing::Member | Standing::Connected, ..) => None,
             (_, Evidence::Fenced(proof), _) => Some(proof),
             // The CIB may still describe the time before it joined.
             _ if self.pending_since_s.is_some() => None,
@@ -163,7 +133,7 @@ impl Fate {
             return Some(Presence::Member { leaving });
         }
         if let Some(proof) = self.proof(seen) {
-            return Some(proof.presence());
+            return Some(presence_after(proof));
         }
         if let Some(since_s) = self.pending_since_s {
             return Some(Presence::Pending { since_s });
@@ -174,6 +144,10 @@ impl Fate {
     /// Whether the node may be in a later incarnation than the fenced one: it can reboot, rejoin and even be lost
     /// again before the result is delivered. `heard` is the incarnation that it has announced in this view.
     pub(crate) fn may_have_restarted(&self, fenced: &Fenced, heard: Option<Incarnation>) -> bool {
+        if mutant(Mutant::StaleProof) {
+            return false;
+        }
+
         // A node that joined and left again before its join message received no requests. It is in doubt only if it
         // joined during the operation that has just ended.
         let has_rejoined = fenced.outdated || self.standing == Standing::Member;
@@ -186,6 +160,10 @@ impl Fate {
                     || self.incarnation.is_some_and(|known| known != target)
             }
         }
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        self.standing == Standing::Connected
     }
 
     pub(crate) fn missing_since(&self) -> Option<Instant> {
@@ -240,7 +218,8 @@ impl Fate {
         let is_newcomer = |member: &NodeId| !view.transitional_members.contains(member);
 
         // A member that comes from another view may have seen the node there.
-        if self.is_fenced() && (is_member || view.members.iter().any(is_newcomer)) {
+        let may_be_back = is_member || view.members.iter().any(is_newcomer);
+        if self.is_fenced() && may_be_back && !mutant(Mutant::StaleProof) {
             self.evidence = Evidence::Superseded { since: now };
         }
         if !view.quorate {
@@ -291,6 +270,9 @@ impl Fate {
     pub(crate) fn read_as_off(&mut self, grace: Grace) -> bool {
         let Some(grace_ends) = self.fence_due_at(grace) else { return false };
         self.standing = Standing::ReadAsOff { grace_ends };
+        if mutant(Mutant::ReadingProves) {
+            self.evidence = Evidence::Fenced(Proof::Device);
+        }
         true
     }
 
@@ -300,10 +282,34 @@ impl Fate {
             return false;
         }
 
-        self.evidence = Evidence::Fenced(fenced.proof);
-        self.pending_since_s = None;
-        self.stop_waiting();
+        self.proven(fenced.proof);
         true
+    }
+
+    pub(crate) fn guest_stopped(&mut self) {
+        self.proven(Proof::GuestStopped);
+    }
+
+    fn proven(&mut self, proof: Proof) {
+        self.evidence = Evidence::Fenced(proof);
+        self.pending_since_s = None;
+        // Only a view ends a membership.
+        if self.standing != Standing::Member {
+            self.standing = Standing::Absent;
+        }
+    }
+
+    /// A member has connected to this remote node.
+    pub(crate) fn connected(&mut self) {
+        debug_assert!(matches!(self.standing, Standing::Absent | Standing::Connected));
+        self.standing = Standing::Connected;
+        self.evidence = Evidence::None;
+    }
+
+    /// That connection was closed, or has broken. Its own timeouts have taken the place of the grace period.
+    pub(crate) fn disconnected(&mut self) {
+        debug_assert!(matches!(self.standing, Standing::Absent | Standing::Connected));
+        self.standing = Standing::Absent;
     }
 
     /// Takes its join message. Returns whether its daemon has restarted.

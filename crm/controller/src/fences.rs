@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crm_graph::{Action, Transition};
+use crm_graph::{Action, FenceAction, Ground, Transition};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant};
 
@@ -24,8 +24,8 @@ const RETURN_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// separately: neither may count as the other, nor use up its attempts.
 type Key = (String, bool);
 
-fn key(target: &str, action: &str) -> Key {
-    (target.to_owned(), action == "on")
+fn key(target: &str, action: FenceAction) -> Key {
+    (target.to_owned(), action == FenceAction::On)
 }
 
 /// The DC's fencing state.
@@ -44,7 +44,7 @@ pub(crate) struct Fences {
 #[derive(Clone, Debug)]
 pub(crate) struct Fence {
     /// The fencing action that the current transition requests.
-    action: String,
+    action: FenceAction,
     /// The incarnation to fence.
     incarnation: Option<Incarnation>,
     /// The action of the current transition that waits for the result.
@@ -99,7 +99,12 @@ impl Fence {
 
 impl Fences {
     /// Whether fencing a node has exhausted its attempts, and is not retried until something changes.
-    pub(crate) fn attempts_exhausted(&self, target: &str, action: &str, attempts_max: u32) -> bool {
+    pub(crate) fn attempts_exhausted(
+        &self,
+        target: &str,
+        action: FenceAction,
+        attempts_max: u32,
+    ) -> bool {
         let failed = self.failures.get(&key(target, action));
         failed.is_some_and(|(count, _)| *count >= attempts_max)
     }
@@ -138,7 +143,10 @@ impl Fences {
         let key = key(target, how(action));
         let retry = self.failures.get(&key).map_or(now, |(_, at)| *at);
         let back = self.returns.get(target).map_or(now, |expected| expected.until);
-        let failed = action.reason.as_deref().and_then(crm_graph::parse_failed_resource);
+        let failed = match action.fence.as_ref().and_then(|fence| fence.ground.as_ref()) {
+            Some(Ground::ResourceFailed(id)) => Some(id),
+            _ => None,
+        };
         let delay_ms = |name: &str| {
             let seconds: u64 = action.attribute(name).and_then(|s| s.parse().ok()).unwrap_or(0);
             seconds.saturating_mul(1000)
@@ -151,7 +159,7 @@ impl Fences {
             .into_iter()
             .filter_map(|(name, planned)| Some((name, action.attribute(planned)?.to_owned())));
         let fence = Fence {
-            action: how(action).to_owned(),
+            action: how(action),
             incarnation,
             action_id: Some(action.id),
             not_before: retry.max(back),
@@ -176,7 +184,8 @@ impl Fences {
         let wanted = |(target, on): &Key| {
             let actions = transition.synapses.iter().map(|synapse| &synapse.action);
             let mut fences = actions.filter(|action| &*action.operation == "stonith");
-            fences.any(|a| a.on_node.as_deref() == Some(target) && (how(a) == "on") == *on)
+            fences
+                .any(|a| a.on_node.as_deref() == Some(target) && (how(a) == FenceAction::On) == *on)
         };
         let mut tickets = Vec::new();
         for (key, fence) in &mut self.fences {
@@ -268,10 +277,9 @@ impl Fences {
                 true => format!("node {target} will be unfenced"),
                 false => format!("crmd: Node {target} will be fenced ({})", fence.action),
             };
-            let subject = Subject::fence(target, &fence.action);
+            let subject = Subject::fence(target, fence.action);
             effects.push(Effect::LogAbout(Level::Notice, text, subject));
-            let (target, action, incarnation) =
-                (target.clone(), fence.action.clone(), fence.incarnation);
+            let (target, action, incarnation) = (target.clone(), fence.action, fence.incarnation);
             let delay_ms = fence.delay_ms;
             effects.push(Effect::Fence {
                 ticket,
@@ -294,10 +302,19 @@ impl Fences {
         self.fences.values().filter(waits).map(|fence| fence.not_before)
     }
 
+    /// The planned fences that have not been requested, each with the time at which it is.
+    pub(crate) fn postponed(&self) -> impl Iterator<Item = (&str, Instant)> {
+        let waiting = self
+            .fences
+            .iter()
+            .filter(|(_, fence)| fence.request.is_none() && fence.not_before < NEVER);
+        waiting.map(|((target, _), fence)| (target.as_str(), fence.not_before))
+    }
+
     /// Handles finished operations on a node, and returns this DC's request if it is among them.
     pub(crate) fn answered(
         &mut self,
-        (target, action): (&str, &str),
+        (target, action): (&str, FenceAction),
         tickets: &[u64],
     ) -> Option<Request> {
         let fence = self.fences.get_mut(&key(target, action))?;
@@ -311,22 +328,22 @@ impl Fences {
         target: &str,
         request: Option<&Request>,
     ) -> Vec<(&'static str, String)> {
-        let wanted = self.fences.get(&key(target, "on")).map(|fence| &fence.unfenced_by);
+        let wanted = self.fences.get(&key(target, FenceAction::On)).map(|fence| &fence.unfenced_by);
         request.map(|request| &request.unfenced_by).or(wanted).cloned().unwrap_or_default()
     }
 
     /// Whether the devices that unfence a node have changed since this DC requested it.
     pub(crate) fn is_outdated(&self, target: &str, request: &Request) -> bool {
-        let wanted = self.fences.get(&key(target, "on"));
+        let wanted = self.fences.get(&key(target, FenceAction::On));
         wanted.is_some_and(|f| f.action_id.is_some() && f.unfenced_by != request.unfenced_by)
     }
 
     /// Records that the intended incarnation was fenced, or that the node was unfenced. Returns the removed
     /// entry.
-    pub(crate) fn confirmed(&mut self, target: &str, action: &str) -> Option<Fence> {
+    pub(crate) fn confirmed(&mut self, target: &str, action: FenceAction) -> Option<Fence> {
         let key = key(target, action);
         self.failures.remove(&key);
-        if action != "on" {
+        if action.cuts_off() {
             self.returns.remove(target);
         }
         self.fences.remove(&key)
@@ -363,7 +380,7 @@ impl Fences {
     }
 
     /// Handles an operation that was withdrawn before it ran. It is requested again if a later plan needs it.
-    pub(crate) fn withdrawn(&mut self, target: &str, action: &str) {
+    pub(crate) fn withdrawn(&mut self, target: &str, action: FenceAction) {
         let key = key(target, action);
         if self.fences.get(&key).is_some_and(|fence| fence.action_id.is_none()) {
             self.fences.remove(&key);
@@ -371,7 +388,12 @@ impl Fences {
     }
 
     /// Records a failed operation and starts its backoff. Returns the action that waits for it.
-    pub(crate) fn failed(&mut self, now: Instant, target: &str, action: &str) -> Option<u32> {
+    pub(crate) fn failed(
+        &mut self,
+        now: Instant,
+        target: &str,
+        action: FenceAction,
+    ) -> Option<u32> {
         let key = key(target, action);
         let (count, at) = self.failures.entry(key.clone()).or_insert((0, now));
         *count += 1;
@@ -381,7 +403,6 @@ impl Fences {
     }
 }
 
-/// The operation of a transition's fencing action: `reboot`, `off` or `on`.
-fn how(action: &Action) -> &str {
-    action.attribute("CRM_meta_stonith_action").unwrap_or("reboot")
+fn how(action: &Action) -> FenceAction {
+    action.fence.as_ref().map_or(FenceAction::Reboot, |fence| fence.action)
 }

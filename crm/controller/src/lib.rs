@@ -50,13 +50,13 @@ use std::time::Duration;
 use cib_model::write::ResourceRecord;
 use crm_attributes::Update;
 use crm_executor::{Agent, Operation, Outcome, Report, StartedWith};
-use crm_graph::Transition;
+use crm_graph::{FenceAction, Transition};
 use crm_history::{Absence, Note};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Guarantee, Incarnation, Instant, NodeId, View};
 use serde::{Deserialize, Serialize};
 
-pub use fate::Proof;
+pub use crm_graph::Proof;
 pub use in_flight::InFlightOperation;
 pub use load::Load;
 pub use machine::Controller;
@@ -422,8 +422,7 @@ pub struct Fenced {
     /// This controller's tickets that the operation answers.
     pub tickets: Vec<u64>,
     pub target: String,
-    /// `reboot`, `off` or `on`.
-    pub action: String,
+    pub action: FenceAction,
     /// `None` on success, otherwise the failure reason.
     pub error: Option<String>,
     /// The requesting client.
@@ -441,7 +440,7 @@ pub struct Fenced {
 impl Fenced {
     /// Whether the operation has succeeded, and was no unfencing.
     pub(crate) fn has_cut_off(&self) -> bool {
-        self.error.is_none() && self.action != "on"
+        self.error.is_none() && self.action.cuts_off()
     }
 }
 
@@ -639,7 +638,7 @@ pub enum Effect {
         /// This controller's request id.
         ticket: u64,
         target: String,
-        action: String,
+        action: FenceAction,
         /// The incarnation to fence, if it is known.
         incarnation: Option<Incarnation>,
         /// The default timeout of a single agent run, in milliseconds.
@@ -704,8 +703,8 @@ impl Subject {
     }
 
     /// A fencing operation on a node.
-    pub(crate) fn fence(node: &str, action: &str) -> Subject {
-        let (node, operation) = (Some(node.to_owned()), Some(action.to_owned()));
+    pub(crate) fn fence(node: &str, action: FenceAction) -> Subject {
+        let (node, operation) = (Some(node.to_owned()), Some(action.to_string()));
         Subject { node, resource: None, operation }
     }
 }

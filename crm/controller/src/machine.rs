@@ -230,6 +230,14 @@ impl Controller {
         all.map(|(node, since_ms)| (self.cluster.name(node).to_owned(), since_ms)).collect()
     }
 
+    /// On the DC, the nodes whose fence will be repeated, each with the time.
+    pub fn postponed_fences(&self) -> Vec<(&str, Instant)> {
+        match &self.role {
+            Role::Dc(dc) => dc.fences.postponed().collect(),
+            Role::Joining | Role::FormerDc(_) | Role::Member(_) => Vec::new(),
+        }
+    }
+
     /// The recent node outages, oldest first.
     pub fn absences(&self) -> &[Absence] {
         &self.cluster.absences
@@ -813,8 +821,8 @@ impl Controller {
             });
             return;
         }
-        let has_ended = fenced.has_cut_off() && !fenced.outdated;
-        if has_ended && self.cluster.node_id(&fenced.target).is_none() {
+        let is_remote = self.cluster.node_id(&fenced.target).is_none();
+        if is_remote && self.cluster.remotes.fence_ended(&fenced) {
             self.remote_fenced(&fenced.target, fenced.proof);
         }
         let ended = self.cluster.note_fence(&fenced);

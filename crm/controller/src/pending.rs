@@ -316,6 +316,7 @@ mod tests {
             params: vec![],
             maintenance: vec![],
             shutdown_lock: None,
+            fence: None,
             own_params: Vec::new(),
             reason: None,
         }

@@ -10,22 +10,22 @@
 //!
 //! This state is an over-approximation: a new connection probes all of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crm_executor::{Operation, Started, StartedWith};
 use membership_base::NodeId;
 
+use crate::fate::Fate;
 use crate::history::succeeded;
-use crate::{Hello, WireReport};
+use crate::{Fenced, Hello, WireReport};
 
 /// The remote nodes, by name, which is also the id of the connection resource.
 #[derive(Default)]
 pub(crate) struct Remotes {
     routers: BTreeMap<String, NodeId>,
     started: BTreeMap<String, Started>,
-    /// Remote nodes known to be up. The loss of a connection host does not change this.
-    up: BTreeSet<String>,
-    /// Unreported changes of `up`.
+    fates: BTreeMap<String, Fate>,
+    /// The nodes that have come up or gone down, until that is reported.
     news: Vec<(String, bool)>,
 }
 
@@ -83,7 +83,9 @@ impl Remotes {
         self.routers.retain(|_, router| *router != sender);
         self.routers.extend(hello.connected.iter().map(|node| (node.clone(), sender)));
         // These nodes came up earlier, and other members have already reported that.
-        self.up.extend(hello.connected.iter().cloned());
+        for node in &hello.connected {
+            self.fates.entry(node.clone()).or_default().connected();
+        }
         for (node, started) in &hello.started_remotely {
             self.started.entry(node.clone()).or_default().learn(started.clone());
         }
@@ -105,7 +107,7 @@ impl Remotes {
         match change {
             Connected::New | Connected::Moved => {
                 self.routers.insert(node.to_owned(), member);
-                self.note(node, true);
+                self.change(node, Fate::connected);
             }
             Connected::Ended => self.lost(node, member),
         }
@@ -115,21 +117,41 @@ impl Remotes {
     pub(crate) fn lost(&mut self, node: &str, member: NodeId) {
         if self.router(node) == Some(member) {
             self.routers.remove(node);
-            self.note(node, false);
+            self.change(node, Fate::disconnected);
         }
     }
 
-    /// Records that a remote node was fenced, so nothing runs there.
-    pub(crate) fn fenced(&mut self, node: &str) {
+    pub(crate) fn fate(&self, node: &str) -> Fate {
+        self.fates.get(node).copied().unwrap_or_default()
+    }
+
+    /// Takes the result of a fence operation. Returns whether it shows that the node is down.
+    pub(crate) fn fence_ended(&mut self, fenced: &Fenced) -> bool {
+        let is_down = self.change(&fenced.target, |fate| fate.fence_ended(fenced, None));
+        if is_down {
+            self.started.remove(&fenced.target);
+        }
+        is_down
+    }
+
+    pub(crate) fn guest_stopped(&mut self, node: &str) {
+        self.change(node, Fate::guest_stopped);
         self.started.remove(node);
-        self.note(node, false);
     }
 
-    fn note(&mut self, node: &str, up: bool) {
-        let is_new = if up { self.up.insert(node.to_owned()) } else { self.up.remove(node) };
-        if is_new {
-            self.news.push((node.to_owned(), up));
+    fn change<T>(&mut self, node: &str, transition: impl FnOnce(&mut Fate) -> T) -> T {
+        let mut fate = self.fate(node);
+        let was_up = fate.is_connected();
+        let result = transition(&mut fate);
+
+        if fate.is_connected() != was_up {
+            self.news.push((node.to_owned(), fate.is_connected()));
         }
+        // A client may fence any name, so only a node that has answered gets a record.
+        if fate.is_connected() || self.fates.contains_key(node) {
+            self.fates.insert(node.to_owned(), fate);
+        }
+        result
     }
 
     /// The remote nodes that have come up or gone down since the last call, in order.

@@ -44,7 +44,7 @@ impl Execution {
         let actions = transition.synapses.iter().map(|synapse| &synapse.action);
         let fences = actions.filter(|action| {
             &*action.operation == "stonith"
-                && action.attribute("CRM_meta_stonith_action") != Some("on")
+                && action.fence.as_ref().is_none_or(|fence| fence.action.cuts_off())
         });
         let fence_targets = fences.filter_map(|fence| fence.on_node.clone()).collect();
 
@@ -527,6 +527,7 @@ pub(crate) mod tests {
             params: vec![],
             maintenance: vec![],
             shutdown_lock: None,
+            fence: None,
             own_params: Vec::new(),
         };
         Synapse { id, priority, action, inputs: inputs.to_vec() }

@@ -1,7 +1,9 @@
 //! The clock of the machines, and its relation to the wall clock.
 
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use jiff::tz::TimeZone;
 use membership_base::Instant;
 use nix::time::{ClockId, clock_gettime};
 use tracing::warn;
@@ -10,6 +12,8 @@ use tracing::warn;
 const STEP_MS: u64 = 100;
 /// Larger steps of the wall clock are logged.
 const LOGGED_STEP_MS: u64 = 2_000;
+/// How often the time zone is read again. The library caches it for five minutes.
+const ZONE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Monotonic nanoseconds since the daemon's start. Includes time in suspend, so timers that expired meanwhile
 /// fire on resume.
@@ -20,11 +24,22 @@ pub(crate) struct Clock {
     wall_ms: u64,
     /// The offset of local time from UTC in seconds, east positive.
     zone_s: i32,
+    /// Its file may be on a disk that hangs, so another thread reads it.
+    zone: Arc<Mutex<TimeZone>>,
+    /// When that thread was last started.
+    zone_read_at: Instant,
 }
 
 impl Clock {
     pub(crate) fn start() -> Clock {
-        Clock { start: since_boot(), wall_ms: wall_ms(), zone_s: zone_s(wall()) }
+        let zone = TimeZone::system();
+        Clock {
+            start: since_boot(),
+            wall_ms: wall_ms(),
+            zone_s: zone_s(&zone, wall()),
+            zone: Arc::new(Mutex::new(zone)),
+            zone_read_at: Instant(0),
+        }
     }
 
     pub(crate) fn now(&self) -> Instant {
@@ -45,7 +60,7 @@ impl Clock {
     /// Re-reads the wall clock. Returns whether it or the time zone has changed significantly.
     pub(crate) fn wall_moved(&mut self) -> bool {
         let wall = wall();
-        let zone_s = zone_s(wall);
+        let zone_s = self.current_zone_s(wall);
         let other_zone = std::mem::replace(&mut self.zone_s, zone_s) != zone_s;
         let Some(moved) = self.moved(wall) else { return other_zone };
         if moved.abs_diff(self.wall_ms) >= LOGGED_STEP_MS {
@@ -58,6 +73,24 @@ impl Clock {
         }
         self.wall_ms = moved;
         true
+    }
+
+    /// The reader holds the lock, so there is only one, and the last offset applies meanwhile.
+    fn current_zone_s(&mut self, wall: Duration) -> i32 {
+        let Ok(zone_s) = self.zone.try_lock().map(|zone| zone_s(&zone, wall)) else {
+            return self.zone_s;
+        };
+
+        if self.now().since(self.zone_read_at) >= ZONE_INTERVAL {
+            self.zone_read_at = self.now();
+            let zone = Arc::clone(&self.zone);
+            tokio::task::spawn_blocking(move || {
+                if let Ok(mut zone) = zone.lock() {
+                    *zone = TimeZone::system();
+                }
+            });
+        }
+        zone_s
     }
 
     fn moved(&self, wall: Duration) -> Option<u64> {
@@ -78,9 +111,9 @@ pub(crate) fn wall_ms() -> u64 {
 }
 
 /// The offset of local time from UTC at a time since the epoch.
-fn zone_s(wall: Duration) -> i32 {
+fn zone_s(zone: &TimeZone, wall: Duration) -> i32 {
     let at = jiff::Timestamp::new(i64::try_from(wall.as_secs()).unwrap_or(i64::MAX), 0);
-    at.map_or(0, |at| jiff::tz::TimeZone::system().to_offset(at).seconds())
+    at.map_or(0, |at| zone.to_offset(at).seconds())
 }
 
 fn since_boot() -> Duration {

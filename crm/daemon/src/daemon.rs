@@ -13,6 +13,7 @@ mod reboot_worker;
 mod requests;
 mod resource_logs;
 mod saved_edits;
+mod slow_steps;
 mod startup;
 mod vip_watcher;
 
@@ -54,6 +55,7 @@ use ignored_settings::IgnoredSettings;
 use load::LoadMeter;
 use preflight::Preflight;
 use reboot_worker::RebootWorker;
+use slow_steps::Step;
 use vip_watcher::Vips;
 
 /// The number of inputs that are handled before the timers are checked again.
@@ -142,24 +144,7 @@ impl Daemon {
         notify_manager(NotifyState::Ready);
         loop {
             self.heartbeat.beat();
-            self.poll_disks();
-            self.feed_watchdog();
-            if self.clock.wall_moved() {
-                let (wall_ms, zone_s) = (self.clock.wall_ms(), self.clock.zone_s());
-                self.input(Input::Clock { wall_ms, zone_s });
-            }
-            if let Some(load) = self.load.read() {
-                self.input(Input::Load(load));
-            }
-            self.reboot_worker.update(&self.node);
-            self.check_health();
-            for preflight in &mut self.preflights {
-                preflight.update(&self.node);
-            }
-            let beat = self.beat_interval();
-            let wait =
-                self.node.poll_timeout().map_or(beat, |at| at.since(self.clock.now()).min(beat));
-            let wait = self.vips.update(&mut self.node).map_or(wait, |soon| soon.min(wait));
+            let wait = Step::HostChecks.run(|| self.check_host());
             let mut first = None;
             tokio::select! {
                 biased;
@@ -184,8 +169,10 @@ impl Daemon {
             self.ring.queue.flush();
             let now = self.clock.now();
             if self.node.poll_timeout().is_some_and(|at| at <= now) {
-                self.node.handle_timeout(now);
-                self.execute();
+                Step::Timers.run(|| {
+                    self.node.handle_timeout(now);
+                    self.execute();
+                });
                 self.handle_internal_events();
             }
             if let Some(status) = self.exit {
@@ -200,6 +187,29 @@ impl Daemon {
                 return Ok(status);
             }
         }
+    }
+
+    /// The work of every iteration. Returns how long the loop may sleep.
+    fn check_host(&mut self) -> Duration {
+        self.poll_disks();
+        self.feed_watchdog();
+        if self.clock.wall_moved() {
+            let (wall_ms, zone_s) = (self.clock.wall_ms(), self.clock.zone_s());
+            self.input(Input::Clock { wall_ms, zone_s });
+        }
+        if let Some(load) = self.load.read() {
+            self.input(Input::Load(load));
+        }
+
+        self.reboot_worker.update(&self.node);
+        self.check_health();
+        for preflight in &mut self.preflights {
+            preflight.update(&self.node);
+        }
+
+        let beat = self.beat_interval();
+        let wait = self.node.poll_timeout().map_or(beat, |at| at.since(self.clock.now()).min(beat));
+        self.vips.update(&mut self.node).map_or(wait, |soon| soon.min(wait))
     }
 
     /// Acts on SBD messages from other nodes.
@@ -280,8 +290,10 @@ impl Daemon {
             if matches!(input, Input::Shutdown | Input::NotPersisted { .. }) {
                 notify_manager(NotifyState::Stopping);
             }
-            self.node.handle(self.clock.now(), input);
-            self.execute();
+            Step::of(&input).run(|| {
+                self.node.handle(self.clock.now(), input);
+                self.execute();
+            });
         }
     }
 

@@ -69,10 +69,10 @@ impl Fencer {
                     }
                 }
                 Step::Run { attempt, executor, device, action, timeout_ms } => {
-                    self.note_attempt(&device, &action, &target);
+                    self.note_attempt(&device, action, &target);
                     if executor == self.local {
                         self.end_power_checks_of(&device);
-                        self.run(id, attempt, &device, &action, &target, timeout_ms);
+                        self.run(id, attempt, &device, action, &target, timeout_ms);
                     } else {
                         let message = Message::Run {
                             id,
@@ -90,7 +90,7 @@ impl Fencer {
                 Step::AwaitWatchdog { device, action, timeout_ms } => {
                     if let Some(device) = self.config.devices.get(&device).cloned() {
                         let purpose = RunFor::Watchdog(id);
-                        self.start_run(purpose, &device, &action, Some(&target), timeout_ms);
+                        self.start_run(purpose, &device, action.name(), Some(&target), timeout_ms);
                     }
                 }
                 Step::End { state, cause, device, executor } => {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use cib_model::{
     FenceAgent, FenceDevice, FenceLevel as Level, FenceTarget as Target, Fencing, WATCHDOG_AGENT,
 };
+use crm_graph::FenceAction;
 use membership_base::Rng;
 
 use crate::agent::{SYSTEM_UUID, built_in_for_bmc, is_bmc_agent};
@@ -279,7 +280,7 @@ impl Device {
     /// Whether only the target itself can run this action. Without agent metadata, this is assumed for
     /// unfencing.
     pub(crate) fn works_on_target_only(&self, action: &str, agent: Option<&FenceAgent>) -> bool {
-        let unknown = self.unfences && action == "on";
+        let unknown = self.unfences && action == FenceAction::On.name();
         agent.map_or(unknown, |agent| agent.works_on_target_only(action))
     }
 
@@ -289,10 +290,10 @@ impl Device {
     }
 
     /// The action to run for `action`: `off` replaces `reboot` if the agent cannot reboot.
-    pub(crate) fn possible<'a>(&self, action: &'a str, agent: Option<&FenceAgent>) -> &'a str {
+    pub(crate) fn possible(&self, action: FenceAction, agent: Option<&FenceAgent>) -> FenceAction {
         let lacks = agent.is_some_and(|agent| !agent.has("reboot"));
         let replaced = self.renamed("reboot").is_some();
-        if action == "reboot" && lacks && !replaced { "off" } else { action }
+        if action == FenceAction::Reboot && lacks && !replaced { FenceAction::Off } else { action }
     }
 
     /// Returns the reason if the device does not power the node back on during a reboot.

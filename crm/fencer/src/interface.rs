@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crm_graph::FenceAction;
 use membership_base::Incarnation;
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +18,7 @@ pub enum Message {
         id: OperationId,
         /// The node to fence.
         target: String,
-        action: String,
+        action: FenceAction,
         /// The incarnation of the target's daemon, if known.
         incarnation: Option<Incarnation>,
         /// The requesting client.
@@ -37,7 +38,7 @@ pub enum Message {
         /// The member that runs the agent.
         executor: String,
         device: String,
-        action: String,
+        action: FenceAction,
         /// The node to be fenced.
         target: String,
         timeout_ms: u64,
@@ -144,8 +145,7 @@ pub enum Input {
         ticket: u64,
         /// The node to fence.
         target: String,
-        /// `reboot`, `off` or `on`.
-        action: String,
+        action: FenceAction,
         /// The incarnation of the target's daemon, if known.
         incarnation: Option<Incarnation>,
         /// The requesting client.

@@ -41,6 +41,7 @@ mod steps;
 mod targets;
 mod trust;
 mod verify;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -53,6 +54,7 @@ pub use audit::{Finding, Host, Severity, Site, audit, power_loss};
 pub use bmc_addresses::BmcAddresses;
 pub use cib_model::FenceLevel as Level;
 use coverage::Query;
+pub use crm_graph::{FenceAction, Proof};
 use device::Agents;
 pub use device::{Configuration, Device, HostCheck, complaint, listens_for_dumps};
 pub use fault::{Contradiction, Fault};
@@ -61,10 +63,11 @@ use operation::Operation;
 pub use race::Race;
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};
 use record::MANUAL;
-pub use record::{Cause, OperationId, Record, State};
+pub use record::{Cause, OperationId, Record, State, proof_by};
 pub use targets::SharedTarget;
 use trust::Trust;
 use verify::Verifier;
+pub use waits::{Awaited, FenceWait};
 
 /// The exit status of a fence agent's `status` if the target is off.
 const STATUS_OFF: i32 = 2;
@@ -336,7 +339,7 @@ impl Fencer {
 
         self.abandon(now, |owner| !members.contains(owner));
         for operation in self.owned.values_mut() {
-            operation.members_changed(now, &members);
+            operation.members_changed(&members);
         }
 
         // A member is neither off nor missing.
@@ -364,7 +367,7 @@ impl Fencer {
         // They may have forgotten what they coordinated or ran.
         self.abandon(now, |owner| names.contains(owner));
         for operation in self.owned.values_mut() {
-            operation.members_restarted(now, names);
+            operation.members_restarted(names);
         }
 
         self.outdate_operations_on(names);
@@ -451,7 +454,7 @@ impl Fencer {
                 };
                 let order = operation::Order {
                     target: record.target.clone(),
-                    action: record.action.clone(),
+                    action: record.action,
                     timeout_ms,
                     delay_ms,
                     if_missing: unless_returned,
@@ -459,15 +462,15 @@ impl Fencer {
                 self.begin(now, record, order);
             }
             Message::Run { id, attempt, executor, device, action, target, timeout_ms } => {
-                self.note_attempt(&device, &action, &target);
+                self.note_attempt(&device, action, &target);
                 self.end_power_checks_of(&device);
                 if executor == self.local {
-                    self.run(id, attempt, &device, &action, &target, timeout_ms);
+                    self.run(id, attempt, &device, action, &target, timeout_ms);
                 }
             }
             Message::Ran { id, attempt, error } => {
                 if let Some(operation) = self.owned.get_mut(&id) {
-                    operation.ran(now, attempt, error);
+                    operation.ran(attempt, error);
                 }
             }
             Message::Ask { id, executor, device, target } => {
@@ -495,7 +498,7 @@ impl Fencer {
                 self.confirmed(Record {
                     id,
                     target,
-                    action: "off".to_owned(),
+                    action: FenceAction::Off,
                     incarnation,
                     client,
                     state: State::Done,
@@ -591,7 +594,7 @@ impl Fencer {
         self.abandon(now, |owner| !members.contains(owner));
 
         if id.owner == self.local {
-            let operation = Operation::new(&self.members, &self.local, order, now);
+            let operation = Operation::new(&self.members, &self.local, order);
             self.owned.insert(id, operation);
         }
     }
@@ -658,7 +661,7 @@ impl Fencer {
         id: OperationId,
         attempt: u64,
         device: &str,
-        action: &str,
+        action: FenceAction,
         target: &str,
         timeout_ms: u64,
     ) {
@@ -672,7 +675,9 @@ impl Fencer {
         let device = device.clone();
         let what = format!("Operation '{action}' targeting {target} using {}", device.id);
         let purpose = RunFor::Attempt { id, attempt, what };
-        self.start_run(purpose, &device, action, Some(target), timeout_ms);
+        // The owner may lack the agent's metadata.
+        let action = device.possible(action, self.agents.get(&device.agent));
+        self.start_run(purpose, &device, action.name(), Some(target), timeout_ms);
     }
 
     fn new_run(&mut self, purpose: RunFor) -> RunId {
@@ -691,8 +696,7 @@ impl Fencer {
         timeout_ms: u64,
     ) -> RunId {
         let agent = self.agents.get(&device.agent);
-        // The owner may lack the agent's metadata.
-        let options = device.options(device.possible(action, agent), target, agent);
+        let options = device.options(action, target, agent);
         let agent = self.agent_to_run(device, target).to_owned();
         let run = self.new_run(purpose);
         self.effects.push_back(Effect::Run {
@@ -723,7 +727,7 @@ impl Fencer {
 
                 let error = if mutant(Mutant::FailedFence) { None } else { error };
                 if let Some(operation) = self.owned.get_mut(&id) {
-                    operation.ran(now, attempt, error);
+                    operation.ran(attempt, error);
                 } else {
                     self.effects.push_back(Effect::Broadcast(Message::Ran { id, attempt, error }));
                 }

@@ -5,14 +5,16 @@
 //! `#node-unfenced` attribute set. Every member therefore records the lockout and reports it whenever the
 //! node rejoins, until unfencing succeeds.
 
+use crm_graph::FenceAction;
+
 use crate::device::Device;
 use crate::{Effect, Fencer, Record, State};
 
 impl Fencer {
     /// Records that a member was asked to run an action on a device.
-    pub(crate) fn note_attempt(&mut self, device: &str, action: &str, target: &str) {
+    pub(crate) fn note_attempt(&mut self, device: &str, action: FenceAction, target: &str) {
         let device = self.config.devices.get(device);
-        if action != "on" && device.is_some_and(|device| self.is_unfencing(device)) {
+        if action.cuts_off() && device.is_some_and(|device| self.is_unfencing(device)) {
             self.locked_out.insert(target.to_owned());
         }
     }
@@ -21,7 +23,7 @@ impl Fencer {
     /// assumed to cover all of them.
     pub(crate) fn note_end(&mut self, record: &Record, was_tried: bool) {
         let target = &record.target;
-        if record.action == "on" {
+        if record.action == FenceAction::On {
             if record.state == State::Done {
                 self.locked_out.remove(target);
             }

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use cib_model::FenceAgent;
+use crm_graph::FenceAction;
 
 use crate::device::{Agents, Configuration, Device};
 
@@ -58,6 +59,6 @@ impl Device {
     pub(crate) fn serves(&self, member: &str, target: &str, agent: Option<&FenceAgent>) -> bool {
         member != target
             && !self.banned.contains(member)
-            && !self.works_on_target_only(self.possible("reboot", agent), agent)
+            && !self.works_on_target_only(self.possible(FenceAction::Reboot, agent).name(), agent)
     }
 }

@@ -3,46 +3,50 @@
 //! An operation finds the devices that can fence its target, and plans them as levels of tasks. A level succeeds
 //! if all of its tasks do. If one member fails at a task, the other levels are tried before the next member, so
 //! that a dead device delays them only once. The first level that completes is the only way to succeed.
+//!
+//! ```text
+//!  New ──► Querying ──► NextTask ──► Delayed ──► Ready ──► Running ──► Ended
+//!             ▲          │  ▲                      ▲         │ │
+//!             └──────────┘  │                      └─ retry ─┘ │
+//!          no level is left └──────── the task has ended ──────┘
+//! ```
 
+mod discovery;
 mod plan;
 mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use cib_model::FenceAgent;
-use membership_base::{Instant, Rng};
+use crm_graph::FenceAction;
+use membership_base::Instant;
 
-use crate::device::{Agents, Configuration, Delay, Device, HostCheck};
+use crate::device::{Agents, Configuration, Delay};
 use crate::record::WITHDRAWN;
 use crate::steps::{Steps, Task};
-use crate::{AgentFailure, Cause, State};
+use crate::{AgentFailure, Awaited, Cause, State};
+use discovery::CapabilityQuery;
 use watchdog::Fallback;
 
 /// Minimum grace period beyond an agent's timeout before an unresponsive executor is abandoned.
 const GRACE_MIN: Duration = Duration::from_secs(3);
 /// Timeout of a query which nodes a device can fence, unless the device sets one.
 pub(crate) const QUERY_TIMEOUT_MS: u64 = 60_000;
-/// Maximum time an operation waits for agent metadata.
-const AGENTS_WAIT: Duration = Duration::from_secs(6);
-/// Once a capable device is known, the time to wait for outstanding queries, which may find a device with a
-/// higher priority.
-const QUERY_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Minimum remaining time for another attempt.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 /// Interval at which a missing target's power state is read during the requested delay. A login takes a BMC a
 /// second or two, so this leaves it idle most of the time, and still allows five readings in the default margin.
 const POWER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Whether a node can run the action on itself.
+/// Whether a node can run this action of an agent on itself.
 fn is_harmless(action: &str) -> bool {
-    matches!(action, "on" | "list" | "status")
+    !action.parse().is_ok_and(FenceAction::cuts_off)
 }
 
 /// The requested action.
 pub(crate) struct Order {
     pub(crate) target: String,
-    pub(crate) action: String,
+    pub(crate) action: FenceAction,
     pub(crate) timeout_ms: u64,
     /// Added to the delay of the first device; `None` disables all delays.
     pub(crate) delay_ms: Option<u64>,
@@ -84,7 +88,7 @@ pub(crate) enum Step {
         attempt: u64,
         executor: String,
         device: String,
-        action: String,
+        action: FenceAction,
         timeout_ms: u64,
     },
     /// Read the power state of the target, if that takes less than the rest of the delay.
@@ -94,7 +98,7 @@ pub(crate) enum Step {
     /// Wait for the target's watchdog on this member, beside the other runs.
     AwaitWatchdog {
         device: String,
-        action: String,
+        action: FenceAction,
         timeout_ms: u64,
     },
     End {
@@ -132,17 +136,24 @@ struct RaceDelay {
     check_at: Instant,
 }
 
-/// A query whether a device can fence the target.
 #[derive(Clone, Debug)]
-struct CapabilityQuery {
-    device: String,
-    /// Members that may still run the query.
-    executors: VecDeque<String>,
-    timeout: Duration,
-    /// The member running the query, and its deadline.
-    asking: Option<(String, Instant)>,
-    /// Whether any member has run the query.
-    asked: bool,
+enum Phase {
+    /// It waits for earlier operations on its target, and then for the agents' metadata.
+    New {
+        metadata_until: Option<Instant>,
+    },
+    /// It asks which devices can fence its target.
+    Querying,
+    NextTask,
+    /// `race` is a part of the wait.
+    Delayed {
+        until: Instant,
+        race: Option<RaceDelay>,
+    },
+    /// The next attempt starts as soon as the device is free.
+    Ready,
+    Running(AgentRun),
+    Ended(State),
 }
 
 pub(crate) struct Operation {
@@ -157,28 +168,18 @@ pub(crate) struct Operation {
     delay_if_off: Duration,
     /// See [`Known::refused`].
     refused: BTreeMap<String, String>,
-    /// Deadline for agent metadata.
-    agents_until: Option<Instant>,
-    prepared: bool,
+    phase: Phase,
     questions: Vec<CapabilityQuery>,
     /// Devices that can fence the target and have yet to be planned.
     capable: BTreeSet<String>,
     /// Deadline for outstanding queries once a capable device is known.
     query_deadline: Option<Instant>,
-    planned: bool,
     levels: VecDeque<Steps>,
     delays: BTreeMap<String, Delay>,
     /// For the current task: the members that may still try it.
     executors: VecDeque<String>,
-    fresh_task: bool,
-    not_before: Instant,
-    /// Part of the wait until `not_before`.
-    race_delay: Option<RaceDelay>,
     fallback: Fallback,
-    /// The current task is waiting for another run to release its device.
-    held: bool,
     attempts: u64,
-    run: Option<AgentRun>,
     /// Attempts of the member that last tried the current task.
     spent: Option<AttemptCount>,
     errors: Vec<String>,
@@ -187,16 +188,10 @@ pub(crate) struct Operation {
     pending_logs: Vec<String>,
     /// The device and the executor of the last attempt that ended.
     last: Option<(String, String)>,
-    outcome: Option<State>,
 }
 
 impl Operation {
-    pub(crate) fn new(
-        members: &BTreeSet<String>,
-        local: &str,
-        order: Order,
-        now: Instant,
-    ) -> Operation {
+    pub(crate) fn new(members: &BTreeSet<String>, local: &str, order: Order) -> Operation {
         Operation {
             order,
             local: local.to_owned(),
@@ -206,28 +201,20 @@ impl Operation {
             is_off: false,
             delay_if_off: Duration::ZERO,
             refused: BTreeMap::new(),
-            agents_until: None,
-            prepared: false,
+            phase: Phase::New { metadata_until: None },
             questions: Vec::new(),
             capable: BTreeSet::new(),
             query_deadline: None,
-            planned: false,
             levels: VecDeque::new(),
             delays: BTreeMap::new(),
             executors: VecDeque::new(),
-            fresh_task: true,
-            not_before: now,
-            race_delay: None,
             fallback: Fallback::None,
-            held: false,
             attempts: 0,
-            run: None,
             spent: None,
             errors: Vec::new(),
             cause: None,
             pending_logs: Vec::new(),
             last: None,
-            outcome: None,
         }
     }
 
@@ -240,8 +227,7 @@ impl Operation {
     ) -> Operation {
         self.config = config.clone();
         self.agents = agents.clone();
-        self.prepared = true;
-        self.planned = true;
+        self.phase = Phase::NextTask;
 
         if config.devices.contains_key(device) {
             let steps = self.steps(&[device.to_owned()]);
@@ -254,7 +240,7 @@ impl Operation {
 
     /// Devices that must power the target back on after the operation has succeeded.
     pub(crate) fn left_off(&self) -> &[String] {
-        if self.fallback == Fallback::Expired {
+        if matches!(self.fallback, Fallback::Expired { .. }) {
             return &[];
         }
         self.levels.front().map_or(&[], |level| &level.left_off)
@@ -266,59 +252,17 @@ impl Operation {
 
     /// Whether the operation has yet to be prepared.
     pub(crate) fn is_new(&self) -> bool {
-        !self.prepared && self.outcome.is_none()
+        matches!(self.phase, Phase::New { .. })
     }
 
-    /// Whether the operation, otherwise ready to start, keeps waiting for missing agent metadata.
-    pub(crate) fn waits_for_agents(&mut self, now: Instant) -> bool {
-        *self.agents_until.get_or_insert(now + AGENTS_WAIT) > now
+    fn has_ended(&self) -> bool {
+        matches!(self.phase, Phase::Ended(_))
     }
 
-    /// Starts the operation by determining which devices can fence the target. A device in a topology level
-    /// is not queried: only its own configuration can exclude the target.
-    pub(crate) fn prepare(&mut self, known: Known<'_>, rng: &mut Rng) {
-        self.prepared = true;
-        self.config = known.config.clone();
-        self.agents = known.agents.clone();
-        self.is_off = known.is_off;
-        self.delay_if_off = known.delay_if_off;
-        self.refused = known.refused;
-
-        let target = &self.order.target;
-        let levels = known.config.usable_levels(target, known.agents).map(|(usable, _)| usable);
-        for device in known.config.devices.values() {
-            let agent = known.agents.get(&device.agent);
-
-            // A topology excludes all other devices, except those that have to unfence the target.
-            let is_in_level =
-                levels.iter().flatten().any(|level| level.devices.contains(&device.id));
-            let unfences = self.order.action == "on" && device.must_unfence(agent);
-            if levels.is_some() && !is_in_level && !unfences {
-                continue;
-            }
-            self.delays.insert(device.id.clone(), device.delay(target, rng));
-
-            // A cached list counts only if it has the target, which may have been added since.
-            let hosts = known.listed.get(&device.id);
-            let is_listed = hosts.is_some_and(|hosts| device.listed_covers(hosts, target));
-            let covers = device.covers(target, agent);
-            if is_in_level || covers.unwrap_or(is_listed) {
-                self.capable.insert(device.id.clone());
-            } else if covers.is_none() {
-                self.questions.push(self.question(device, agent));
-            }
-        }
-    }
-
-    fn question(&self, device: &Device, agent: Option<&FenceAgent>) -> CapabilityQuery {
-        let action = if device.host_check(agent) == HostCheck::Status { "status" } else { "list" };
-        let timeout_ms = device.timeout_ms(action).unwrap_or(QUERY_TIMEOUT_MS);
-        CapabilityQuery {
-            device: device.id.clone(),
-            executors: self.executors_for(device, action, action),
-            timeout: Duration::from_millis(timeout_ms) + GRACE_MIN,
-            asking: None,
-            asked: false,
+    fn run(&self) -> Option<&AgentRun> {
+        match &self.phase {
+            Phase::Running(run) => Some(run),
+            _ => None,
         }
     }
 
@@ -332,7 +276,7 @@ impl Operation {
 
     pub(crate) fn device_in_use(&self) -> Option<&str> {
         let task = self.current_task()?;
-        if self.run.is_some() { Some(&task.device) } else { None }
+        if self.run().is_some() { Some(&task.device) } else { None }
     }
 
     /// Drains the pending log messages.
@@ -341,44 +285,38 @@ impl Operation {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        if let Some(run) = &self.run {
-            return Some(run.deadline);
-        }
-        if !self.prepared {
-            return self.agents_until;
-        }
-        if self.planned {
-            // The release of the device advances a held operation.
-            if self.held {
-                return None;
+        match &self.phase {
+            Phase::New { metadata_until } => *metadata_until,
+            Phase::Querying => self.queries_deadline(),
+            Phase::Delayed { until, race } => {
+                Some(race.map_or(*until, |race| race.check_at.min(*until)))
             }
-            let check_at = self.race_delay.map_or(self.not_before, |delay| delay.check_at);
-            return Some(self.not_before.min(check_at));
+            Phase::Running(run) => Some(run.deadline),
+            // The release of its device advances a ready operation.
+            Phase::NextTask | Phase::Ready | Phase::Ended(_) => None,
         }
-
-        let in_flight = self.questions.iter().filter_map(|question| question.asking.as_ref());
-        let grace_end = if self.is_ready() { self.query_deadline } else { None };
-        in_flight.map(|(_, deadline)| *deadline).chain(grace_end).min()
     }
 
-    /// Handles the result of a device query.
-    pub(crate) fn answered(&mut self, executor: &str, device: &str, covers: Result<bool, String>) {
-        let asked = |q: &CapabilityQuery| {
-            q.device == device && q.asking.as_ref().is_some_and(|(who, _)| who == executor)
+    /// What the operation waits for, and until when at most.
+    pub(crate) fn awaited(&self) -> Option<(Awaited, Option<Instant>)> {
+        let device = self.current_task().map(|task| task.device.clone());
+        let wait = match &self.phase {
+            Phase::New { metadata_until } => (Awaited::Metadata, *metadata_until),
+            Phase::Querying => (Awaited::Devices, self.queries_deadline()),
+            Phase::Delayed { until, race: Some(_) } => (Awaited::Rival, Some(*until)),
+            Phase::Delayed { until, race: None } => {
+                (Awaited::Delay { device: device? }, Some(*until))
+            }
+            Phase::Ready => (Awaited::Turn { device: device? }, None),
+            // The member that waits for a watchdog knows its time.
+            Phase::Running(_) if self.is_watchdog(device.as_ref()?) => return None,
+            Phase::Running(run) => (
+                Awaited::Agent { device: device?, executor: run.executor.clone() },
+                Some(run.deadline),
+            ),
+            Phase::NextTask | Phase::Ended(_) => return None,
         };
-        let Some(at) = self.questions.iter().position(asked) else { return };
-        match covers {
-            Ok(covers) => {
-                self.questions.remove(at);
-                if covers {
-                    self.capable.insert(device.to_owned());
-                }
-            }
-            Err(error) => {
-                self.questions[at].asking = None;
-                self.note(format!("{device} on {executor}: {error}"));
-            }
-        }
+        Some(wait)
     }
 
     fn note(&mut self, error: String) {
@@ -397,31 +335,33 @@ impl Operation {
         self.is_off = true;
         self.delay_if_off = delay_if_off;
 
-        if let Some(delay) = self.race_delay.take() {
+        if let Phase::Delayed { until, race } = &mut self.phase
+            && let Some(delay) = race.take()
+        {
             let skipped = delay.length.saturating_sub(delay_if_off);
-            self.not_before = now + self.not_before.since(now).saturating_sub(skipped);
+            *until = now + until.since(now).saturating_sub(skipped);
         }
     }
 
     /// Cancels the operation, unless an agent has already run for it.
     pub(crate) fn withdraw(&mut self) {
-        if self.attempts == 0 && self.outcome.is_none() {
-            self.outcome = Some(State::Failed(WITHDRAWN.to_owned()));
+        if self.attempts == 0 && !self.has_ended() {
+            self.phase = Phase::Ended(State::Failed(WITHDRAWN.to_owned()));
         }
     }
 
     /// Whether the operation was cancelled before any agent ran.
     pub(crate) fn is_withdrawn(&self) -> bool {
-        self.attempts == 0 && self.outcome.is_some()
+        self.attempts == 0 && self.has_ended()
     }
 
     /// Handles the result of an attempt.
-    pub(crate) fn ran(&mut self, now: Instant, attempt: u64, failure: Option<AgentFailure>) {
+    pub(crate) fn ran(&mut self, attempt: u64, failure: Option<AgentFailure>) {
         // The late result of an abandoned attempt must not count for the current one.
-        let Some(run) = self.run.take_if(|run| run.attempt == attempt) else { return };
+        let Some(run) = self.run().filter(|run| run.attempt == attempt).cloned() else { return };
         let Some(task) = self.current_task().cloned() else { return };
         self.last = Some((task.device.clone(), run.executor.clone()));
-        self.not_before = now;
+        self.phase = Phase::Ready;
 
         if let Some(failure) = failure {
             return self.attempt_failed(&task, &run, failure);
@@ -446,7 +386,7 @@ impl Operation {
     fn attempt_failed(&mut self, task: &Task, run: &AgentRun, failure: AgentFailure) {
         if self.order.if_missing && self.members.contains(&self.order.target) {
             // The target has rejoined; another attempt would restart it needlessly.
-            self.outcome = Some(State::Failed("the node has rejoined".to_owned()));
+            self.phase = Phase::Ended(State::Failed("the node has rejoined".to_owned()));
             return;
         }
 
@@ -492,7 +432,7 @@ impl Operation {
 
     /// Completes the current task. It has succeeded, or is an optional `on` after all devices were off.
     fn task_done(&mut self) {
-        self.fresh_task = true;
+        self.phase = Phase::NextTask;
         let target = &self.order.target;
         let Some(level) = self.levels.front_mut() else { return };
         level.tasks.pop_front();
@@ -513,7 +453,7 @@ impl Operation {
         if level.tasks.is_empty() {
             // On this result, the target's resources are started elsewhere.
             assert!(self.attempts > 0, "fencing was confirmed although no agent was run");
-            self.outcome = Some(State::Done);
+            self.phase = Phase::Ended(State::Done);
             self.level_ended();
         }
     }
@@ -527,7 +467,7 @@ impl Operation {
             self.pending_logs.push(text);
             self.task_done();
         } else {
-            self.fresh_task = true;
+            self.phase = Phase::NextTask;
             self.level_ended();
             self.levels.pop_front();
         }
@@ -567,108 +507,94 @@ impl Operation {
     }
 
     /// Handles a membership change, which may have removed a member that was running an attempt.
-    pub(crate) fn members_changed(&mut self, now: Instant, members: &BTreeSet<String>) {
+    pub(crate) fn members_changed(&mut self, members: &BTreeSet<String>) {
         self.members = members.clone();
         self.executors.retain(|e| members.contains(e));
         for question in &mut self.questions {
             question.executors.retain(|e| members.contains(e));
         }
-        self.abandon(now, |executor| !members.contains(executor), "was lost");
+        self.abandon(|executor| !members.contains(executor), "was lost");
     }
 
     /// Handles members that may have restarted and lost their requests. They may instead have been in another
     /// view with their agents still running, so only idempotent requests are abandoned.
-    pub(crate) fn members_restarted(&mut self, now: Instant, names: &[String]) {
-        if self.order.action == "on" {
-            self.abandon(now, |executor| names.contains(executor), "was restarted");
+    pub(crate) fn members_restarted(&mut self, names: &[String]) {
+        if self.order.action == FenceAction::On {
+            self.abandon(|executor| names.contains(executor), "was restarted");
         }
     }
 
     /// Stops waiting for members that will not reply.
-    fn abandon(&mut self, now: Instant, is_silent: impl Fn(&String) -> bool, why: &str) {
+    fn abandon(&mut self, is_silent: impl Fn(&String) -> bool, why: &str) {
         for question in &mut self.questions {
             question.asking.take_if(|(executor, _)| is_silent(executor));
         }
 
-        if let Some(run) = &self.run
+        if let Some(run) = self.run()
             && is_silent(&run.executor)
         {
             let reason = format!("node {} {why}", run.executor);
-            self.ran(now, run.attempt, Some(reason.into()));
+            self.ran(run.attempt, Some(reason.into()));
         }
     }
 
     pub(crate) fn next(&mut self, now: Instant, usage: &Usage) -> Step {
-        self.held = false;
         loop {
-            if let Some(state) = self.outcome.take() {
-                return self.end(state);
-            }
-
-            if !self.planned {
-                if let Some(step) = self.ask(now) {
-                    return step;
-                }
-                self.plan(now);
-            }
-            if let Some(step) = self.watchdog_step() {
-                return step;
-            }
-
-            // One agent runs at a time, and silence counts as its failure.
-            if let Some(run) = &self.run {
-                if now < run.deadline {
-                    return Step::Wait;
-                }
-                let reason = format!("no response from node {}", run.executor);
-                let failure = AgentFailure { code: None, cause: Cause::TimedOut, reason };
-                self.ran(now, run.attempt, Some(failure));
-                continue;
-            }
-
-            let Some(task) = self.current_task().cloned() else {
-                if self.questions.is_empty() && self.capable.is_empty() {
-                    return self.end(State::Failed(self.failure()));
-                }
-                // All planned devices have failed. Plan again with the remaining ones.
-                self.planned = false;
-                continue;
-            };
-            if self.fresh_task {
-                self.fresh_task = false;
-                self.begin_task(now, &task);
-            }
-
-            // An attempt needs the end of the delay, a member and the device.
-            if now < self.not_before {
-                return self.delay_step(now);
-            }
-            self.race_delay = None;
-            if self.executors.is_empty() {
-                self.task_failed("no capable peers");
-                continue;
-            }
-            if self.postpone_level(&task) {
-                continue;
-            }
-            if self.must_wait_for_device(now, &task, usage) {
-                self.held = true;
-                return Step::Wait;
-            }
-            if let Some(step) = self.attempt(now, task) {
+            if let Some(step) = self.watchdog_step().or_else(|| self.step(now, usage)) {
                 return step;
             }
         }
     }
 
-    fn delay_step(&mut self, now: Instant) -> Step {
-        match &mut self.race_delay {
-            Some(delay) if delay.check_at <= now => {
-                delay.check_at = now + POWER_CHECK_INTERVAL;
-                Step::CheckPower { left: self.not_before.since(now) }
+    /// Returns `None` after a change of the phase that needs nothing from the owner.
+    fn step(&mut self, now: Instant, usage: &Usage) -> Option<Step> {
+        match self.phase.clone() {
+            Phase::New { .. } => return Some(Step::Wait),
+            Phase::Querying => match self.ask(now) {
+                Some(step) => return Some(step),
+                None => self.plan(),
+            },
+            Phase::NextTask => match self.current_task().cloned() {
+                Some(task) => self.begin_task(now, &task),
+                None if self.questions.is_empty() && self.capable.is_empty() => {
+                    self.phase = Phase::Ended(State::Failed(self.failure()));
+                }
+                // All planned devices have failed. Plan again with the remaining ones.
+                None => self.phase = Phase::Querying,
+            },
+            Phase::Delayed { until, .. } if until <= now => self.phase = Phase::Ready,
+            Phase::Delayed { until, race: Some(race) } if race.check_at <= now => {
+                let race = Some(RaceDelay { check_at: now + POWER_CHECK_INTERVAL, ..race });
+                self.phase = Phase::Delayed { until, race };
+                return Some(Step::CheckPower { left: until.since(now) });
             }
-            _ => Step::Wait,
+            Phase::Ready => return self.ready_step(now, usage),
+            // Silence counts as the agent's failure.
+            Phase::Running(run) if run.deadline <= now => {
+                let reason = format!("no response from node {}", run.executor);
+                let failure = AgentFailure { code: None, cause: Cause::TimedOut, reason };
+                self.ran(run.attempt, Some(failure));
+            }
+            Phase::Delayed { .. } | Phase::Running(_) => return Some(Step::Wait),
+            Phase::Ended(state) => return Some(self.end(state)),
         }
+        None
+    }
+
+    /// An attempt needs a member and the device.
+    fn ready_step(&mut self, now: Instant, usage: &Usage) -> Option<Step> {
+        let task = self.current_task().cloned().expect("only a task makes an operation ready");
+        if self.executors.is_empty() {
+            self.task_failed("no capable peers");
+            return None;
+        }
+        if self.postpone_level(&task) {
+            return None;
+        }
+        if self.must_wait_for_device(now, &task, usage) {
+            return Some(Step::Wait);
+        }
+        self.attempt(now, task)
     }
 
     fn must_wait_for_device(&self, now: Instant, task: &Task, usage: &Usage) -> bool {
@@ -678,46 +604,6 @@ impl Operation {
         // The first attempt never waits for a reading. If it fails, the reading may have had the only session.
         let is_retry = self.spent.as_ref().is_some_and(|spent| now < spent.until);
         is_at_limit || (is_retry && usage.reading.contains(&task.device))
-    }
-
-    /// Whether a device can be used without waiting for the other queries. Unfencing uses all devices that
-    /// require it, so it needs all results.
-    fn is_ready(&self) -> bool {
-        self.order.action != "on" && !self.capable.is_empty()
-    }
-
-    /// Returns the next query or a wait for results; `None` once enough are known. If a device is ready, each
-    /// remaining device is queried by one member only, with a short timeout.
-    fn ask(&mut self, now: Instant) -> Option<Step> {
-        let is_ready = self.is_ready();
-        let mut index = 0;
-        while let Some(question) = self.questions.get_mut(index) {
-            let device = question.device.clone();
-            if let Some((executor, _)) = question.asking.take_if(|(_, until)| *until <= now) {
-                // The next iteration handles the same question again.
-                self.note(format!("{device}: no response from node {executor}"));
-            } else if question.asking.is_some() || (is_ready && question.asked) {
-                index += 1;
-            } else if let Some(executor) = question.executors.pop_front() {
-                question.asked = true;
-                question.asking = Some((executor.clone(), now + question.timeout));
-                return Some(Step::Ask { device, executor });
-            } else {
-                // No member has got an answer, so the device is not used.
-                self.questions.remove(index);
-            }
-        }
-
-        if is_ready {
-            let grace_end = *self.query_deadline.get_or_insert(now + QUERY_GRACE_PERIOD);
-            if now >= grace_end {
-                return None;
-            }
-        }
-        if self.questions.iter().any(|question| question.asking.is_some()) {
-            return Some(Step::Wait);
-        }
-        None
     }
 
     fn begin_task(&mut self, now: Instant, task: &Task) {
@@ -737,19 +623,19 @@ impl Operation {
                     "{id} will power {target} off, and on again after fencing completes"
                 ));
             }
-            None if self.order.action == "reboot" && action == "off" => {
+            None if self.order.action == FenceAction::Reboot && *action == FenceAction::Off => {
                 let agent = &device.agent;
                 self.pending_logs
                     .push(format!("{agent} does not support reboot: {id} uses 'off' instead"));
             }
             _ => {}
         }
-        if device.works_on_target_only(action, self.agents.get(&device.agent)) {
+        if device.works_on_target_only(action.name(), self.agents.get(&device.agent)) {
             self.pending_logs
                 .push(format!("{id} has an action ({action}) to be executed on target {target}"));
         }
 
-        self.executors = self.executors_for(device, action, &task.configured_as);
+        self.executors = self.executors_for(device, action.name(), task.configured_as.name());
         if let Some(level) = self.levels.front() {
             self.executors.retain(|member| !level.tried.contains(&(id.clone(), member.clone())));
         }
@@ -757,16 +643,17 @@ impl Operation {
 
         let is_race = self.order.if_missing && !requested.is_zero();
         let mut requested = *requested;
+        let mut race = None;
         if is_race && self.is_off {
             requested = requested.min(self.delay_if_off);
         } else if is_race {
-            self.race_delay = Some(RaceDelay { length: requested, check_at: now });
+            race = Some(RaceDelay { length: requested, check_at: now });
         }
         let wait = delay.drawn + requested;
-        self.not_before = now + wait;
+        self.phase = Phase::Delayed { until: now + wait, race };
 
         if self.executors.is_empty() {
-            let text = self.no_executor_reason(device, action);
+            let text = self.no_executor_reason(device, action.name());
             self.note(text);
         } else if !wait.is_zero() {
             self.pending_logs.push(format!(
@@ -807,11 +694,14 @@ impl Operation {
         let Task { device: id, action, .. } = task;
         let device = &self.config.devices[&id];
         let target = &self.order.target;
-        assert!(self.run.is_none(), "two agents would run for one fencing operation");
+        assert!(
+            matches!(self.phase, Phase::Ready),
+            "two agents would run for one fencing operation"
+        );
         assert!(
             executor != *target
-                || is_harmless(&action)
-                || device.works_on_target_only(&action, self.agents.get(&device.agent)),
+                || !action.cuts_off()
+                || device.works_on_target_only(action.name(), self.agents.get(&device.agent)),
             "{executor} would be asked to fence itself with {id}"
         );
 
@@ -827,7 +717,7 @@ impl Operation {
         self.attempts += 1;
         let attempt = self.attempts;
         let deadline = spent.until + grace;
-        self.run = Some(AgentRun { attempt, executor: executor.clone(), deadline });
+        self.phase = Phase::Running(AgentRun { attempt, executor: executor.clone(), deadline });
 
         let timeout_ms = u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX);
         Some(Step::Run { attempt, executor, device: id, action, timeout_ms })

@@ -14,6 +14,7 @@
 
 use std::time::Duration;
 
+use crm_graph::FenceAction;
 use membership_base::Instant;
 
 use crate::operation::{Operation, Order};
@@ -118,7 +119,10 @@ impl Fencer {
         if record.is_failed_power_on() {
             return self.powered_on(target, last);
         }
-        if record.action != "reboot" || record.state != State::Done || id.owner == self.local {
+        if record.action != FenceAction::Reboot
+            || record.state != State::Done
+            || id.owner == self.local
+        {
             return;
         }
 
@@ -238,12 +242,12 @@ impl Fencer {
 
             let order = Order {
                 target: target.clone(),
-                action: "on".to_owned(),
+                action: FenceAction::On,
                 timeout_ms: power_on.timeout_ms,
                 delay_ms: None,
                 if_missing: false,
             };
-            let operation = Operation::new(&self.members, &self.local, order, now);
+            let operation = Operation::new(&self.members, &self.local, order);
             self.owned.insert(id, operation.by_device(device, &self.config, &self.agents));
         }
         !due.is_empty()
@@ -275,7 +279,7 @@ impl Fencer {
             State::Failed(reason) => Message::End(Record {
                 id: id.clone(),
                 target,
-                action: "on".to_owned(),
+                action: FenceAction::On,
                 incarnation: None,
                 client: POWER_ON_CLIENT.to_owned(),
                 state: State::Failed(reason),

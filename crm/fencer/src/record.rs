@@ -1,7 +1,11 @@
 //! Entries of the fencing history.
 
+use cib_model::{WATCHDOG_AGENT, WATCHDOG_DEVICE};
+use crm_graph::{FenceAction, Proof};
 use membership_base::Incarnation;
 use serde::{Deserialize, Serialize};
+
+use crate::device::listens_for_dumps;
 
 /// The device name recorded for a manual confirmation, as in Pacemaker.
 pub(crate) const MANUAL: &str = "manual_ack";
@@ -10,6 +14,16 @@ pub(crate) const POWER_ON_CLIENT: &str = "power-on-after-reboot";
 /// The failure reason of an operation that its requester withdrew before any agent ran.
 pub(crate) const WITHDRAWN: &str =
     "cancelled before any action was taken: fencing is no longer needed";
+
+/// What a successful fence rests on, by the device in its record. `agent` is that device's, if it is configured.
+pub fn proof_by(device: Option<&str>, agent: Option<&str>) -> Proof {
+    match (device, agent) {
+        (None | Some(MANUAL), _) => Proof::Operator,
+        (_, Some(WATCHDOG_AGENT)) | (Some(WATCHDOG_DEVICE), None) => Proof::Watchdog,
+        (_, Some(agent)) if listens_for_dumps(agent) => Proof::CrashDump,
+        _ => Proof::Device,
+    }
+}
 
 /// An operation's id, unique in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -51,8 +65,7 @@ pub struct Record {
     pub id: OperationId,
     /// The node that was to be fenced.
     pub target: String,
-    /// `reboot`, `off` or `on`.
-    pub action: String,
+    pub action: FenceAction,
     /// The incarnation of the target's daemon that is to be fenced; `None` if unknown.
     pub incarnation: Option<Incarnation>,
     /// The requesting daemon or tool.
@@ -76,7 +89,7 @@ impl Record {
 
     /// Whether the node was fenced for a reboot but could not be powered back on.
     pub fn is_failed_power_on(&self) -> bool {
-        self.action == "on"
+        self.action == FenceAction::On
             && self.client == POWER_ON_CLIENT
             && matches!(self.state, State::Failed(_))
     }
@@ -96,7 +109,7 @@ impl Record {
 
     /// Whether the action cuts its target off, as opposed to unfencing it or powering it on.
     pub(crate) fn is_fencing(&self) -> bool {
-        self.action != "on"
+        self.action.cuts_off()
     }
 
     /// Whether an operator has confirmed that the target is down.

@@ -3,15 +3,17 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use crm_graph::FenceAction;
+
 use crate::device::Delay;
 
 /// A planned agent run.
 #[derive(Clone, Debug)]
 pub(crate) struct Task {
     pub(crate) device: String,
-    pub(crate) action: String,
+    pub(crate) action: FenceAction,
     /// The action whose `pcmk_ACTION_retries` applies.
-    pub(crate) configured_as: String,
+    pub(crate) configured_as: FenceAction,
     pub(crate) timeout_ms: u64,
     /// The delay of the device.
     pub(crate) delay: Delay,

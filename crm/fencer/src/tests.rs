@@ -103,7 +103,7 @@ impl Bench {
             Input::Request {
                 ticket: 1,
                 target: target.into(),
-                action: action.into(),
+                action: action.parse().unwrap(),
                 incarnation: Some(Incarnation(1)),
                 client: "test".into(),
                 timeout_ms: 1000,
@@ -118,7 +118,7 @@ impl Bench {
         let request = Input::Request {
             ticket: 1,
             target: target.into(),
-            action: "reboot".into(),
+            action: FenceAction::Reboot,
             incarnation: Some(Incarnation(1)),
             client: "test".into(),
             timeout_ms: 60_000,

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod dependencies;
+mod fate;
 mod reach;
 mod xml;
 
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use dependencies::{Dependencies, Order, Relations, Task};
+pub use fate::{FenceAction, Ground, PlannedFence, Proof};
 
 /// A string shared between the actions of a plan.
 pub type Str = Arc<str>;
@@ -127,6 +129,8 @@ pub struct Action {
     pub shutdown_lock: Option<i64>,
     /// Human-readable reason for the action.
     pub reason: Option<Str>,
+    /// Set if the operation is `stonith`.
+    pub fence: Option<PlannedFence>,
 }
 
 impl Action {
@@ -135,18 +139,6 @@ impl Action {
         self.attributes.iter().find(|(n, _)| **n == *name).map(|(_, v)| &**v)
     }
 }
-
-/// Formats the fencing reason for a node on which `resource` failed.
-pub fn failed_there(resource: &str) -> String {
-    format!("{resource}{FAILED_THERE}")
-}
-
-/// Extracts the resource from a reason produced by [`failed_there`].
-pub fn parse_failed_resource(reason: &str) -> Option<&str> {
-    reason.strip_suffix(FAILED_THERE)
-}
-
-const FAILED_THERE: &str = " failed there";
 
 /// The `<primitive>` of an action: the resource and its agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

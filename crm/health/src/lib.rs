@@ -15,6 +15,7 @@
 
 pub mod alerts;
 pub mod failover;
+pub mod fates;
 pub mod guard;
 mod names;
 pub mod outage;

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 use cib_model::Role;
 use crm_api::Membership;
-use crm_fencer::{Ready, Record, State};
+use crm_fencer::{FenceAction, Ready, Record, State};
 use crm_scheduler::disruption::{Hold, holds};
 use crm_scheduler::overview::{Overview, RscView};
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ use crate::outage::Outage;
 use crate::outage::schema::Absence;
 use crate::procedure::{self, Procedure};
 use crate::state::ClusterState;
-use crate::time;
+use crate::{fates, time};
 
 pub use histories::since;
 pub use instances::Instances;
@@ -148,7 +148,8 @@ pub struct Fencing {
     /// The node.
     pub target: String,
     /// `reboot`, `off` or `on`.
-    pub action: String,
+    #[schema(value_type = String)]
+    pub action: FenceAction,
     /// `pending`, `done` or `failed`.
     #[schema(value_type = String)]
     pub state: FenceState,
@@ -156,6 +157,9 @@ pub struct Fencing {
     pub reason: Option<String>,
     /// Whether fencing has failed too often to be retried immediately.
     pub given_up: bool,
+    /// What the fence is waiting for, and until when.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
     /// The time of the attempt, in seconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_s: Option<i64>,
@@ -275,10 +279,12 @@ fn fencing(cluster: &ClusterState, nodes: &[Node]) -> Vec<Fencing> {
         };
         found.push(Fencing {
             target: record.target.clone(),
-            action: record.action.clone(),
+            action: record.action,
             state,
             reason,
             given_up: failed_in_a_row(newest_first, &record.target) >= attempts_max,
+            waits_for: fates::waits_of(cluster, &record.target)
+                .filter(|_| record.state != State::Done),
             at_s: i64::try_from(record.at_s).ok().filter(|at_s| *at_s > 0),
         });
     }
@@ -673,10 +679,11 @@ mod tests {
         assert!(alone.contains("No quorum") && !alone.contains("b to join"), "{alone}");
         let unfencing = |state: &str| Fencing {
             target: "a".to_owned(),
-            action: "on".to_owned(),
+            action: FenceAction::On,
             state: state.to_owned().into(),
             reason: (state == "failed").then(|| "no key".to_owned()),
             given_up: false,
+            waits_for: None,
             at_s: None,
         };
         let failed = told(true, None, &[unfencing("failed")]);

@@ -305,7 +305,7 @@ fn no_node_is_drained_while_another_one_boots_after_its_fence() {
                 number: 1,
             },
             target: "c".to_owned(),
-            action: action.to_owned(),
+            action: action.parse().unwrap(),
             incarnation: None,
             client: "drill".to_owned(),
             state: crm_fencer::State::Done,

@@ -60,7 +60,7 @@ pub trait Driver {
     /// If the ring's queue is full, or was full for an earlier message: members rely on receiving a node's
     /// messages without gaps.
     fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String>;
-    /// Writes the CIB or its changes to disk, then sends [`Input::Persisted`] or [`Input::NotPersisted`].
+    /// Writes the CIB or its changes to disk, then sends [`Input::Persisted`], [`Input::DiskFull`] or [`Input::NotPersisted`].
     fn persist(&mut self, save: disk::Save, version: Version);
     /// Backs up a CIB that was superseded by another partition's CIB. The next [`Driver::persist`] must fail
     /// unless the backup is on disk.

@@ -46,7 +46,7 @@ pub(crate) fn fence(at_ms: u64, record: &crm_fencer::Record, error: Option<&str>
     Action {
         at_ms,
         node: record.target.clone(),
-        action: record.action.clone(),
+        action: record.action.to_string(),
         good: error.is_none(),
         text: error.map(str::to_owned).or(confirmed).unwrap_or_default(),
         ..Action::default()

@@ -134,6 +134,7 @@ pub const MESSAGE_MAX: usize = (64 << 20) - 1024;
 pub const REQUEST_MAX: usize = 32 << 20;
 
 /// The inputs of a node.
+#[derive(strum::IntoStaticStr)]
 pub enum Input {
     /// The wall clock or time zone was changed, or the wall clock has drifted from the machine's clock
     /// (suspend, NTP).
@@ -237,7 +238,9 @@ pub enum Input {
         /// The version of the CIB.
         version: Version,
     },
-    /// An [`Effect::Persist`] failed: the disk is full or broken.
+    /// An [`Effect::Persist`] failed for lack of space. `reason` has the path and the error.
+    DiskFull { reason: String },
+    /// It failed for another reason.
     NotPersisted {
         /// The path and the error.
         reason: String,
@@ -324,7 +327,7 @@ pub enum Effect {
         /// The delivery guarantee.
         guarantee: Guarantee,
     },
-    /// Write this to disk, then send [`Input::Persisted`] or [`Input::NotPersisted`].
+    /// Write this to disk, then send [`Input::Persisted`], [`Input::DiskFull`] or [`Input::NotPersisted`].
     Persist {
         /// The whole CIB or its changes.
         save: disk::Save,

@@ -7,6 +7,7 @@ mod disk_faults;
 mod edits;
 mod effects;
 mod emergency_stop;
+mod fence_waits;
 mod health;
 mod images;
 mod incidents;
@@ -341,6 +342,9 @@ impl Node {
             Input::ProceduresDecided(round) => self.round_decided(now, round),
             Input::Persisted { version } => {
                 self.store.handle(now, cib_store::Input::Persisted { version });
+            }
+            Input::DiskFull { reason } => {
+                self.store.handle(now, cib_store::Input::DiskFull { reason })
             }
             Input::NotPersisted { reason } => self.cannot_write(now, &reason),
             Input::SecretFilled { place, error } => {
@@ -719,7 +723,7 @@ impl Node {
             }
             Ok(Message::Fencer(message)) => {
                 if let crm_fencer::Message::Begin { target, action, .. } = &message {
-                    let (target, action) = (target.clone(), action.clone());
+                    let (target, action) = (target.clone(), action.to_string());
                     self.effects
                         .push_back(Effect::Event(EventKind::FencingBegun { target, action }));
                 }
@@ -819,6 +823,7 @@ impl Node {
                 break;
             }
         }
+        self.observe_fence_waits();
         self.publish_observations();
         self.end_inherited_waits();
         while self.waiting_replies.front().is_some_and(|(at, ..)| *at <= self.own_delivered) {

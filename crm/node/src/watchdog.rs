@@ -28,8 +28,9 @@ const METADATA: &str = r#"<?xml version="1.0"?>
 </resource-agent>
 "#;
 
-/// Release 0.2.0 promises a time that is longer by at most this, plus the token timeout.
-const EARLIER_RELEASE_MARGIN: Duration = Duration::from_secs(2);
+/// A node that no member has seen may have promised more than the others, as it does on top of Corosync: at most
+/// this, plus the token timeout.
+const UNSEEN_MARGIN: Duration = Duration::from_secs(2);
 
 /// The node's state, as far as this machine reads it.
 pub(crate) struct Context<'a> {
@@ -92,7 +93,7 @@ impl Wait {
         let promise = match cx.controller.watchdog(self.target) {
             WatchdogOf::Unknown if self.all_have_watchdogs => {
                 let longest = cx.setup.nodes.keys().filter_map(promise_of).max();
-                longest.map(|longest| longest + cx.setup.grace_period + EARLIER_RELEASE_MARGIN)
+                longest.map(|longest| longest + cx.setup.grace_period + UNSEEN_MARGIN)
             }
             _ => promise_of(&self.target),
         };
@@ -261,6 +262,11 @@ impl Watchdogs {
     pub(crate) fn options_changed(&mut self, options: &Options) -> bool {
         let new = (options.watchdog_timeout(), options.watchdog_device().is_some());
         std::mem::replace(&mut self.options, new) != new
+    }
+
+    /// The nodes whose watchdogs are awaited, each with the end of its wait.
+    pub(crate) fn awaited(&self) -> BTreeMap<NodeId, Instant> {
+        self.waits.values().map(|wait| (wait.target, wait.check_at)).collect()
     }
 
     /// When [`Watchdogs::check`] has to be called.

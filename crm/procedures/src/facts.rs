@@ -39,6 +39,7 @@ pub struct Facts {
     pub checks: Option<crm_readiness::Results>,
     /// The fencing history, oldest first.
     pub fences: Vec<crm_fencer::Record>,
+    pub fence_waits: Vec<crm_fencer::FenceWait>,
     /// Empty if the fence devices are not verified.
     pub fence_readiness: Vec<crm_fencer::Readiness>,
     pub cib_problems: CibProblems,
@@ -66,6 +67,7 @@ impl Facts {
             reports: BTreeMap::new(),
             checks: Some(crm_readiness::Results::new()),
             fences: Vec::new(),
+            fence_waits: Vec::new(),
             fence_readiness: Vec::new(),
             cib_problems: CibProblems::default(),
             own_procedures: Vec::new(),

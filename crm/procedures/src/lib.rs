@@ -22,6 +22,7 @@ pub mod demands;
 pub mod edit;
 pub mod engine;
 mod facts;
+pub mod fence_waits;
 pub mod guard;
 pub mod job;
 pub mod kinds;

@@ -264,7 +264,8 @@ fn record((entry, number): (fencer::Entry, u64)) -> Record {
             number,
         },
         target: entry.target,
-        action: entry.action,
+        // Pacemaker 2 also knows `poweroff`.
+        action: entry.action.parse().unwrap_or(crm_fencer::FenceAction::Off),
         incarnation: None,
         client: entry.client,
         state: match entry.state {

@@ -28,11 +28,14 @@ pub async fn call(call: AlertCall) -> Result<(), String> {
         ));
     };
     let mut command = Command::new(&call.path);
-    command.uid(user.uid.as_raw()).gid(user.gid.as_raw()).current_dir("/");
+    command.current_dir("/");
     command.envs(INHERITED).envs(call.variables(formatted(&call.timestamp_format, call.at_ms)));
-    let ended =
-        process::run_within(Duration::from_millis(call.timeout_ms), command, Vec::new()).await;
-    let ended = ended.ok_or_else(|| format!("timed out after {} ms", call.timeout_ms))?;
+
+    let timeout = tokio::time::sleep(Duration::from_millis(call.timeout_ms));
+    let run = |kill| process::run_as((user.uid, user.gid), command, kill);
+    let (ended, None) = process::kill_on(timeout, run).await else {
+        return Err(format!("timed out after {} ms", call.timeout_ms));
+    };
     let ended = ended.map_err(|error| format!("cannot run the agent: {error}"))?;
     if ended.status.success() {
         return Ok(());

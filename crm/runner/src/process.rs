@@ -1,5 +1,6 @@
 //! Runs child processes in their own process group and captures their output.
 
+mod exec;
 mod spawn;
 
 use std::collections::BTreeMap;
@@ -10,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
+use nix::unistd::{Gid, Pid, Uid};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 use tokio::sync::oneshot;
@@ -71,7 +72,7 @@ pub(crate) async fn run(
     input: Vec<u8>,
     kill: oneshot::Receiver<()>,
 ) -> io::Result<Ended> {
-    run_recorded(orphans::of_daemon(), command, input, kill, None, Duration::ZERO).await
+    run_recorded(orphans::of_daemon(), command, input, kill, Options::default()).await
 }
 
 /// Like `run`, but the kill begins with SIGTERM, and leaves the process `grace` to clean up.
@@ -81,7 +82,14 @@ pub(crate) async fn run_terminable(
     kill: oneshot::Receiver<()>,
     grace: Duration,
 ) -> io::Result<Ended> {
-    run_recorded(orphans::of_daemon(), command, input, kill, None, grace).await
+    run_recorded(
+        orphans::of_daemon(),
+        command,
+        input,
+        kill,
+        Options { grace, ..Options::default() },
+    )
+    .await
 }
 
 /// Like `run`, and sends the process's id to `spawned`.
@@ -90,8 +98,24 @@ pub(crate) async fn run_announced(
     kill: oneshot::Receiver<()>,
     spawned: oneshot::Sender<Pid>,
 ) -> io::Result<Ended> {
-    run_recorded(orphans::of_daemon(), command, Vec::new(), kill, Some(spawned), Duration::ZERO)
-        .await
+    run_recorded(
+        orphans::of_daemon(),
+        command,
+        Vec::new(),
+        kill,
+        Options { spawned: Some(spawned), ..Options::default() },
+    )
+    .await
+}
+
+/// Like `run`, as another user.
+pub(crate) async fn run_as(
+    account: (Uid, Gid),
+    command: Command,
+    kill: oneshot::Receiver<()>,
+) -> io::Result<Ended> {
+    let options = Options { account: Some(account), ..Options::default() };
+    run_recorded(orphans::of_daemon(), command, Vec::new(), kill, options).await
 }
 
 /// Runs `work`, and kills it through its channel when `trigger` completes. Also returns the trigger's output
@@ -122,13 +146,21 @@ pub async fn run_within(
     timed_out.is_none().then_some(ended)
 }
 
+#[derive(Default)]
+struct Options {
+    account: Option<(Uid, Gid)>,
+    /// Gets the id of the process.
+    spawned: Option<oneshot::Sender<Pid>>,
+    /// The time between SIGTERM and SIGKILL; zero for SIGKILL alone.
+    grace: Duration,
+}
+
 async fn run_recorded(
     actions: Option<&Actions>,
     mut command: Command,
     input: Vec<u8>,
     mut kill: oneshot::Receiver<()>,
-    spawned: Option<oneshot::Sender<Pid>>,
-    grace: Duration,
+    options: Options,
 ) -> io::Result<Ended> {
     if let Some(actions) = actions {
         tokio::select! {
@@ -139,57 +171,61 @@ async fn run_recorded(
             }
         }
     }
+
     let mut record = actions.and_then(|actions| actions.begin(&mut command));
-    let (mut child, exec_result) = match spawn::spawn(command) {
-        Ok(spawned) => spawned,
+    let spawned = spawn::spawn(command, options.account).await;
+    let spawn::Child { id: group, mut stdin, stdout, stderr, mut exit } = match spawned {
+        Ok(child) => child,
         Err(error) => {
             record.into_iter().for_each(Recorded::end);
             return Err(error);
         }
     };
-    let group = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
-    if let (Some(record), Some(group)) = (&mut record, group) {
+    if let Some(record) = &mut record {
         record.spawned(group.as_raw());
     }
-    if let (Some(spawned), Some(leader)) = (spawned, group) {
+    if let Some(spawned) = options.spawned {
         // The receiver need not be interested.
-        let _ = spawned.send(leader);
+        let _ = spawned.send(group);
     }
-    if let Some(mut stdin) = child.stdin.take() {
-        tasks::spawn(async move {
-            // An agent that does not read its input closes the pipe, which is legitimate.
-            let _ = stdin.write_all(&input).await;
-        });
-    }
-    let stdout = child.stdout.take().map(capture);
-    let stderr = child.stderr.take().map(capture);
+
+    tasks::spawn(async move {
+        // An agent that does not read its input closes the pipe, which is legitimate.
+        let _ = stdin.write_all(&input).await;
+    });
+    let stdout = capture(stdout);
+    let stderr = capture(stderr);
+
     let mut was_terminated = false;
     let status = tokio::select! {
-        status = child.wait() => status?,
+        // Once a process has ended, its id may become another one's.
+        biased;
+        status = exit.wait() => status,
         _ = kill => {
-            if let Some(group) = group {
-                if !grace.is_zero() {
-                    was_terminated = true;
-                    let _ = killpg(group, Signal::SIGTERM);
-                    // The leader is not reaped yet, so no other group can get its id.
-                    let _ = tokio::time::timeout(grace, has_ended(group)).await;
-                }
-                // The group may have just exited.
-                let _ = killpg(group, Signal::SIGKILL);
-            }
-            let status = child.wait().await?;
-            if let Some(group) = group {
-                has_ended(group).await;
-            }
+            was_terminated = !options.grace.is_zero();
+            signal_group(group, options.grace).await;
+            let status = exit.wait().await;
+            has_ended(group).await;
             status
         }
     };
     record.into_iter().for_each(Recorded::end);
-    exec_result.check()?;
 
+    let status = status?;
     let stdout = collected(stdout).await;
     let stderr = collected(stderr).await;
     Ok(Ended { status, stdout, stderr, was_terminated })
+}
+
+/// Either signal fails if the group has just exited.
+async fn signal_group(group: Pid, grace: Duration) {
+    if !grace.is_zero() {
+        let _ = killpg(group, Signal::SIGTERM);
+        if tokio::time::timeout(grace, has_ended(group)).await.is_ok() {
+            return;
+        }
+    }
+    let _ = killpg(group, Signal::SIGKILL);
 }
 
 /// Waits until no process of a killed group is left. A process blocked in the kernel, such as a mount of an
@@ -227,8 +263,7 @@ fn capture(mut stream: impl AsyncRead + Unpin + Send + 'static) -> Capture {
     Capture { text, reader }
 }
 
-async fn collected(capture: Option<Capture>) -> String {
-    let Some(Capture { text, reader }) = capture else { return String::new() };
+async fn collected(Capture { text, reader }: Capture) -> String {
     // The pipe already contains everything that the process itself wrote; its descendants are not
     // waited for.
     let _ = tokio::time::timeout(Duration::from_millis(20), reader).await;
@@ -262,6 +297,18 @@ mod tests {
         command.env("NOTIFY_SOCKET", "/x").env("WATCHDOG_USEC", "9").env("OTHER", "y");
         let ended = run(command, Vec::new(), killed).await.unwrap();
         assert_eq!(ended.stdout, "none none y\n");
+    }
+
+    #[tokio::test]
+    async fn an_agent_inherits_no_blocked_or_ignored_signal() {
+        let (_kill, killed) = oneshot::channel();
+        let mut command = Command::new("grep");
+        command.args(["-E", "^Sig(Blk|Ign)", "/proc/self/status"]);
+        let ended = run(command, Vec::new(), killed).await.unwrap();
+
+        // The C library keeps the two signals after the ordinary ones to itself.
+        let masks = ended.stdout.lines().map(|line| u64::from_str_radix(&line[8..], 16).unwrap());
+        assert_eq!(Vec::from_iter(masks.map(|mask| mask & 0x7fff_ffff)), [0, 0]);
     }
 
     /// A lease blocks every `open` of the file, as a hung disk does, until the kernel breaks it after 45 s.
@@ -353,8 +400,7 @@ mod tests {
             agent("sh child service &"),
             Vec::new(),
             killed,
-            None,
-            Duration::ZERO,
+            Options::default(),
         )
         .await
         .unwrap();
@@ -376,7 +422,7 @@ mod tests {
         };
         // The daemon dies: its task ends, and the kernel kills the agent only.
         let processes = tokio::select! {
-            _ = run_recorded(Some(&first), agent(script), Vec::new(), killed, None, Duration::ZERO) => panic!("it ended"),
+            _ = run_recorded(Some(&first), agent(script), Vec::new(), killed, Options::default()) => panic!("it ended"),
             processes = spawned => processes,
         };
         nix::sys::signal::kill(processes[0].pid(), Signal::SIGKILL).unwrap();
@@ -401,8 +447,7 @@ mod tests {
             Command::new("/nowhere"),
             Vec::new(),
             killed,
-            None,
-            Duration::ZERO,
+            Options::default(),
         )
         .await;
         assert_eq!(ended.err().map(|error| error.kind()), Some(io::ErrorKind::NotFound));

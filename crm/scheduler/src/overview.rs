@@ -72,6 +72,8 @@ pub struct NodeView {
     pub pending: bool,
     /// Whether the node must be fenced.
     pub unclean: bool,
+    /// Whether a remote node has been fenced since it was last connected.
+    pub was_fenced: bool,
     /// Whether the node is shutting down.
     pub shutdown: bool,
     pub expected_up: bool,
@@ -420,6 +422,7 @@ fn node_view(status: &mut Status, ix: NodeIx, place: &dyn Fn(NodeIx) -> Option<u
         maintenance: node.maintenance,
         pending: node.pending,
         unclean: node.unclean,
+        was_fenced: node.remote_fenced,
         shutdown: node.shutdown,
         expected_up: node.expected_up,
         health: status.node_health(ix),

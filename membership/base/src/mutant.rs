@@ -1,14 +1,13 @@
 //! Deliberate defects ("mutants") that prove that the simulator's checkers detect real ones.
 //!
-//! Code that upholds a guarantee calls [`mutant`] to decide whether to violate it. Without the `mutants`
-//! feature the call is a constant `false` and is compiled away. With it, nothing is violated until [`set`]
-//! selects a mutant, which only the simulator does.
+//! Code that upholds a guarantee calls [`mutant`] to decide whether to violate it. In a release build, the
+//! call is a constant `false` and is compiled away. In a test build, nothing is violated until [`set`] selects a
+//! mutant, which only tests do.
 
-#[cfg(feature = "mutants")]
 use std::cell::Cell;
 
 /// Whether this build can violate guarantees.
-pub const BUILT_IN: bool = cfg!(feature = "mutants");
+pub const BUILT_IN: bool = cfg!(any(debug_assertions, feature = "mutants"));
 
 macro_rules! mutants {
     ($($(#[doc = $doc:literal])* $variant:ident = $name:literal,)*) => {
@@ -38,6 +37,12 @@ mutants! {
     Diverging = "replica-diverges",
     /// A failed fence counts as confirmed.
     FailedFence = "failed-fence-succeeds",
+    /// A node counts as down because its device reads "off".
+    ReadingProves = "reading-is-a-proof",
+    /// A fence counts for a later incarnation of its target.
+    StaleProof = "proof-outlives-incarnation",
+    /// The fence of a missing node never becomes due.
+    EndlessGrace = "fence-never-due",
     /// A device that verification has contradicted is used and believed.
     ContradictedDevice = "contradicted-device-used",
     /// Two nodes fence each other without a margin for a slow power-off.
@@ -90,29 +95,17 @@ mutants! {
     FalseLoss = "false-loss-reported",
 }
 
-#[cfg(feature = "mutants")]
 thread_local! {
     static ON: Cell<Option<Mutant>> = const { Cell::new(None) };
 }
 
 /// Whether to violate this guarantee.
-#[cfg(not(feature = "mutants"))]
-#[inline(always)]
-pub const fn mutant(_: Mutant) -> bool {
-    false
-}
-
-/// Whether to violate this guarantee.
-#[cfg(feature = "mutants")]
+#[inline]
 pub fn mutant(mutant: Mutant) -> bool {
-    ON.get() == Some(mutant)
+    BUILT_IN && ON.get() == Some(mutant)
 }
 
-/// Selects the guarantee to violate on this thread, or none. Without the feature it has no
-/// effect ([`BUILT_IN`]).
+/// Selects the guarantee to violate on this thread, or none. It has no effect without [`BUILT_IN`].
 pub fn set(mutant: Option<Mutant>) {
-    #[cfg(feature = "mutants")]
     ON.set(mutant);
-    #[cfg(not(feature = "mutants"))]
-    let _ = mutant;
 }

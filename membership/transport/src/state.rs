@@ -1,6 +1,8 @@
 //! Persistent state: the reserved ring number, the incarnation and the last effective configuration.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -90,7 +92,25 @@ pub(crate) fn save(dir: &Path, saved: Saved) -> io::Result<()> {
     let text = format!("{ring_seq} {incarnation} {generation} {configuration}{edited}\n");
 
     durable::create_directories(dir, 0o777)?;
-    durable::replace(&path_of(dir), text, Access::PRIVATE)
+    match durable::replace(&path_of(dir), &text, Access::PRIVATE) {
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+            ) =>
+        {
+            overwrite(&path_of(dir), &text).map_err(|_| error)
+        }
+        result => result,
+    }
+}
+
+/// Needs no new block. The line fits into one sector, which a disk writes whole.
+fn overwrite(path: &Path, text: &str) -> io::Result<()> {
+    const SECTOR: usize = 512;
+    let mut file = File::options().write(true).custom_flags(libc::O_NOFOLLOW).open(path)?;
+    file.write_all(format!("{text:SECTOR$}").as_bytes())?;
+    file.sync_all()
 }
 
 /// Begins a new incarnation of this node; it is on disk before it is used anywhere.

@@ -66,7 +66,7 @@ pub fn fence_list(data: &[u8]) {
         Input::Request {
             ticket: 1,
             target: "n2".to_owned(),
-            action: "off".to_owned(),
+            action: "off".parse().expect("an action"),
             incarnation: None,
             client: "fuzz".to_owned(),
             timeout_ms: 1000,

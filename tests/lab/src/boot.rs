@@ -122,7 +122,7 @@ fn has_recovered(socket: &Path, host: &str, is_fenced: bool, needs_idle: bool) -
     };
     // Unfencing may need the host's daemon.
     let mut fences =
-        history.iter().filter(|(fence, _)| fence.target == host && fence.action != "on");
+        history.iter().filter(|(fence, _)| fence.target == host && fence.action.cuts_off());
     if fences.any(|(fence, _)| matches!(fence.state, State::Pending)) {
         return Some(false);
     }

@@ -70,3 +70,26 @@ fn the_audit_reports_a_margin_below_what_a_drill_has_measured() {
     cluster.must("node2", "stonith drill node1 --yes");
     assert!(audit().contains("the drill of node2 needed"), "{}", audit());
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn the_status_names_the_wait_and_the_reports_name_the_proof() {
+    let (cluster, _, _) = start("waits", 3);
+    cluster.must("node1", "stonith update fence-node3 pcmk_delay_base=6s");
+    cluster.settle();
+
+    // Neither the DC nor the owner of the fence is asked.
+    cluster.power_off("node3").unwrap();
+    cluster.wait_says(
+        "node2",
+        "status",
+        "The fence waits for the delay before fence-node3 is used (at most",
+    );
+    cluster.wait_says("node2", "incident", "node3 is down: fence-node3 confirmed the fence");
+    cluster.wait_formed();
+
+    cluster.pull_cord("node3").unwrap();
+    cluster.wait_says("node2", "status", "The fence waits for the agent of fence-node3 on node1");
+    cluster.must("node2", "stonith confirm node3 --i-have-checked");
+    cluster.wait_says("node2", "explain", "Node node3 is down: an operator confirmed that");
+}

@@ -173,11 +173,10 @@ impl Drop for SmallDisk {
     }
 }
 
-/// A node with a full disk cannot store changes. It leaves cleanly, logs the reason, and cannot rejoin until
-/// there is free space. The other nodes continue without it and update it when it returns.
+/// The other two disks acknowledge changes meanwhile.
 #[test]
 #[ignore = "needs root and packages"]
-fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
+fn a_node_with_a_full_disk_keeps_its_services() {
     let lab = Cluster::lab("full", 3).build().unwrap();
     let directory = lab.disk("node3", Path::new("/var/lib/pacemaker")).unwrap();
     let disk = SmallDisk::new(directory.clone());
@@ -195,45 +194,66 @@ fn a_node_with_a_full_disk_leaves_and_the_others_continue() {
     disk.fill();
     let before = std::fs::read(directory.join("cib/cib.xml")).unwrap();
 
-    let since = Instant::now();
-    // A small change might still fit.
-    let long = "x".repeat(100_000);
-    cluster.must("node1", &format!("node attribute node1 long={long}"));
-    let new = cluster.wait_owner(&watch, Some("node3"));
-    println!("taken over after {:?}", since.elapsed());
-    assert_eq!(cluster.owners(&watch), ["node3", new.as_str()]);
-    cluster.wait("node3 has left", || cluster.consoles().contains("left the cluster"));
-    assert!(cluster.fencing_of(&new, "node3").is_empty(), "nobody has to be fenced for that");
-    // The daemon does not join until there is free space.
-    cluster.power_off("node3").unwrap();
-    cluster.power_on("node3").unwrap();
-    cluster.wait("node3 says at its start what is wrong", || {
-        cluster.consoles().contains("joins the cluster once the disk has free space")
+    cluster.must("node1", "property set cluster-recheck-interval=7min");
+    cluster.wait("the status names the disk", || {
+        cluster
+            .must("node1", "status")
+            .contains("Node node3 cannot write its CIB: its state disk is full")
     });
-    let lost = || {
-        let seen = cluster.json(&new, "cluster status").unwrap();
-        let member = seen["nodes"].as_array().unwrap().iter().find(|n| n["name"] == "node3");
-        member.unwrap()["member"] == false && cluster.owner(&watch).as_ref() == Some(&new)
-    };
-    cluster.stays(Duration::from_secs(2), "node3 stays away", lost);
-    let console = cluster.whole_consoles();
-    assert!(console.contains("No space left"), "{console}");
-    assert!(console.contains("/var/lib/pacemaker/cib"), "{console}");
-    assert!(console.contains("stores no further changes and is leaving"), "{console}");
-    // The stored CIB is unchanged.
-    assert_eq!(std::fs::read(directory.join("cib/cib.xml")).unwrap(), before);
-    assert!(cluster.must(&new, "node attribute node1").contains(&long));
-    cluster.must(&new, "node attribute node1 long=");
-    cluster.must(&new, "property set cluster-recheck-interval=8min");
+    cluster.must("node1", "property set cluster-recheck-interval=9min");
+    cluster.wait("the journal's reserve takes the change", || {
+        std::fs::read_to_string(directory.join("cib/cib.journal")).unwrap().contains("9min")
+    });
 
-    // Once there is free space, the daemon joins by itself.
-    disk.free();
-    cluster.wait("node3 is back with what it has missed", || {
-        cluster.ok("node3", "property list").is_ok_and(|list| list.contains("=8min"))
-    });
+    // A new daemon has no journal, and so stores nothing.
+    cluster.kill_daemon("node3");
+    cluster.start_daemon("node3");
     cluster.wait_formed();
+    cluster.must("node3", "property set cluster-recheck-interval=8min");
+    cluster.stays(Duration::from_secs(5), "node3 serves", || {
+        cluster.owner(&watch).as_deref() == Some("node3")
+    });
+    assert_eq!(cluster.owners(&watch), ["node3"]);
+    assert!(cluster.fencing_of("node1", "node3").is_empty());
+    assert_eq!(std::fs::read(directory.join("cib/cib.xml")).unwrap(), before);
+
+    disk.free();
+    cluster.wait("the problem ends", || {
+        !cluster.must("node1", "status").contains("cannot write its CIB")
+    });
     let text = std::fs::read_to_string(directory.join("cib/cib.xml")).unwrap();
     assert!(text.contains("8min"));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn of_two_nodes_one_with_a_full_disk_leaves_only_if_a_change_waits_for_it() {
+    let lab = Cluster::lab("full-pair", 2).build().unwrap();
+    let disk = SmallDisk::new(lab.disk("node2", Path::new("/var/lib/pacemaker")).unwrap());
+    let cluster = Cluster::start_lab(lab);
+    cluster.make_fence_devices();
+    cluster.settle();
+    disk.fill();
+    cluster.must("node1", "property set cluster-recheck-interval=7min");
+    cluster.wait_says("node1", "status", "Node node2 cannot write its CIB");
+
+    // The journal's reserve has room for about ten of these.
+    let has_left = || cluster.whole_consoles().contains("stores no further changes and is leaving");
+    for number in 0..12 {
+        assert!(number > 5 || !has_left());
+        cluster
+            .must("node1", &format!("node attribute node1 long={number}{}", "x".repeat(100_000)));
+    }
+    assert!(has_left());
+    assert!(cluster.fencing_of("node1", "node2").is_empty());
+
+    cluster.power_off("node2").unwrap();
+    cluster.power_on("node2").unwrap();
+    cluster.wait("node2 waits", || {
+        cluster.consoles().contains("joins the cluster once the disk has free space")
+    });
+    disk.free();
+    cluster.wait_formed();
 }
 
 /// After `cibadmin --erase`, the cluster recreates the entries that it maintains, the configuration can be

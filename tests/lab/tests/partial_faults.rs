@@ -103,7 +103,7 @@ fn a_hung_state_disk_holds_up_neither_changes_nor_a_failover() {
         .unwrap();
     cluster.wait("r runs on node3", || runs_on("node3"));
     cluster.sh("node2", "crm_resource -r r --clear -N node1").unwrap();
-    wait_for_problem(&cluster, "node2", "Node node1 stores no changes: its state disk");
+    wait_for_problem(&cluster, "node2", "Node node1 cannot write its CIB: its state disk");
 
     cluster.isolate("node3");
     cluster.wait("r runs on node1", || runs_on("node1"));

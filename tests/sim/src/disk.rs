@@ -45,6 +45,9 @@ pub(crate) struct Disk {
     pub(crate) incarnation: Incarnation,
 }
 
+/// The changes that fit into the journal of a full disk. They are few, so that runs reach the end of the reserve.
+const RESERVED_CHANGES: usize = 3;
+
 /// `cib.journal`.
 #[derive(Clone, Default)]
 struct Journal {
@@ -149,14 +152,26 @@ impl Disk {
     /// Completes the write: it is durable, or lost if the disk is full.
     pub(crate) fn complete(&mut self) -> Result<(), String> {
         let Some(save) = self.writing.take() else { return Ok(()) };
-        match save {
-            Save::Changes(changes) if self.full => self.journal.torn = Some((changes, 99)),
-            Save::Changes(changes) => self.journal.changes.extend(changes),
-            Save::Whole(stored) if !self.full => self.replace(&stored),
-            Save::Whole(_) => {}
-        }
-        if self.full {
+        let fits = match &save {
+            Save::Changes(changes) => {
+                self.journal.changes.len() + changes.len() <= RESERVED_CHANGES
+            }
+            Save::Whole(_) => false,
+        };
+        if self.full && !fits {
+            if let Save::Changes(changes) = save {
+                self.journal.torn = Some((changes, 99));
+            }
+            self.receipts.unwritten.append(&mut self.receipts.writing);
             return Err("/var/lib/pacemaker/cib: no space left on device".to_owned());
+        }
+
+        match save {
+            Save::Changes(changes) => {
+                assert!(self.journal.torn.is_none(), "a change follows half of another one");
+                self.journal.changes.extend(changes);
+            }
+            Save::Whole(stored) => self.replace(&stored),
         }
         self.receipts.written.append(&mut self.receipts.writing);
         Ok(())

@@ -32,6 +32,8 @@ mod case;
 pub mod check;
 mod digest;
 mod disk;
+#[cfg(test)]
+mod fates;
 mod world;
 
 pub use case::Case;

@@ -71,7 +71,13 @@ fn options(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
                 continue;
             }
             "--mutants" => {
-                out.mutants = Mutant::ALL.to_vec();
+                // The model checker in `fates.rs` finds these.
+                let of_model = [Mutant::ReadingProves, Mutant::StaleProof, Mutant::EndlessGrace];
+                out.mutants = Mutant::ALL
+                    .iter()
+                    .copied()
+                    .filter(|mutant| !of_model.contains(mutant))
+                    .collect();
                 continue;
             }
             _ => {}

@@ -465,7 +465,7 @@ impl World {
                             disk.reported = version;
                             Input::Persisted { version }
                         }
-                        Err(reason) => Input::NotPersisted { reason },
+                        Err(reason) => Input::DiskFull { reason },
                     };
                     self.input(host, input);
                 }

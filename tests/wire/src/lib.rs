@@ -83,7 +83,9 @@ fn compare(text: &str, version: u8, examples: &[(String, Vec<u8>)]) -> Compared 
     let (mut lines, mut since) = (String::new(), BTreeMap::new());
     let (mut changed, mut broken) = (Vec::new(), Vec::new());
     for (name, bytes) in examples {
-        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        // In the files, all strings are the same.
+        let hex =
+            hex(bytes).replace(&hex_of_string(sample::FENCE_ACTION), &hex_of_string(sample::TEXT));
         let added = match old.get(name) {
             Some((added, known)) if *known == hex => *added,
             Some((added, _)) if *added < version => {
@@ -102,6 +104,14 @@ fn compare(text: &str, version: u8, examples: &[(String, Vec<u8>)]) -> Compared 
         if added < version { &mut broken } else { &mut changed }.push(name);
     }
     Compared { lines, since, changed, broken }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn hex_of_string(text: &str) -> String {
+    format!("{:02x}{}", text.len(), hex(text.as_bytes()))
 }
 
 /// Parses a file into the version and bytes of each message, by name.

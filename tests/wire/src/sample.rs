@@ -13,6 +13,10 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
+/// The example of every string, except for those that must name a fence action.
+pub(crate) const TEXT: &str = "text";
+pub(crate) const FENCE_ACTION: &str = "reboot";
+
 /// An example of each variant of `T` and of its nested types, named after the variants that it contains.
 pub(crate) fn all<T: DeserializeOwned>() -> Vec<(String, T)> {
     let (mut open, mut found) = (vec![Vec::new()], Vec::new());
@@ -99,8 +103,8 @@ impl<'de> Deserializer<'de> for &mut Maker {
         deserialize_f32 => visit_f32(0.5),
         deserialize_f64 => visit_f64(0.5),
         deserialize_char => visit_char('c'),
-        deserialize_str => visit_str("text"),
-        deserialize_string => visit_str("text"),
+        deserialize_str => visit_str(TEXT),
+        deserialize_string => visit_str(TEXT),
         // Postcard encodes bytes like a sequence of `u8`. 7 is also a valid encoded CIB operation.
         deserialize_bytes => visit_bytes(&[7]),
         deserialize_byte_buf => visit_bytes(&[7]),
@@ -127,9 +131,12 @@ impl<'de> Deserializer<'de> for &mut Maker {
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
         self,
-        _: &'static str,
+        name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
+        if name == "FenceActionName" {
+            return visitor.visit_newtype_struct(FENCE_ACTION.into_deserializer());
+        }
         visitor.visit_newtype_struct(self)
     }
 

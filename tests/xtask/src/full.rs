@@ -363,14 +363,7 @@ fn documentation() -> anyhow::Result<()> {
 
 fn mutants() -> anyhow::Result<()> {
     let mut build = cargo(&["build", "--locked", "--bin", "tests-sim"]);
-    run(build.args([
-        "-p",
-        "tests-sim",
-        "-p",
-        "tests-features",
-        "--features",
-        "tests-sim/mutants",
-    ]))?;
+    run(build.args(["-p", "tests-sim", "-p", "tests-features"]))?;
     // Always the same seeds, so that a mutant only goes undetected because of a change.
     run(gate::simulator().args(["--mutants", "--from", "1"]))
 }

@@ -2,7 +2,10 @@
 
 use admin_base::dates::Date;
 use common_text::single_line;
+use crm_fencer::{Proof, proof_by};
+use crm_health::fates::Down;
 use crm_history::incident::SERVE;
+use crm_scheduler::overview::Overview;
 
 use super::cases::{Case, NodeFault};
 use super::{Incident, Interruption, Phase, Role, State, Step, cause, duration, range};
@@ -12,7 +15,11 @@ const NAMED_MAX: usize = 3;
 /// A shorter pause between two phases counts for the later one.
 const WAITING_MIN_MS: u64 = 1000;
 
-pub(super) fn of(case: &Case<'_>, (state, remaining): (State, Vec<String>)) -> Incident {
+pub(super) fn of(
+    case: &Case<'_>,
+    view: &Overview,
+    (state, remaining): (State, Vec<String>),
+) -> Incident {
     let cause = cause::of(case);
     let mut resources = case.interruptions.clone();
     resources.sort_by_key(|it| it.role);
@@ -37,7 +44,7 @@ pub(super) fn of(case: &Case<'_>, (state, remaining): (State, Vec<String>)) -> I
         downtime_max_ms,
         resources,
         phases: phases(case, &noticed),
-        timeline: timeline(case),
+        timeline: timeline(case, view),
         remaining,
         logs,
         nodes: case.nodes.iter().map(|fault| fault.node.to_owned()).collect(),
@@ -146,7 +153,9 @@ fn summary(
         let subject =
             if parts.len() == 1 && is_cause { String::new() } else { format!("{} ", fault.node) };
         match (fault.fenced, fault.fence_begun) {
-            (Some((end, Some(_))), Some((begin, _))) => {
+            (Some((end, device)), Some((begin, _)))
+                if proof_by(device, None) != Proof::Operator =>
+            {
                 parts.push(format!("{subject}fenced in {}", duration(end.saturating_sub(begin))));
             }
             (Some(_), _) => parts.push(format!("{subject}confirmed down")),
@@ -181,7 +190,7 @@ fn summary(
     parts.join("; ")
 }
 
-fn timeline(case: &Case<'_>) -> Vec<Step> {
+fn timeline(case: &Case<'_>, view: &Overview) -> Vec<Step> {
     let mut steps: Vec<(u64, String)> = Vec::new();
     steps.extend(case.failures.iter().map(|(at_ms, op)| (*at_ms, cause::of_operation(op).text)));
     for fault in &case.nodes {
@@ -198,10 +207,9 @@ fn timeline(case: &Case<'_>) -> Vec<Step> {
             steps
                 .push((*at_ms, format!("fencing of {node} failed{times}: {}", single_line(error))));
         }
-        steps.extend(fault.fenced.map(|(at_ms, device)| match device {
-            Some(device) => (at_ms, format!("{node} was fenced by {device}")),
-            None => (at_ms, format!("{node} was confirmed down")),
-        }));
+        if let Some((at_ms, device)) = fault.fenced {
+            steps.push((at_ms, Down::after_fence(node, device, view).to_string()));
+        }
         steps.extend(fault.back_ms.map(|at_ms| (at_ms, format!("{node} rejoined"))));
     }
     steps.extend(

@@ -49,7 +49,16 @@ pub(super) struct Writing {
     /// Start time, and the number of configuration changes in the write.
     began: Instant,
     changes: u32,
+    contents: Contents,
     pub(super) watch: Watch,
+}
+
+#[derive(Debug)]
+enum Contents {
+    Changes,
+    /// The whole CIB, although this journal could take these changes instead.
+    Checkpoint(Journal, Vec<Change>),
+    Whole,
 }
 
 /// The journal contents not yet checkpointed to `cib.xml`.
@@ -232,8 +241,35 @@ impl Store {
 
         // A deferred write also stores the provenance.
         let write_due = self.write_after.or(self.unsaved.provenance_due);
-        let checkpoint_due = self.journal.as_ref().map(Journal::due);
-        [write_due, checkpoint_due].into_iter().flatten().min()
+        let write_due = write_due.filter(|_| !self.awaits_space());
+        [write_due, self.checkpoint_due()].into_iter().flatten().min()
+    }
+
+    fn checkpoint_due(&self) -> Option<Instant> {
+        match &self.full_disk {
+            Some(full) => Some(full.retry_at),
+            None => self.journal.as_ref().map(Journal::due),
+        }
+    }
+
+    /// Whether nothing can be stored before the whole CIB fits on the disk again.
+    fn awaits_space(&self) -> bool {
+        self.full_disk.is_some() && self.unsaved.changes.is_none()
+    }
+
+    /// Takes back the contents of a failed write.
+    pub(super) fn requeue(&mut self, failed: Writing) {
+        match (failed.contents, &mut self.unsaved.changes) {
+            (Contents::Checkpoint(journal, earlier), Some(later))
+                if journal.size <= JOURNAL_MAX =>
+            {
+                self.unsaved.size += earlier.iter().map(Change::size).sum::<usize>();
+                later.splice(..0, earlier);
+                self.journal = Some(journal);
+            }
+            // After a failure of its own, the journal may end with half a change.
+            _ => self.unsaved.changes = None,
+        }
     }
 
     /// Requests a disk write if the disk has another configuration or term, or if a checkpoint to `cib.xml`
@@ -244,11 +280,11 @@ impl Store {
             return;
         }
 
-        let is_checkpoint_due =
-            self.journal.as_ref().is_some_and(|journal| journal.due() <= self.now);
-        if is_checkpoint_due {
-            self.unsaved.changes = None;
-            return self.begin_write();
+        if self.checkpoint_due().is_some_and(|due| due <= self.now) {
+            return self.begin_write(true);
+        }
+        if self.awaits_space() {
+            return;
         }
 
         let (stored_term, stored_version) = self.local_durable;
@@ -261,29 +297,36 @@ impl Store {
         if self.rest_until.is_some_and(|until| self.now < until) {
             self.write_after = self.rest_until;
         } else {
-            self.begin_write();
+            self.begin_write(false);
         }
     }
 
-    fn begin_write(&mut self) {
+    fn begin_write(&mut self, is_checkpoint: bool) {
         let unsaved = std::mem::replace(&mut self.unsaved, Unsaved::nothing());
         let version = Version { num_updates: 0, ..self.version };
+
+        let (save, contents) = match unsaved.changes {
+            Some(changes) if !is_checkpoint => {
+                (Save::Changes(self.with_standing(changes)), Contents::Changes)
+            }
+            changes => {
+                let contents = match (self.journal.take(), changes) {
+                    (Some(journal), Some(changes)) => Contents::Checkpoint(journal, changes),
+                    _ => Contents::Whole,
+                };
+                let snapshot = disk::snapshot(&self.doc, self.standing(), &self.provenance);
+                (Save::Whole(Arc::new(snapshot)), contents)
+            }
+        };
+
         self.persisting = Some(Writing {
             term: self.term,
             version,
             began: self.now,
             changes: unsaved.count,
+            contents,
             watch: Watch::new(self.now),
         });
-
-        let save = match unsaved.changes {
-            Some(changes) => Save::Changes(self.with_standing(changes)),
-            None => {
-                self.journal = None;
-                let snapshot = disk::snapshot(&self.doc, self.standing(), &self.provenance);
-                Save::Whole(Arc::new(snapshot))
-            }
-        };
         self.emit(Effect::Persist { save, version });
     }
 
@@ -320,7 +363,9 @@ impl Store {
             return;
         };
 
-        if written.watch.is_reported() {
+        let has_space_again =
+            !matches!(written.contents, Contents::Changes) && self.full_disk.take().is_some();
+        if written.watch.is_reported() || has_space_again {
             self.emit(Effect::DiskStalled(None));
         }
 

@@ -15,7 +15,7 @@ use super::{Effect, Store};
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const REPORT_AFTER: Duration = Duration::from_secs(10);
 /// The limit for a write that delays an acknowledgement.
-const BLOCKING_MAX: Duration = Duration::from_secs(20);
+pub(super) const BLOCKING_MAX: Duration = Duration::from_secs(20);
 /// Any other write fails after at least two such periods, if other disks have worked during the last one.
 const PERIOD: Duration = Duration::from_secs(60);
 
@@ -82,7 +82,7 @@ impl Store {
     }
 
     /// Whether a change is waiting that would be acknowledged if this node left.
-    fn delays_acknowledgement(&self) -> bool {
+    pub(super) fn delays_acknowledgement(&self) -> bool {
         let Some(change) = self.unacknowledged.back() else { return false };
         let (term, version) = self.local_durable;
         let is_stored_here = term == self.term && version.config() >= change.version;

@@ -3,7 +3,7 @@
 //! Source: crm_mon(8), "--fence-history".
 
 use admin_base::dates::Date;
-use crm_fencer::{Record, State};
+use crm_fencer::{FenceAction, Record, State};
 
 use super::{Report, Section};
 use crate::output::{Element, Out};
@@ -70,10 +70,10 @@ impl Fencing {
     fn line(&self, ix: usize, detail: bool) -> String {
         let (record, at) = &self.events[ix];
         let Record { target, client, .. } = record;
-        let action = match record.action.as_str() {
-            "on" => "unfencing",
-            "off" => "turning off",
-            other => other,
+        let action = match record.action {
+            FenceAction::On => "unfencing",
+            FenceAction::Off => "turning off",
+            FenceAction::Reboot => "reboot",
         };
         let (state, latest) = match &record.state {
             State::Pending => ("pending".to_owned(), None),
@@ -181,7 +181,7 @@ mod tests {
         let record = Record {
             id,
             target: "n3".into(),
-            action: action.into(),
+            action: action.parse().unwrap(),
             incarnation: None,
             client: "controller".into(),
             state,

@@ -2,14 +2,14 @@
 
 use cib_model::write as cib;
 use crm_attributes::{Change, Update};
-use crm_graph::{NODE_UNFENCED, UNFENCING_FAILED};
+use crm_graph::{FenceAction, NODE_UNFENCED, UNFENCING_FAILED};
 use membership_base::Instant;
 
 use super::Dc;
 use crate::cluster::Cluster;
 use crate::fence_limit::FenceLimiter;
 use crate::fences::Request;
-use crate::{Effect, Fenced, Level, Message, Options, Proof, Subject};
+use crate::{Effect, Fenced, Level, Message, Options, Proof, Subject, fate};
 
 impl Dc {
     /// Requests the fencing that is due, subject to the rate limit.
@@ -32,7 +32,7 @@ impl Dc {
 
     /// Handles the end of a fencing operation, regardless of its requester.
     pub(super) fn fenced(&mut self, now: Instant, cluster: &Cluster, fenced: &Fenced) {
-        let Fenced { target, action, .. } = fenced;
+        let Fenced { ref target, action, .. } = *fenced;
         let restarted = cluster.may_have_restarted(fenced);
         let request = self.fences.answered((target, action), &fenced.tickets);
 
@@ -53,7 +53,7 @@ impl Dc {
 
         match &fenced.error {
             None if restarted => self.fenced_too_late(now, cluster, fenced, request.as_ref()),
-            None if action == "on"
+            None if action == FenceAction::On
                 && request.as_ref().is_some_and(|r| self.fences.is_outdated(target, r)) =>
             {
                 let text = format!("unfencing node {target} again because its devices changed");
@@ -78,7 +78,7 @@ impl Dc {
         self.pending.unanswered(guest);
         self.broadcast(Message::GuestFenced { node: guest.to_owned() });
         let text = format!("guest node {guest} is down {}", Proof::GuestStopped.phrase());
-        let subject = Subject::fence(guest, "off");
+        let subject = Subject::fence(guest, FenceAction::Off);
         self.effects.push_back(Effect::LogAbout(Level::Notice, text, subject));
     }
 
@@ -101,11 +101,11 @@ impl Dc {
 
     fn record_down(&mut self, cluster: &Cluster, target: &str, proof: Proof) {
         let update = match cluster.node_id(target) {
-            Some(id) => cib::Update::Presence(cluster.identity(id), proof.presence()),
+            Some(id) => cib::Update::Presence(cluster.identity(id), fate::presence_after(proof)),
             None => {
                 let (node, prefix) = (target.to_owned(), String::new());
                 self.effects.push_back(Effect::ClearAttributes { node, prefix });
-                cib::Update::Remote(target.to_owned(), proof.remote_presence())
+                cib::Update::Remote(target.to_owned(), fate::remote_presence_after(proof))
             }
         };
         self.effects.push_back(Effect::Cib(vec![update]));
@@ -119,8 +119,8 @@ impl Dc {
         fenced: &Fenced,
         request: Option<&Request>,
     ) {
-        let Fenced { target, action, .. } = fenced;
-        if action == "on" {
+        let Fenced { ref target, action, .. } = *fenced;
+        if action == FenceAction::On {
             return self.want("a node rejoined before its unfencing was confirmed");
         }
         let pause = self.fences.too_late(now, fenced, request);
@@ -144,7 +144,7 @@ impl Dc {
     /// Handles confirmed fencing of the intended incarnation. The current transition accepts the result,
     /// regardless of the requester.
     fn fence_confirmed(&mut self, fenced: &Fenced, requested: bool) {
-        let Fenced { target, action, .. } = fenced;
+        let Fenced { ref target, action, .. } = *fenced;
         if let Some(fence) = self.fences.confirmed(target, action) {
             fence.action_id.into_iter().for_each(|id| self.completed(id));
             if let Some(request) = fence.request {
@@ -155,8 +155,8 @@ impl Dc {
         if !requested {
             self.want("a node was fenced");
         }
-        let text = match action.as_str() {
-            "on" => format!("node {target} is unfenced, confirmed by its devices"),
+        let text = match action {
+            FenceAction::On => format!("node {target} is unfenced, confirmed by its devices"),
             _ => format!("node {target} is fenced ({action}), {}", fenced.proof.phrase()),
         };
         let subject = Subject::fence(target, action);
@@ -169,7 +169,7 @@ impl Dc {
         &mut self,
         now: Instant,
         cluster: &Cluster,
-        (target, action): (&str, &str),
+        (target, action): (&str, FenceAction),
         error: &str,
         unneeded: bool,
     ) {
@@ -178,14 +178,14 @@ impl Dc {
             self.log(Level::Info, format!("node {target} is not fenced: {error}"));
             return;
         }
-        if action == "on" {
+        if action == FenceAction::On {
             self.effects.push_back(Effect::Attributes(vec![
                 Update::new(target, NODE_UNFENCED, Change::Delete),
                 Update::set(target, UNFENCING_FAILED, "true"),
             ]));
         }
         let (what, consequence) = match action {
-            "on" => (
+            FenceAction::On => (
                 "unfenced",
                 "resources that require unfencing will not start there until unfencing \
                 succeeds",

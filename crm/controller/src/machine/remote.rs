@@ -7,7 +7,7 @@ use membership_base::NodeId;
 use super::{Controller, PROBE_TIMEOUT_MS, order, probe};
 use crate::history::{FENCE_HELD, History};
 use crate::remotes::Connected;
-use crate::{Effect, Level, Message, WireReport};
+use crate::{Effect, Level, Message, WireReport, fate};
 
 /// The scheduler sets this on the stop of a connection that follows all stops and probes on its node.
 const ENDS_SHUTDOWN: &str = "CRM_meta_ends_shutdown";
@@ -155,7 +155,7 @@ impl Controller {
     /// Handles a guest node that has stopped along with the resource that it runs in. Recovering its
     /// connection is left to the plan.
     pub(super) fn guest_fenced(&mut self, node: &str) {
-        self.cluster.remotes.fenced(node);
+        self.cluster.remotes.guest_stopped(node);
         if self.disconnect(node) {
             self.broadcast(Message::RemoteLost { node: node.to_owned() });
         }
@@ -163,11 +163,10 @@ impl Controller {
 
     /// Handles the confirmed fencing of a remote node.
     pub(super) fn remote_fenced(&mut self, node: &str, proof: crate::Proof) {
-        self.cluster.remotes.fenced(node);
         if self.histories.contains_key(node) {
             self.remote_lost(node, "it was fenced", false, false);
             // Order this after this node's earlier writes.
-            let fenced = Update::Remote(node.to_owned(), proof.remote_presence());
+            let fenced = Update::Remote(node.to_owned(), fate::remote_presence_after(proof));
             self.effects.push_back(Effect::Cib(vec![fenced]));
         }
     }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use cib_model::write::{Presence, ResourceRecord, Update};
 use crm_executor::{Agent, Outcome, Report, code};
-use crm_graph::{Action, ActionKind, Outside, Synapse, Transition};
+use crm_graph::{
+    Action, ActionKind, FenceAction, Ground, Outside, PlannedFence, Synapse, Transition,
+};
 use membership_base::Guarantee;
 
 use super::*;
@@ -251,7 +253,7 @@ fn is_fenced(node: u32, outdated: bool) -> Input {
     Input::Fenced(Fenced {
         tickets: vec![],
         target: format!("n{node}"),
-        action: "off".into(),
+        action: FenceAction::Off,
         error: None,
         client: "x".into(),
         incarnation: Some(Incarnation(u64::from(node))),
@@ -566,7 +568,7 @@ fn fencing(plan: u32, nodes: &[&str]) -> Input {
 }
 
 /// Like `fencing`, with a reason.
-fn fencing_for(plan: u32, nodes: &[&str], reason: Option<String>) -> Input {
+fn fencing_for(plan: u32, nodes: &[&str], ground: Option<Ground>) -> Input {
     let action = |(id, node): (u32, &&str)| Action {
         id,
         kind: ActionKind::Cluster,
@@ -583,7 +585,8 @@ fn fencing_for(plan: u32, nodes: &[&str], reason: Option<String>) -> Input {
         maintenance: vec![],
         shutdown_lock: None,
         own_params: Vec::new(),
-        reason: reason.as_deref().map(Into::into),
+        reason: None,
+        fence: Some(PlannedFence { action: FenceAction::Reboot, ground: ground.clone() }),
     };
     let synapse = |action: Action| Synapse { id: action.id, priority: 0, action, inputs: vec![] };
     let synapses = (1..).zip(nodes).map(action).map(synapse).collect();

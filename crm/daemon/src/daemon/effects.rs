@@ -17,7 +17,7 @@ use membership_base::{Guarantee, NodeId};
 use tokio::runtime::Handle;
 use tracing::{error, info, warn};
 
-use super::Daemon;
+use super::{Daemon, full_disk};
 use crate::clock::wall_ms;
 use crate::event_queue::Incoming;
 use crate::ipc::{failed, reply};
@@ -102,7 +102,11 @@ impl Driver for Daemon {
                 Ok(()) => Input::Persisted { version },
                 Err(error) => {
                     let reason = format!("{}: {error}", files.directory().display());
-                    Input::NotPersisted { reason }
+                    if full_disk::lacks_space(&error) {
+                        Input::DiskFull { reason }
+                    } else {
+                        Input::NotPersisted { reason }
+                    }
                 }
             };
             sender.send_from_thread(Incoming::Node(input));
@@ -185,8 +189,7 @@ impl Driver for Daemon {
 
     fn call_alert_agent(&mut self, id: AlertCallId, call: AlertCall) {
         let (inputs, runtime) = (self.sender.inputs(), Handle::current());
-        // Use a blocking thread: spawning blocks until the executable is read, and it may be on a network
-        // file system whose server was just lost.
+        // Use a blocking thread: formatting the time reads the time zone's file.
         tokio::task::spawn_blocking(move || {
             let result = runtime.block_on(alerts::call(call));
             inputs.send_from_thread(Input::AlertAgentEnded { id, result });

@@ -1,7 +1,7 @@
 //! Opens the stored CIB, and waits while its disk is full.
 //!
-//! A daemon that cannot write leaves the cluster and exits. If its successors exited too, the service manager would
-//! give up, and the node would stay out after space has been freed.
+//! A daemon whose full disk holds up a change leaves the cluster and exits. If its successors exited too, the service
+//! manager would give up, and the node would stay out after space has been freed.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -14,6 +14,7 @@ use tracing::{error, warn};
 
 use crate::Options;
 use crate::heartbeat::{BEAT, Heartbeat, notify_manager};
+use crate::self_fence::fail_fast::CrashMarker;
 use crate::storage::cib::{CibFiles, Loaded};
 use crate::storage::lock;
 
@@ -49,8 +50,11 @@ pub(super) async fn open(options: &Options) -> anyhow::Result<Storage> {
         error!("{text}");
     }
 
-    let unwritable = || format!("cannot write the CIB to {}", directory.display());
-    with_space(|| files.try_to_write(&loaded.doc).with_context(unwritable)).await?;
+    // After a crash, resources may be running, and a node that stayed away would be fenced.
+    if !CrashMarker::exists(&options.run_dir) {
+        let unwritable = || format!("cannot write the CIB to {}", directory.display());
+        with_space(|| files.try_to_write(&loaded.doc).with_context(unwritable)).await?;
+    }
     Ok(Storage { locks, files, loaded })
 }
 
@@ -72,9 +76,11 @@ fn is_full(error: &anyhow::Error) -> bool {
         Some(common_fs::format::Error::Write { cause, .. }) => Some(cause),
         _ => error.downcast_ref::<io::Error>(),
     };
-    cause.is_some_and(|cause| {
-        matches!(cause.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
-    })
+    cause.is_some_and(lacks_space)
+}
+
+pub(super) fn lacks_space(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
 /// Call before an exit for a failed write.

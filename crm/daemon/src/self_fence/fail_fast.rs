@@ -23,6 +23,12 @@ pub(crate) struct CrashMarker {
 }
 
 impl CrashMarker {
+    const NAME: &str = "running";
+
+    pub(crate) fn exists(directory: &Path) -> bool {
+        directory.join(Self::NAME).exists()
+    }
+
     /// Reboots the host if an earlier daemon crashed and fail-fast is enabled. Otherwise kills the leftover
     /// processes of that daemon's actions.
     ///
@@ -33,7 +39,7 @@ impl CrashMarker {
         environment: &Environment,
         log: &Log,
     ) -> anyhow::Result<CrashMarker> {
-        let file = directory.join("running");
+        let file = directory.join(Self::NAME);
         let follows_crash = file.exists();
         if follows_crash && environment.is_on("PCMK_fail_fast") {
             error!("the daemon crashed: rebooting this host (PCMK_fail_fast)");

@@ -124,6 +124,10 @@ impl Machine for StandaloneFencer {
         let response = match request {
             Request::Alone(command) => return self.command(now, command, answer),
             Request::Fence { target, action, timeout_ms, delay_ms, tag } => {
+                let action = match action.parse::<crm_fencer::FenceAction>() {
+                    Ok(action) => action,
+                    Err(reason) => return reply(&answer, failed(exit::USAGE, &reason)),
+                };
                 self.tickets += 1;
                 self.waiting.insert(self.tickets, answer);
                 let tag = tag.map(|tag| format!(".{tag}")).unwrap_or_default();

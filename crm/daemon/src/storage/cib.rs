@@ -9,7 +9,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cib_store::Loss;
@@ -18,6 +18,7 @@ use cib_xml::{Doc, Style};
 use common_fs::bounded;
 use common_fs::durable::{self, Access, Staged};
 use crm_runner::fs::if_exists;
+use nix::fcntl::{FallocateFlags, fallocate};
 use tracing::{error, info};
 
 use crate::storage::directory::{Directory, Owner};
@@ -28,12 +29,18 @@ const JOURNAL: &str = "cib.journal";
 /// The ring cannot send a larger CIB to another node.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
+/// The number of superseded CIBs that wait in memory while the disk is full.
+const SUPERSEDED_MAX: usize = 16;
+
 /// The number of backups.
 const BACKUPS: u32 = 20;
 
 /// Free space in bytes that a node needs in addition to the size of its CIB before it joins: the
 /// cluster's CIB may have grown.
 const ROOM_TO_GROW: usize = 1 << 20;
+
+/// The space in bytes that the journal keeps for when the disk is full: about two thousand small changes.
+const JOURNAL_RESERVE: libc::off_t = 1 << 20;
 
 /// If the CIB changes several times within this period, only the state before the first change is
 /// backed up. Otherwise a stream of changes would replace all older backups.
@@ -44,7 +51,7 @@ pub struct CibFiles {
     dir: PathBuf,
     state: Mutex<State>,
     /// Has its own lock, because the main loop must not wait for a write in progress.
-    superseded: Mutex<Vec<Superseded>>,
+    superseded: Mutex<Vec<Arc<Superseded>>>,
 }
 
 /// A CIB that has to be saved before `cib.xml` is overwritten.
@@ -254,19 +261,21 @@ impl CibFiles {
 
     /// Replaces `cib.xml`, and empties the journal.
     fn replace(&self, state: &mut State, stored: &Doc) -> io::Result<()> {
-        // The journal extends the file that is being replaced.
-        state.journal = None;
         let files = disk::to_bytes(stored);
         let path = self.path("cib.xml");
         let new = Staged::write(&path, &files.xml[..], Access::PRIVATE)?;
         self.back_up(state, &path)?;
         let digests = disk::sign(&files, state.digest.as_deref());
         durable::replace(&self.path("cib.xml.sig"), digests, Access::PRIVATE)?;
+        // The journal extends the file that is being replaced. After an earlier failure, it takes further changes.
+        state.journal = None;
         new.commit()?;
 
         let digest = String::from_utf8_lossy(&files.sig).into_owned();
         state.digest = Some(digest.clone());
         let journal = open_to_write(&self.path(JOURNAL))?;
+        // Not every file system can reserve space.
+        let _ = fallocate(&journal, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, JOURNAL_RESERVE);
         journal.sync_all()?;
         durable::sync_directory(&self.dir)?;
         state.journal = Some((journal, Tail::new(&digest)));
@@ -289,22 +298,30 @@ impl CibFiles {
 
     /// Has the next [`CibFiles::save`] back up a superseded CIB first.
     pub fn set_aside(&self, doc: Doc, reason: String, loss: Option<Loss>) {
-        self.superseded().push(Superseded { doc, reason, loss });
+        let mut waiting = self.superseded();
+        if waiting.len() >= SUPERSEDED_MAX {
+            return error!(
+                "{reason}; the local CIB cannot be saved, because the disk is still full"
+            );
+        }
+        waiting.push(Arc::new(Superseded { doc, reason, loss }));
     }
 
-    fn superseded(&self) -> MutexGuard<'_, Vec<Superseded>> {
+    fn superseded(&self) -> MutexGuard<'_, Vec<Arc<Superseded>>> {
         self.superseded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// After a failure the node requests no further write, so `cib.xml` keeps the superseded CIB.
+    /// Until this has succeeded, `cib.xml` keeps the superseded CIB.
     fn save_superseded(&self) -> io::Result<()> {
-        let waiting = std::mem::take(&mut *self.superseded());
-        for Superseded { doc, reason, loss } in waiting {
+        loop {
+            let Some(first) = self.superseded().first().cloned() else { return Ok(()) };
+            let Superseded { doc, reason, loss } = &*first;
             let path = match loss {
                 Some(loss) => self.path(&loss.file_name()),
                 None => self.backup_name("cib.xml.lost"),
             };
             durable::replace(&path, doc.root().to_xml(Style::Pretty), Access::PRIVATE)?;
+            self.superseded().remove(0);
 
             let text = format!("{reason}; the local CIB was saved as {}", path.display());
             match loss {
@@ -312,7 +329,6 @@ impl CibFiles {
                 None => info!("{text}"),
             }
         }
-        Ok(())
     }
 
     fn backup_name(&self, name: &str) -> PathBuf {

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use membership_base::Instant;
+use crm_graph::FenceAction;
 
-use super::{Operation, is_harmless};
+use super::{Operation, Phase, is_harmless};
 use crate::device::Device;
 use crate::steps::{Split, Steps, Task};
 
@@ -78,9 +78,8 @@ impl Operation {
     }
 
     /// Turns the capable devices into levels of tasks.
-    pub(super) fn plan(&mut self, now: Instant) {
-        self.planned = true;
-        self.not_before = now;
+    pub(super) fn plan(&mut self) {
+        self.phase = Phase::NextTask;
         let target = self.order.target.clone();
 
         for devices in self.choose_levels() {
@@ -130,7 +129,7 @@ impl Operation {
         let mut capable = Vec::from_iter(std::mem::take(&mut self.capable));
 
         // Unfencing uses exactly the devices that require it, and all of them have to succeed.
-        if self.order.action == "on" && capable.iter().any(|id| self.must_unfence(id)) {
+        if self.order.action == FenceAction::On && capable.iter().any(|id| self.must_unfence(id)) {
             capable.retain(|id| self.must_unfence(id));
             return vec![capable];
         }
@@ -147,24 +146,24 @@ impl Operation {
 
     /// The runs of a level.
     pub(super) fn steps(&self, devices: &[String]) -> Steps {
-        let action = &self.order.action;
+        let action = self.order.action;
         let powers_on_later = |id: &&String| {
             let device = &self.config.devices[*id];
-            action == "reboot" && device.powers_on_later(self.agents.get(&device.agent))
+            action == FenceAction::Reboot && device.powers_on_later(self.agents.get(&device.agent))
         };
         let left_off: Vec<String> = devices.iter().filter(powers_on_later).cloned().collect();
 
-        if action == "reboot" && devices.len() > 1 {
+        if action == FenceAction::Reboot && devices.len() > 1 {
             return self.split_reboot(devices, left_off);
         }
 
         // The `off` stands in for the reboot, and uses its settings.
         if let [id] = &left_off[..] {
             let device = &self.config.devices[id];
-            let reboot = self.task(id, "reboot", false);
+            let reboot = self.task(id, FenceAction::Reboot, false);
             let configured_ms = device.timeout_ms("reboot").or(device.timeout_ms("off"));
             let timeout_ms = configured_ms.unwrap_or(reboot.timeout_ms);
-            let off = Task { action: "off".to_owned(), timeout_ms, ..reboot };
+            let off = Task { action: FenceAction::Off, timeout_ms, ..reboot };
             return Steps::new(devices, [off].into(), left_off);
         }
 
@@ -176,7 +175,7 @@ impl Operation {
     fn split_reboot(&self, devices: &[String], left_off: Vec<String>) -> Steps {
         let mut split = Split::new(devices.len());
         let mut tasks: VecDeque<Task> =
-            devices.iter().map(|id| self.task(id, "off", false)).collect();
+            devices.iter().map(|id| self.task(id, FenceAction::Off, false)).collect();
 
         for id in devices {
             // An unfencing device runs `on` only after the node has rejoined.
@@ -186,7 +185,7 @@ impl Operation {
             let device = &self.config.devices[id];
             match device.stays_off(self.agents.get(&device.agent)) {
                 Some(why) => split.stay_off.push((id.clone(), why)),
-                None => tasks.push_back(self.task(id, "on", true)),
+                None => tasks.push_back(self.task(id, FenceAction::On, true)),
             }
         }
         Steps { split: Some(split), ..Steps::new(devices, tasks, left_off) }
@@ -197,7 +196,8 @@ impl Operation {
         let mut total = Duration::ZERO;
         for task in self.levels.iter().flat_map(|level| &level.tasks) {
             let device = &self.config.devices[&task.device];
-            let executors = self.executors_for(device, &task.action, &task.configured_as);
+            let executors =
+                self.executors_for(device, task.action.name(), task.configured_as.name());
 
             // The attempts of one member share a timeout, and only the first member waits for the delay.
             for index in 0..BTreeSet::from_iter(executors).len() {
@@ -208,16 +208,16 @@ impl Operation {
         total.saturating_add(total / 5)
     }
 
-    fn task(&self, device: &str, action: &str, optional: bool) -> Task {
+    fn task(&self, device: &str, action: FenceAction, optional: bool) -> Task {
         let config = &self.config.devices[device];
         let action = config.possible(action, self.agents.get(&config.agent));
-        let is_delayed = !optional && action != "on" && self.order.delay_ms.is_some();
+        let is_delayed = !optional && action.cuts_off() && self.order.delay_ms.is_some();
         let delay = if is_delayed { self.delays.get(device) } else { None };
         Task {
             device: device.to_owned(),
-            action: action.to_owned(),
-            configured_as: action.to_owned(),
-            timeout_ms: config.timeout_ms(action).unwrap_or(self.order.timeout_ms),
+            action,
+            configured_as: action,
+            timeout_ms: config.timeout_ms(action.name()).unwrap_or(self.order.timeout_ms),
             delay: delay.copied().unwrap_or_default(),
             requested: Duration::ZERO,
             optional,

@@ -4,9 +4,10 @@
 //! watchdog's time passes meanwhile, and its expiry proves as much as it would after the other levels.
 
 use cib_model::WATCHDOG_AGENT;
+use crm_graph::FenceAction;
 use membership_base::mutant::{Mutant, mutant};
 
-use super::{Operation, Step};
+use super::{Operation, Phase, Step};
 use crate::power::STATUS_ECHOES_COMMAND;
 use crate::{AgentFailure, State};
 
@@ -17,24 +18,26 @@ pub(super) enum Fallback {
     None,
     Due {
         device: String,
-        action: String,
+        action: FenceAction,
         timeout_ms: u64,
     },
     Waiting {
         device: String,
     },
     /// The watchdog has fenced the target.
-    Expired,
+    Expired {
+        has_interrupted_agent: bool,
+    },
 }
 
 impl Operation {
-    fn is_watchdog(&self, device: &str) -> bool {
+    pub(super) fn is_watchdog(&self, device: &str) -> bool {
         self.config.devices[device].agent == WATCHDOG_AGENT
     }
 
     /// A member is fenced by its devices first: its watchdog does not expire unless it is asked to.
     pub(super) fn plan_watchdog(&mut self) {
-        let is_lost = self.order.if_missing && self.order.action != "on";
+        let is_lost = self.order.if_missing && self.order.action.cuts_off();
         if !is_lost || self.fallback != Fallback::None || mutant(Mutant::LateWatchdog) {
             return;
         }
@@ -47,7 +50,7 @@ impl Operation {
             {
                 self.fallback = Fallback::Due {
                     device: device.clone(),
-                    action: task.action.clone(),
+                    action: task.action,
                     timeout_ms: task.timeout_ms,
                 };
                 return;
@@ -66,21 +69,23 @@ impl Operation {
     /// Handles the end of the wait. After a failure, the watchdog's level is still tried in its turn.
     pub(crate) fn watchdog_ended(&mut self, failure: Option<AgentFailure>) {
         let Fallback::Waiting { device } = self.fallback.clone() else { return };
-        if failure.is_some() || self.outcome.is_some() {
+        if failure.is_some() || self.has_ended() {
             self.fallback = Fallback::None;
             return;
         }
 
-        self.fallback = Fallback::Expired;
+        self.fallback = Fallback::Expired { has_interrupted_agent: self.run().is_some() };
         self.last = Some((device, self.local.clone()));
-        self.outcome = Some(State::Done);
+        self.phase = Phase::Ended(State::Done);
     }
 
     /// The devices that may yet leave the target off, because its watchdog has ended a reboot during their level.
     pub(crate) fn interrupted_devices(&self) -> Vec<String> {
         let Some(level) = self.levels.front() else { return Vec::new() };
-        let has_begun = self.run.is_some() || level.split.as_ref().is_some_and(|split| split.begun);
-        if self.fallback != Fallback::Expired || self.order.action != "reboot" || !has_begun {
+        let Fallback::Expired { has_interrupted_agent } = self.fallback else { return Vec::new() };
+        let has_begun =
+            has_interrupted_agent || level.split.as_ref().is_some_and(|split| split.begun);
+        if self.order.action != FenceAction::Reboot || !has_begun {
             return Vec::new();
         }
 

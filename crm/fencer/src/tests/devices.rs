@@ -115,7 +115,7 @@ fn reboot_is_remapped_to_off_unless_the_action_is_overridden() {
         bench.request("n3", "reboot");
         bench.settle(|_, _| Ok(String::new()));
         assert_eq!(actions(&bench.log), [expected]);
-        assert_eq!(bench.ended[0].1.action, "reboot", "that is what was wanted");
+        assert_eq!(bench.ended[0].1.action.name(), "reboot", "that is what was wanted");
     }
 }
 
@@ -383,7 +383,7 @@ fn request_can_extend_or_disable_the_device_delay() {
         let request = Input::Request {
             ticket: 1,
             target: "n3".into(),
-            action: "off".into(),
+            action: FenceAction::Off,
             incarnation: None,
             client: "test".into(),
             timeout_ms: 1000,

@@ -42,7 +42,7 @@ fn a_failed_fence_locks_the_node_out_until_it_is_unfenced() {
     assert_eq!(bench.locked_out.len(), 2, "at once, as it may be a remote node");
     assert_eq!(reporters(&mut bench), ["n1", "n2"]);
     let mut unfenced = bench.ended[0].1.clone();
-    (unfenced.action, unfenced.state, unfenced.id.number) = ("on".to_owned(), State::Done, 99);
+    (unfenced.action, unfenced.state, unfenced.id.number) = (FenceAction::On, State::Done, 99);
     bench.carry_out(0, Effect::Broadcast(Message::End(unfenced)), &mut power_fails);
     assert!(reporters(&mut bench).is_empty());
 }

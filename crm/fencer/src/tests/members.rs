@@ -69,7 +69,9 @@ fn joining_member_receives_the_history() {
     assert_eq!(histories[0].len(), 2);
     assert!(histories.iter().all(|h| *h == histories[0]), "{histories:?}");
     let learnt = bench.fencers[2].poll_effect();
-    assert!(matches!(learnt, Some(Effect::Ended { record, .. }) if record.action == "off"));
+    assert!(
+        matches!(learnt, Some(Effect::Ended { record, .. }) if record.action == FenceAction::Off)
+    );
     bench.fencers[2].handle(at(9), Input::Delivered("n1".into(), Message::Forget { target: None }));
     assert_eq!(bench.fencers[2].history().count(), 0);
 }
@@ -94,8 +96,9 @@ fn daemon_learns_of_fencing_of_a_predecessor_with_leftover_resources() {
         next.handle(at(9), Input::View(members));
         next.handle(at(9), Input::Delivered("n1".into(), message));
         let learnt: Vec<Effect> = std::iter::from_fn(|| next.poll_effect()).collect();
-        let is_own =
-            |record: &Record| record.action == "off" && record.incarnation == Some(incarnation);
+        let is_own = |record: &Record| {
+            record.action == FenceAction::Off && record.incarnation == Some(incarnation)
+        };
         let of_fence = matches!(&learnt[..], [Effect::Ended { record, .. }] if is_own(record));
         assert_eq!((of_fence, learnt.is_empty()), (learns, !learns), "{left_by:?}: {learnt:?}");
     }

@@ -39,7 +39,10 @@ fn the_fence_ends_before_the_node_is_on_again() {
     let mut bench = bench_of("fence_ipmilan", "", BUILT_IN);
     let run = until_on(&mut bench);
     let [(tickets, record)] = &bench.ended[..] else { panic!("{:?}", bench.ended) };
-    assert_eq!((&tickets[..], &*record.action, &record.state), (&[1][..], "reboot", &State::Done));
+    assert_eq!(
+        (&tickets[..], record.action.name(), &record.state),
+        (&[1][..], "reboot", &State::Done)
+    );
     bench.fencers[0].handle(at(0), Input::Finished { run, result: Ok(String::new()) });
     bench.settle(works);
     assert_eq!(bench.ended.len(), 1, "a successful 'on' would count as unfencing");

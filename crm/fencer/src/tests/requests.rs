@@ -12,7 +12,7 @@ fn overlapping_requests_share_one_operation() {
         Input::Request {
             ticket: 9,
             target: "n3".into(),
-            action: "off".into(),
+            action: FenceAction::Off,
             incarnation: Some(Incarnation(1)),
             client: "other".into(),
             timeout_ms: 1000,
@@ -34,7 +34,7 @@ fn a_request_for_a_later_incarnation_is_an_operation_of_its_own() {
         Input::Request {
             ticket: 2,
             target: "n3".into(),
-            action: "off".into(),
+            action: FenceAction::Off,
             incarnation: Some(Incarnation(2)),
             client: "test".into(),
             timeout_ms: 1000,
@@ -55,7 +55,7 @@ fn a_target_that_rejoined_is_fenced_again_on_request() {
     let request = |ticket| Input::Request {
         ticket,
         target: "n3".into(),
-        action: "off".into(),
+        action: FenceAction::Off,
         incarnation: Some(Incarnation(1)),
         client: "test".into(),
         timeout_ms: 1000,
@@ -117,7 +117,7 @@ fn a_missing_node_that_returns_during_an_attempt_is_not_fenced_by_another_one() 
     let (runs, _) = drive(Input::Request {
         ticket: 1,
         target: "n3".into(),
-        action: "reboot".into(),
+        action: FenceAction::Reboot,
         incarnation: Some(Incarnation(1)),
         client: "test".into(),
         timeout_ms: 1000,
@@ -151,7 +151,7 @@ fn operations_on_one_target_are_serialized() {
         Message::Begin {
             id,
             target,
-            action,
+            action: action.parse().unwrap(),
             incarnation,
             client,
             timeout_ms: 1000,
@@ -201,7 +201,7 @@ fn operation_can_be_withdrawn_only_before_it_begins() {
         let request = |ticket| Input::Request {
             ticket,
             target: "n3".into(),
-            action: "reboot".into(),
+            action: FenceAction::Reboot,
             incarnation: Some(Incarnation(1)),
             client: "test".into(),
             timeout_ms: 1000,
@@ -234,7 +234,7 @@ fn a_missing_node_that_returns_before_its_fence_begins_is_spared() {
         let request = Input::Request {
             ticket: 1,
             target: "n3".into(),
-            action: "reboot".into(),
+            action: FenceAction::Reboot,
             incarnation: Some(Incarnation(1)),
             client: "test".into(),
             timeout_ms: 1000,
@@ -265,7 +265,7 @@ fn concurrent_reboot_does_not_power_on_a_node_fenced_with_off() {
         Input::Request {
             ticket: 2,
             target: "n3".into(),
-            action: "reboot".into(),
+            action: FenceAction::Reboot,
             incarnation: Some(Incarnation(1)),
             client: "dc".into(),
             timeout_ms: 1000,
@@ -288,7 +288,7 @@ fn a_missing_node_that_returns_while_its_fence_is_delayed_is_spared() {
         Input::Request {
             ticket: 1,
             target: "n3".into(),
-            action: "reboot".into(),
+            action: FenceAction::Reboot,
             incarnation: Some(Incarnation(1)),
             client: "dc".into(),
             timeout_ms: 20_000,
@@ -314,7 +314,7 @@ fn a_confirmation_that_a_node_is_down_leaves_its_unfencing_alone() {
     let input = |action: &str| Input::Request {
         ticket: 1,
         target: "n3".into(),
-        action: action.into(),
+        action: action.parse().unwrap(),
         incarnation: None,
         client: "dc".into(),
         timeout_ms: 1000,

@@ -224,7 +224,7 @@ fn nothing_is_verified_while_a_node_is_being_fenced() {
                     number: 1,
                 },
                 target: "b".into(),
-                action: "off".into(),
+                action: FenceAction::Off,
                 incarnation: None,
                 client: "test".into(),
                 timeout_ms: 1000,
@@ -335,7 +335,7 @@ fn fencing_aborts_in_flight_verification() {
         let begin = Message::Begin {
             id,
             target: "x".into(),
-            action: "off".into(),
+            action: FenceAction::Off,
             incarnation: None,
             client: "test".into(),
             timeout_ms: 1000,

@@ -287,7 +287,7 @@ impl Checker {
         for node in cluster_nodes.filter(|node| !self.is_online(node)) {
             let mut fences = self.facts.fences.iter();
             let Some(last) = fences.rfind(|fence| *fence.target == *node.name) else { continue };
-            if last.action == "reboot"
+            if last.action == crm_fencer::FenceAction::Reboot
                 && last.state == crm_fencer::State::Done
                 && now_s.abs_diff(last.at_s) < REBOOT_S
             {

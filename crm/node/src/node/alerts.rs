@@ -77,7 +77,7 @@ impl Node {
         let id = &record.id;
         let event = Event::Fencing {
             target: record.target.clone(),
-            action: record.action.clone(),
+            action: record.action.to_string(),
             client: record.client.clone(),
             origin: id.asked_by.clone(),
             executor: record.executor.clone(),

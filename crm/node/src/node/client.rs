@@ -134,11 +134,11 @@ impl Node {
                 self.attributes.handle(now, crm_attributes::Input::Refresh);
                 self.reply(id, Response::Done);
             }
-            Request::Fence { action, .. } if !matches!(&*action, "reboot" | "off" | "on") => {
-                let reason = format!("'{action}' is not a fencing action: use reboot, off or on");
-                self.fail(id, exit::USAGE, &reason);
-            }
             Request::Fence { target, action, timeout_ms, delay_ms, tag } => {
+                let action = match action.parse::<crm_fencer::FenceAction>() {
+                    Ok(action) => action,
+                    Err(reason) => return self.fail(id, exit::USAGE, &reason),
+                };
                 let input = crm_fencer::Input::Request {
                     ticket: self.new_ticket(Originator::Client(id)),
                     incarnation: self.controller.incarnation(&target),

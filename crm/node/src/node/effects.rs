@@ -6,7 +6,7 @@ use cib_model::write::Update;
 use cib_store::disk::Save;
 use cib_store::{ErrorKind, Operation, StoreError};
 use crm_api::{EventKind, Response};
-use crm_controller::{Fenced, Level, Proof};
+use crm_controller::{Fenced, Level};
 use crm_fencer::{Ready, State};
 use crm_history::Fact;
 use membership_base::Instant;
@@ -274,20 +274,14 @@ impl Node {
                 self.witness_fence(now, &record, error.clone());
                 self.effects.push_back(Effect::Event(EventKind::FencingEnded {
                     target: record.target.clone(),
-                    action: record.action.clone(),
+                    action: record.action.to_string(),
                     device: record.device.clone(),
                     error: error.clone(),
                 }));
                 let devices = &self.fencer.configuration().devices;
                 let device = record.device.as_ref().and_then(|id| devices.get(id));
-                let proof = match device {
-                    Some(device) if device.agent == cib_model::WATCHDOG_AGENT => Proof::Watchdog,
-                    Some(device) if crm_fencer::listens_for_dumps(&device.agent) => {
-                        Proof::CrashDump
-                    }
-                    _ if record.is_by_operator() => Proof::Operator,
-                    _ => Proof::Device,
-                };
+                let agent = device.map(|device| device.agent.as_str());
+                let proof = crm_fencer::proof_by(record.device.as_deref(), agent);
                 let fenced = Fenced {
                     is_left_off: self.fencer.has_left_off(&record),
                     proof,

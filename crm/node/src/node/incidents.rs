@@ -58,7 +58,7 @@ impl Node {
                 return;
             }
             Message::Fencer(crm_fencer::Message::Begin { target, action, client, .. })
-                if action != "on" =>
+                if action.cuts_off() =>
             {
                 Kind::FenceBegun {
                     node: target.clone(),
@@ -139,7 +139,7 @@ impl Node {
         record: &crm_fencer::Record,
         error: Option<String>,
     ) {
-        if record.action != "on" {
+        if record.action.cuts_off() {
             let (node, device) = (record.target.clone(), record.device.clone());
             self.witness(now, Kind::FenceEnded { node, device, error });
         }

@@ -27,6 +27,12 @@ impl Default for Observations {
     }
 }
 
+impl Observations {
+    pub(super) fn contains(&self, observed: &Observed) -> bool {
+        self.observed.contains(observed)
+    }
+}
+
 impl Node {
     pub(super) fn observed(&mut self, observed: Vec<Observed>) {
         self.observations

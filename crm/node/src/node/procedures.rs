@@ -127,6 +127,7 @@ impl Node {
             reports: self.reports(),
             checks: Some(self.readiness_results()),
             fences: self.fencer.history().cloned().collect(),
+            fence_waits: self.fence_waits(),
             fence_readiness: self.fencer.readiness(),
             cib_problems: self.cib_problems(),
             pulls: self.pull_results(),

@@ -201,7 +201,7 @@ impl Node {
         let name = self.name();
         let fences_it = |record: &Record| {
             record.state == crm_fencer::State::Pending
-                && record.action != "on"
+                && record.action.cuts_off()
                 && record.target.eq_ignore_ascii_case(name)
         };
         (is_in_charge || is_idle) && !self.fencer.history().any(fences_it)
@@ -213,7 +213,7 @@ impl Node {
         let is_own = record.target == self.name()
             && record.incarnation == Some(self.setup.incarnation)
             && record.state == crm_fencer::State::Done
-            && record.action != "on";
+            && record.action.cuts_off();
         if !is_own {
             return;
         }

@@ -124,6 +124,7 @@ impl Node {
             }
             // A write may have begun before the node learned that it is vote-only.
             Input::Persisted { .. }
+            | Input::DiskFull { .. }
             | Input::Client { .. }
             | Input::Answered { .. }
             | Input::ChecksListed(_)

@@ -1,5 +1,7 @@
 //! A fence drill: drains a node, fences it, and waits until it is back.
 
+mod result;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -9,6 +11,7 @@ use crm_api::Request;
 use crm_fencer::{Ready, State};
 use serde::{Deserialize, Serialize};
 
+pub use self::result::DrillResult;
 use super::{Stored, write};
 use crate::claims::Claims;
 use crate::edit::{self, NOTHING};
@@ -23,8 +26,6 @@ pub const ATTRIBUTE: &str = "fence-drill";
 pub const FENCED_MS: &str = "fenced_ms";
 pub const BACK_MS: &str = "back_ms";
 
-/// The beginning of a passed drill's result. Results are stored, and read by later releases.
-const PASSED: &str = "passed: fenced after ";
 const TAG: &str = "drill";
 /// The time limit for all devices and levels together.
 const FENCE_S: u64 = 900;
@@ -66,13 +67,6 @@ enum Phase {
 
 fn seconds(ms: u64) -> f64 {
     Duration::from_millis(ms).as_secs_f64()
-}
-
-/// The time until the fence was confirmed, from the recorded result of a passed drill.
-pub fn fenced_after(result: &str) -> Option<Duration> {
-    let (seconds, _) = result.strip_prefix(PASSED)?.split_once(" s")?;
-    let seconds: f64 = seconds.parse().ok()?;
-    Duration::try_from_secs_f64(seconds).ok().filter(|time| time.as_secs() <= FENCE_S)
 }
 
 fn is_settling(seen: &Observation<'_>, age: Age) -> bool {
@@ -202,12 +196,11 @@ impl Drill {
         Ok(Step::Wait { limit_s: self.timeout_s, failure: Cause::Failed.because(reason) })
     }
 
-    fn passed(&self) -> String {
-        format!(
-            "{PASSED}{:.1} s, back after {:.1} s",
-            seconds(self.fenced_ms),
-            seconds(self.back_ms)
-        )
+    fn passed(&self) -> DrillResult {
+        DrillResult::Passed {
+            fenced_after: Duration::from_millis(self.fenced_ms),
+            back_after: Duration::from_millis(self.back_ms),
+        }
     }
 
     fn with_outage(&self, seen: &Observation<'_>, result: String) -> String {
@@ -218,7 +211,7 @@ impl Drill {
     }
 
     /// Ends the standby, and records the result if fencing was tested.
-    fn release(&mut self, seen: &Observation<'_>, result: Option<&str>) -> Step {
+    fn release(&mut self, seen: &Observation<'_>, result: Option<&DrillResult>) -> Step {
         let mut edits = vec![self.standby(seen, false)];
         if let Some(result) = result {
             let value = format!("{} {result}", seen.facts.now.text());
@@ -265,7 +258,9 @@ impl Kind for Drill {
             Phase::Fencing => self.await_fence(seen, age),
             Phase::Rejoining => self.await_return(seen),
             Phase::Released { .. } if is_settling(seen, age) => Ok(Step::wait(SETTLE_S, UNSETTLED)),
-            Phase::Released { .. } => Ok(Step::Done(self.with_outage(seen, self.passed()))),
+            Phase::Released { .. } => {
+                Ok(Step::Done(self.with_outage(seen, self.passed().to_string())))
+            }
         }
     }
 
@@ -291,7 +286,7 @@ impl Kind for Drill {
                 return Ok(self.release(seen, None));
             }
             let reason = failure.reason.trim_start_matches("the drill failed: ");
-            return Ok(self.release(seen, Some(&format!("failed: {reason}"))));
+            return Ok(self.release(seen, Some(&DrillResult::Failed(reason.to_owned()))));
         };
 
         if is_settling(seen, age) {

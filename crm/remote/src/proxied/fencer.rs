@@ -147,7 +147,7 @@ impl From<Record> for Entry {
         };
         Entry {
             target: record.target,
-            action: record.action,
+            action: record.action.to_string(),
             origin: record.id.asked_by,
             client: record.client,
             executor: record.executor.unwrap_or_default(),

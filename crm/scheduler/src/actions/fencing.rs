@@ -1,5 +1,7 @@
 //! Fencing and unfencing of nodes, and node shutdowns.
 
+use crm_graph::{FenceAction, Ground};
+
 use super::Scheduled;
 use crate::base::{ActionFlags, ActionIx, NodeIx, OrderFlags, Requires, RscFlags, RscIx, task};
 
@@ -15,7 +17,7 @@ impl Scheduled {
         if !self.waits_for_unfencing(rsc) {
             return;
         }
-        let unfence = self.fence_op(node, Some("on"), true, None, false);
+        let unfence = self.unfence_op(node, true, None);
         self.order_actions(Some(unfence), Some(action), order);
         if !self.is_unfenced(node) {
             let reason =
@@ -46,7 +48,7 @@ impl Scheduled {
             let mut fenced = false;
             if managed && self[node].unclean && self.can_fence(node) {
                 fenced = true;
-                let fencing = self.fence_op(node, None, false, Some("node is unclean"), false);
+                let fencing = self.fence_op(node, None, false, Some(Ground::Unclean));
                 let text = format!("Scheduling node {} for fencing", self[node].name);
                 self.warn_of_state(text);
                 self.order_vs_fencing(fencing);
@@ -121,8 +123,8 @@ impl Scheduled {
         let Some(launcher) = self.node_launcher(node) else { return };
         let stop = self.first_action(launcher, task::STOP, None);
         let starts = self.first_action(launcher, task::START, None).is_some();
-        let op = if starts { "reboot" } else { "off" };
-        let fencing = self.fence_op(node, Some(op), false, Some("guest is unclean"), false);
+        let op = if starts { FenceAction::Reboot } else { FenceAction::Off };
+        let fencing = self.fence_op(node, Some(op), false, Some(Ground::GuestUnclean));
         self[fencing].set(ActionFlags::PSEUDO | ActionFlags::RUNNABLE);
         // The resource may be running on a node that has not been probed yet.
         if self.config.production_mode {
@@ -135,7 +137,7 @@ impl Scheduled {
         match stop {
             Some(stop) if self[stop].is(ActionFlags::PSEUDO) => {
                 if let Some(host) = self[stop].node {
-                    let host_fencing = self.fence_op(host, None, false, None, false);
+                    let host_fencing = self.fence_op(host, None, false, None);
                     self.order_actions(Some(host_fencing), Some(fencing), tight);
                 }
             }

@@ -290,7 +290,7 @@ impl Scheduled {
                 self[stop].clear(ActionFlags::RUNNABLE);
             }
             if self[rsc].is(RscFlags::NEEDS_UNFENCING) {
-                let unfence = self.fence_op(node, Some("on"), true, None, false);
+                let unfence = self.unfence_op(node, true, None);
                 self.order_actions(Some(stop), Some(unfence), OrderFlags::THEN_IMPLIES_FIRST);
                 if !self.is_unfenced(node) {
                     let text = format!(

@@ -1,6 +1,7 @@
 //! Probes: one-time monitors on nodes where the state of a resource is unknown.
 
 use cib_model::Role;
+use crm_graph::Ground;
 
 use super::Scheduled;
 use crate::base::{
@@ -19,7 +20,7 @@ impl Scheduled {
                 let n = &self[node];
                 let is_fenced = self.config.production_mode && n.remote_fenced && !n.connected;
                 if self.is_failed_remote(node) && !is_fenced {
-                    self.fence_node(node, "the connection is unrecoverable", false);
+                    self.fence_node(node, Ground::UnreachableForProbes);
                 }
                 if !self.may_be_running_unconnected(node) {
                     continue;

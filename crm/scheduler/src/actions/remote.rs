@@ -1,6 +1,7 @@
 //! Orders actions on remote nodes relative to the connections to these nodes.
 
 use cib_model::Role;
+use crm_graph::Ground;
 
 use super::Scheduled;
 use crate::base::{ActionFlags, ActionIx, NodeIx, OrderFlags, RscFlags, RscIx, task};
@@ -142,8 +143,7 @@ impl Scheduled {
                     self.before_stop(action, remote, OrderFlags::THEN_IMPLIES_FIRST)
                 }
                 Connection::Failed => {
-                    let why = "resources are active but connection is unrecoverable";
-                    self.fence_node(node, why, false);
+                    self.fence_node(node, Ground::UnreachableForStop);
                 }
                 _ if self[remote].next_role == Role::Stopped => {
                     self.before_stop(action, remote, OrderFlags::THEN_IMPLIES_FIRST);
@@ -160,8 +160,7 @@ impl Scheduled {
             }
             _ => {
                 if name == task::MONITOR && state == Connection::Failed {
-                    let why = "resources are in unknown state and connection is unrecoverable";
-                    self.fence_node(node, why, false);
+                    self.fence_node(node, Ground::UnreachableForMonitor);
                 }
                 if self.is_disconnecting(node, remote) {
                     self.before_stop(action, remote, OrderFlags::UNRUNNABLE_FIRST_BLOCKS);
@@ -175,7 +174,7 @@ impl Scheduled {
     fn order_with_guest(&mut self, action: ActionIx, node: NodeIx, remote: RscIx, launcher: RscIx) {
         let failed = self[launcher].is(RscFlags::FAILED);
         if failed {
-            self.fence_node(node, "container failed", false);
+            self.fence_node(node, Ground::GuestResourceFailed);
         }
         match self[action].task {
             task::START | task::PROMOTE => {

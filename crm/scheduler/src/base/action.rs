@@ -2,6 +2,7 @@
 
 use bitflags::bitflags;
 use cib_model::{Attrs, Str};
+use crm_graph::{FenceAction, PlannedFence};
 use smallvec::SmallVec;
 
 use super::{ActionIx, NodeIx, RscIx, Sym};
@@ -130,6 +131,8 @@ pub(crate) struct Action {
     pub(crate) flags: ActionFlags,
     pub(crate) needs: Requires,
     pub(crate) reason: Option<Str>,
+    /// Boxed, because few actions have one.
+    pub(crate) fence: Option<Box<PlannedFence>>,
     /// The action that the reason refers to, if any.
     pub(crate) cause: Option<ActionIx>,
     pub(crate) priority: i32,
@@ -170,6 +173,10 @@ impl Action {
 
     /// The operation of a fencing action: `off`, `reboot` or `on`.
     pub(crate) fn fencing_op(&self) -> &str {
-        self.meta.get("stonith_action").unwrap_or("")
+        self.fence_action().map_or("", FenceAction::name)
+    }
+
+    pub(crate) fn fence_action(&self) -> Option<FenceAction> {
+        self.fence.as_ref().map(|fence| fence.action)
     }
 }

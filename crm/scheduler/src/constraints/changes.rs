@@ -306,11 +306,11 @@ impl Constrained {
         }
         let fit = |this: &Self, n: NodeIx| this[n].online && !this[n].unclean && !this[n].shutdown;
         if let Some(node) = node.filter(|n| fit(self, *n)) {
-            self.fence_op(node, Some("on"), false, Some(reason), false);
+            self.unfence_op(node, false, Some(reason));
         } else if let Some(rsc) = rsc {
             let nodes: Vec<NodeIx> = self[rsc].allowed.nodes().filter(|n| fit(self, *n)).collect();
             for node in nodes {
-                self.fence_op(node, Some("on"), false, Some(reason), false);
+                self.unfence_op(node, false, Some(reason));
             }
         }
     }

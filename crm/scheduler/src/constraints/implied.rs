@@ -66,7 +66,7 @@ impl Constrained {
 
     /// Orders unfencing between the stop and the start of a restart.
     fn order_restart_vs_unfence(&mut self, node: NodeIx, rsc: RscIx) {
-        let unfence = self.fence_op(node, Some("on"), true, None, false);
+        let unfence = self.unfence_op(node, true, None);
         self.order_key_then(
             rsc,
             task::STOP,

@@ -1,6 +1,7 @@
 //! Ticket constraints.
 
 use cib_model::{INFINITY, ResourceSet, Role, Str, TicketConstraint, eq_ci};
+use crm_graph::Ground;
 
 use super::{Constrained, Named};
 use crate::base::{RscFlags, RscIx};
@@ -148,7 +149,7 @@ impl Constrained {
             LossPolicy::Fence if role_fits => {
                 ban(self);
                 for node in self[rsc].active.clone() {
-                    self.fence_node(node, "deadman ticket was lost", false);
+                    self.fence_node(node, Ground::TicketLost);
                 }
             }
             LossPolicy::Freeze if role_fits => {

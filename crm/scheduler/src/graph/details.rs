@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cib_model::{Attrs, Str};
-use crm_graph::{Action, ActionKind, Resource};
+use crm_graph::{Action, ActionKind, FenceAction, Resource};
 use rustc_hash::FxHashMap;
 
 use super::{Graph, number};
@@ -126,6 +126,7 @@ impl Graph<'_> {
             shutdown_lock: None,
             own_params: Vec::new(),
             reason: a.reason.clone(),
+            fence: a.fence.as_deref().cloned(),
         }
     }
 
@@ -305,8 +306,7 @@ impl Graph<'_> {
         match (a.task, a.rsc) {
             (task::DO_SHUTDOWN, _) => vec![own],
             (task::STONITH, _) => {
-                let op = a.fencing_op();
-                if !matches!(op, "off" | "reboot") {
+                if !a.fence_action().is_some_and(FenceAction::cuts_off) {
                     return Vec::new();
                 }
                 let mut all = vec![own];

@@ -1,6 +1,7 @@
 //! Orders probes before the actions that their results may change.
 
 use cib_model::Role;
+use crm_graph::FenceAction;
 use smallvec::{SmallVec, smallvec};
 
 use super::Ordered;
@@ -169,7 +170,7 @@ impl Ordered {
         let (p, t) = (&self[probe], &self[then]);
         let unfences = t.task == task::STONITH
             && p.node == t.node
-            && t.fencing_op().eq_ignore_ascii_case("on");
+            && t.fence_action() == Some(FenceAction::On);
         let elsewhere =
             t.task == task::DO_SHUTDOWN && p.node.is_some() && t.node.is_some() && p.node != t.node;
         !unfences && !elsewhere

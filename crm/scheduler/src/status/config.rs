@@ -1,6 +1,7 @@
 //! Planning settings: the caller's flags, and the cluster options that the planner uses.
 
-use cib_model::{HealthScores, Model, NoQuorumPolicy, Str, Time};
+use cib_model::{HealthScores, Model, NoQuorumPolicy, Time};
+use crm_graph::FenceAction;
 
 /// Planning modes and diagnostic options.
 #[derive(Clone, Copy, Debug, Default)]
@@ -71,7 +72,7 @@ pub(crate) struct Config {
     /// Whether to record capacities and utilization as notes.
     pub(crate) show_utilization: bool,
     pub(crate) no_quorum: NoQuorumPolicy,
-    pub(crate) fence_action: Str,
+    pub(crate) fence_action: FenceAction,
     pub(crate) priority_fencing_ms: u32,
     pub(crate) placement: Placement,
     pub(crate) shutdown_lock_ms: u32,
@@ -122,7 +123,10 @@ pub(super) fn read_config(model: &Model, now: Time, flags: PlanFlags) -> Config 
         show_scores: flags.show_scores,
         show_utilization: flags.show_utilization,
         no_quorum,
-        fence_action: o.get("fencing-action").unwrap_or("reboot").into(),
+        fence_action: match o.get("fencing-action") {
+            Some(name) if name.eq_ignore_ascii_case(FenceAction::Off.name()) => FenceAction::Off,
+            _ => FenceAction::Reboot,
+        },
         priority_fencing_ms: o.duration_ms("priority-fencing-delay"),
         placement,
         shutdown_lock_ms: if shutdown_lock { o.duration_ms("shutdown-lock-limit") } else { 0 },

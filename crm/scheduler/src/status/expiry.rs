@@ -82,7 +82,7 @@ impl Status {
     fn order_after_remote_fencing(&mut self, action: ActionIx, connection: RscIx) {
         let id = self[connection].id.clone();
         if let Some(node) = self.find_node(&id) {
-            let fence = self.fence_op(node, None, true, None, false);
+            let fence = self.fence_op(node, None, true, None);
             self.order_actions(Some(fence), Some(action), OrderFlags::FIRST_IMPLIES_THEN);
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cib_model::{
     HistoryOp, INFINITY, NodeState, ResourceDef, ResourceHistory, Role, base_name, seconds_of_ms,
 };
+use crm_graph::Ground;
 use smallvec::{SmallVec, smallvec};
 
 use super::locations::{Places, Where};
@@ -434,7 +435,7 @@ impl Status {
     }
 
     fn fence_for_active(&mut self, rsc: RscIx, node: NodeIx) {
-        let mut reason = None;
+        let mut ground = Ground::ResourceActive(self[rsc].id.clone());
         if self.lacks_only_connection(node) {
             return;
         }
@@ -444,18 +445,12 @@ impl Status {
             let connection = self[node].remote;
             if self.is_remote(node) && connection.is_some_and(|r| !self[r].is(RscFlags::FAILED)) {
                 self.node_mut(node).seen = false;
-                reason = Some(format!(
-                    "{} is active there (fencing will be revoked if remote connection can be \
-                     re-established elsewhere)",
-                    self[rsc].id
-                ));
+                ground = Ground::ActiveUnconnected(self[rsc].id.clone());
             }
         } else {
             return;
         }
-        let reason =
-            reason.unwrap_or_else(|| format!("{} is thought to be active there", self[rsc].id));
-        self.fence_node(node, &reason, false);
+        self.fence_node(node, ground);
     }
 
     fn apply_on_fail(&mut self, rsc: RscIx, node: NodeIx, on_fail: OnFail, known_active: bool) {
@@ -466,8 +461,7 @@ impl Status {
                 self.demote_action(rsc, Some(node), false);
             }
             OnFail::Fence => {
-                let reason = crm_graph::failed_there(&self[rsc].id);
-                self.fence_node(node, &reason, false);
+                self.fence_node(node, Ground::ResourceFailed(self[rsc].id.clone()));
             }
             OnFail::Standby => {
                 self.node_mut(node).standby = true;
@@ -510,7 +504,7 @@ impl Status {
             let id = self[rsc].id.clone();
             let own = self.find_node(&id).filter(|n| self.is_remote(*n));
             if let Some(own) = own.filter(|n| !self[*n].remote_fenced) {
-                self.fence_node(own, "remote connection is unrecoverable", false);
+                self.fence_node(own, Ground::ConnectionFailed);
             }
         }
         if known_active {

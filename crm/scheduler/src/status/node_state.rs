@@ -3,6 +3,7 @@
 use cib_model::{
     Attrs, NoQuorumPolicy, NodeState, Role, RuleInput, is_true, parse_bool, scan_int, seconds_of_ms,
 };
+use crm_graph::Ground;
 
 use super::Status;
 use super::nodes::capacity;
@@ -66,7 +67,7 @@ impl Status {
         self.online_status(state, node);
         let fence_all = self.config.no_quorum == NoQuorumPolicy::Fence && !self.config.quorate;
         if fence_all && self[node].online {
-            self.fence_node(node, "cluster does not have quorum", false);
+            self.fence_node(node, Ground::NoQuorum);
         }
     }
 
@@ -143,7 +144,7 @@ impl Status {
             return state.join.as_deref().is_some_and(|j| j.eq_ignore_ascii_case("member"));
         }
         if self[node].expected_up {
-            self.fence_node(node, "peer is unexpectedly down", false);
+            self.fence_node(node, Ground::UnexpectedlyDown);
         }
         false
     }
@@ -156,33 +157,33 @@ impl Status {
             return online > 0;
         }
         if member < 0 {
-            self.fence_node(node, "peer has not been seen by the cluster", false);
+            self.fence_node(node, Ground::NeverSeen);
             return false;
         }
         if join == Some("banned") {
-            self.fence_node(node, "peer failed Pacemaker membership criteria", false);
+            self.fence_node(node, Ground::JoinRefused);
         } else if terminate {
             if member <= 0 && online <= 0 && join == Some("down") {
                 return false;
             }
-            self.fence_node(node, "fencing was requested", false);
+            self.fence_node(node, Ground::Requested);
         } else if state.expected.as_deref().is_none_or(|e| e == "down") {
             if self.pending_too_long(member, online) {
-                self.fence_node(node, "peer pending timed out on joining the process group", false);
+                self.fence_node(node, Ground::JoinTimedOut);
             } else if member > 0 || online > 0 {
                 self.node_mut(node).standby = true;
                 self.node_mut(node).pending = true;
             }
         } else if member <= 0 {
-            self.fence_node(node, "peer is no longer part of the cluster", true);
+            self.fence_node(node, Ground::Lost);
         } else if online <= 0 {
-            self.fence_node(node, "peer process is no longer available", false);
+            self.fence_node(node, Ground::DaemonGone);
         } else if join == Some("member") {
         } else if matches!(join, Some("pending" | "down")) {
             self.node_mut(node).standby = true;
             self.node_mut(node).pending = true;
         } else {
-            self.fence_node(node, "peer was in an unknown state", false);
+            self.fence_node(node, Ground::UnknownState);
         }
         member > 0
     }

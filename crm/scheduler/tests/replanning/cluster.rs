@@ -320,7 +320,7 @@ impl Cluster {
                 Effect::Execute(order) => self.order(member, None, order),
                 Effect::ExecuteRemotely { node, input } => self.order(member, Some(node), input),
                 Effect::Fence { ticket, target, action, incarnation, .. } => {
-                    self.checker.begins(Step::fence(&target, &action), &self.active);
+                    self.checker.begins(Step::fence(&target, action.name()), &self.active);
                     let (tickets, client) = (vec![ticket], String::new());
                     let (error, outdated) = (None, false);
                     let fence = Fenced {
@@ -423,8 +423,8 @@ impl Cluster {
                 self.inputs.push_back((DC, input));
             }
             InFlight::Fence(fence) => {
-                self.checker.ends(&Step::fence(&fence.target, &fence.action));
-                if fence.action != "on" {
+                self.checker.ends(&Step::fence(&fence.target, fence.action.name()));
+                if fence.action.cuts_off() {
                     if self.has_faults {
                         self.cut_off(&fence.target);
                         self.deliver();

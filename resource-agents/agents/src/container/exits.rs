@@ -10,7 +10,7 @@ use std::process::{Command as Process, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use cib_model::container::{APPLICATION, BUNDLE, NO_FURTHER_TRY, PAYLOAD, VOLUMES};
+use cib_model::container::{APPLICATION, BUNDLE, PAYLOAD, RestartLimit, VOLUMES};
 use cib_model::exit;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -83,9 +83,7 @@ impl Exits {
             && count > limit
         {
             let Exits { container, application, .. } = self;
-            let reason = format!(
-                "Container {container} has failed, and {NO_FURTHER_TRY}; run 'systole app restart {application}'"
-            );
+            let reason = RestartLimit { container, application: Some(application) }.exit_reason();
             return Err(Failure::new(ExitCode::Configured, reason));
         }
         Ok(outcome)

@@ -33,7 +33,7 @@ fn a_dc_that_is_being_fenced_leaves_the_others_to_the_next_one() {
     let fenced = Fenced {
         tickets: vec![ticket],
         target: "n1".into(),
-        action: "reboot".into(),
+        action: FenceAction::Reboot,
         error: Some("no answer".into()),
         client: "x".into(),
         incarnation: Some(Incarnation(1)),
@@ -105,7 +105,7 @@ fn third_is_fenced(ticket: u64) -> Input {
     Input::Fenced(Fenced {
         tickets: vec![ticket],
         target: "n3".into(),
-        action: "reboot".into(),
+        action: FenceAction::Reboot,
         error: None,
         client: "controller".into(),
         incarnation: Some(Incarnation(3)),
@@ -228,7 +228,7 @@ pub(super) fn fence_for_db(test: &mut Test, node: &str) -> Vec<Effect> {
     let (mut plan, mut effects) = (0, Vec::new());
     while plan != test.plans() {
         plan = test.plans();
-        let reason = Some(crm_graph::failed_there("db"));
+        let reason = Some(Ground::ResourceFailed("db".into()));
         effects = test.handle(fencing_for(plan, &[node], reason));
     }
     effects
@@ -246,7 +246,7 @@ pub(super) fn holds(effects: &[Effect]) -> Vec<(u32, &str)> {
 
 #[test]
 fn fence_limit_blocks_a_resource_that_got_other_nodes_fenced() {
-    let reason = Some(crm_graph::failed_there("db:1"));
+    let reason = Some(Ground::ResourceFailed("db:1".into()));
     let mut test = with_two_fences_of_members();
     let effects = test.handle(fencing_for(1, &["n2"], reason.clone()));
     assert_eq!((fences(&effects), holds(&effects)), (vec![], vec![(2, "db")]));
@@ -268,14 +268,14 @@ fn block_is_broadcast_again_in_a_new_view() {
 
 #[test]
 fn fence_limit_does_not_apply_to_lost_nodes_or_other_reasons() {
-    let failed = Some(crm_graph::failed_there("db"));
+    let failed = Some(Ground::ResourceFailed("db".into()));
     let mut test = with_two_fences_of_members();
     test.view(&[(1, 1), (2, 2)]);
     // The plan that was in progress when the node was lost is discarded.
     test.handle(fencing_for(1, &["n3"], failed.clone()));
     let effects = test.handle(fencing_for(2, &["n3"], failed));
     assert_eq!(fences(&effects).first().map(|f| f.0), Some("n3"), "{effects:?}");
-    for reason in [None, Some("termination was requested".to_owned())] {
+    for reason in [None, Some(Ground::Requested)] {
         let mut test = with_two_fences_of_members();
         let effects = test.handle(fencing_for(1, &["n2"], reason));
         assert_eq!(fences(&effects).first().map(|f| f.0), Some("n2"), "{effects:?}");
@@ -289,7 +289,7 @@ fn dc_awaiting_its_own_fencing_announces_other_fencing_once() {
         let is_it = |e: &&Effect| matches!(e, Effect::Broadcast(Message::MemberFence(_)));
         effects.iter().filter(is_it).count()
     };
-    let failed = Some(crm_graph::failed_there("db"));
+    let failed = Some(Ground::ResourceFailed("db".into()));
     let effects = test.handle(fencing_for(1, &["n1", "n2"], failed));
     assert_eq!((fences(&effects).len(), announced(&effects)), (1, 2), "{effects:?}");
     let fence =
@@ -301,7 +301,7 @@ fn dc_awaiting_its_own_fencing_announces_other_fencing_once() {
 #[test]
 fn next_dc_inherits_the_fencing_records() {
     let mut test = Test::new(1);
-    let effects = test.handle(fencing_for(1, &["n2"], Some(crm_graph::failed_there("db"))));
+    let effects = test.handle(fencing_for(1, &["n2"], Some(Ground::ResourceFailed("db".into()))));
     let said = |effect: &Effect| match effect {
         Effect::Broadcast(Message::MemberFence(fence)) => Some(fence.clone()),
         _ => None,
@@ -326,17 +326,16 @@ fn dc_being_unfenced_also_unfences_others_and_records_the_devices() {
         panic!("it is a plan")
     };
     for synapse in &mut transition.synapses {
-        synapse.action.attributes = vec![
-            ("CRM_meta_stonith_action".into(), "on".into()),
-            ("CRM_meta_digests_all".into(), "scsi:fence_scsi:abc,".into()),
-        ];
+        synapse.action.fence = Some(PlannedFence { action: FenceAction::On, ground: None });
+        synapse.action.attributes =
+            vec![("CRM_meta_digests_all".into(), "scsi:fence_scsi:abc,".into())];
     }
     let effects = test.handle(Input::Planned { plan, result: Ok(transition), input });
     let [("n1", ticket), ("n2", _)] = fences(&effects)[..] else { panic!("{effects:?}") };
     let fenced = Fenced {
         tickets: vec![ticket],
         target: "n1".into(),
-        action: "on".into(),
+        action: FenceAction::On,
         error: None,
         client: "controller".into(),
         incarnation: Some(Incarnation(1)),
@@ -425,7 +424,7 @@ fn a_node_that_is_unfenced_does_not_count_as_fenced() {
         let mut unfencing = fencing(plan, &["n3"]);
         if let Input::Planned { result: Ok(transition), .. } = &mut unfencing {
             let action = &mut transition.synapses[0].action;
-            action.attributes = vec![("CRM_meta_stonith_action".into(), "on".into())];
+            action.fence = Some(PlannedFence { action: FenceAction::On, ground: None });
         }
         effects.extend(test.handle(unfencing));
         if test.plans() == plan {
@@ -433,15 +432,15 @@ fn a_node_that_is_unfenced_does_not_count_as_fenced() {
         }
     }
     let (ticket, action) = asked(&effects).unwrap();
-    assert_eq!(action, "on");
+    assert_eq!(action.name(), "on");
 
     let message = Message::Replan { reason: "a stop has failed".into() };
     test.hear(2, message);
     let (_, action) =
         asked(&test.plan(&["n3"])).expect("the fence does not wait for the unfencing");
-    assert_eq!(action, "reboot");
+    assert_eq!(action.name(), "reboot");
     let Input::Fenced(fenced) = is_fenced(3, false) else { unreachable!() };
-    let unfenced = Fenced { tickets: vec![ticket], action: "on".into(), ..fenced };
+    let unfenced = Fenced { tickets: vec![ticket], action: FenceAction::On, ..fenced };
     test.handle(Input::Fenced(unfenced));
     assert_eq!(test.controller.phase(), Phase::DcTransition, "it waits for the fence");
 }

@@ -243,7 +243,7 @@ fn fence_limit_applies_to_failed_stops_on_a_remote_node() {
         test.handle(Input::Fenced(Fenced {
             tickets: vec![ticket],
             target: "far".into(),
-            action: "reboot".into(),
+            action: FenceAction::Reboot,
             error: None,
             client: "controller".into(),
             incarnation: None,

@@ -14,7 +14,7 @@ fn fenced(target: &str) -> Record {
     Record {
         id,
         target: target.to_owned(),
-        action: "reboot".to_owned(),
+        action: crm_fencer::FenceAction::Reboot,
         incarnation: None,
         client: "controller".to_owned(),
         state: State::Done,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::container::NO_FURTHER_TRY;
+use cib_model::container::RestartLimit;
 use cib_model::{base_name, exit, exit_status_text, not_ready, parse_op_key};
 use crm_procedures::restarts;
 
@@ -51,11 +51,11 @@ impl Fault<'_> {
 
     /// The remedy if a container's restart policy has given up.
     fn revival(&self, id: &str) -> Option<String> {
-        self.reason.contains(NO_FURTHER_TRY).then(|| {
-            format!(
-                "See 'systole resource logs {id}', repair the cause, and use 'systole app restart'"
-            )
-        })
+        let application =
+            RestartLimit::from_exit_reason(self.reason)?.application.unwrap_or("APPLICATION");
+        Some(format!(
+            "See 'systole resource logs {id}', repair the cause, and use 'systole app restart {application}'"
+        ))
     }
 
     /// The remedy if the cluster tries again by itself.

@@ -12,7 +12,7 @@ use super::{Code, Problem, partial};
 use crate::outage::Outage;
 use crate::state::ClusterState;
 use crate::status::{FenceState, Fencing, Node, NodeFlag, Status, last_of_each};
-use crate::time;
+use crate::{fates, time};
 
 pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
     let mut found = Vec::new();
@@ -93,12 +93,14 @@ fn lost(cluster: &ClusterState, node: &NodeView, fence: Option<&Fencing>) -> Opt
     }
 
     let state = if node.online { "is unclean" } else { "was lost" };
+    let waits = fates::waits_of(cluster, name).map(|what| format!(". The fence waits for {what}"));
+    let waits = waits.unwrap_or_default();
     if let Some(fence) = fence
         && let Some(reason) = &fence.reason
     {
         let cause = format!(
             "Node {name} {state} and could not be fenced: {reason}. Its resources will not be \
-             recovered until fencing succeeds; {}",
+             recovered until fencing succeeds; {}{waits}",
             retry(fence)
         );
         let remedy = format!(
@@ -108,8 +110,9 @@ fn lost(cluster: &ClusterState, node: &NodeView, fence: Option<&Fencing>) -> Opt
         return Some(Problem::new(Code::FencingFailed, cause, remedy).on(name));
     }
 
-    let cause =
-        format!("Node {name} {state}; its resources will be recovered once it has been fenced");
+    let cause = format!(
+        "Node {name} {state}; its resources will be recovered once it has been fenced{waits}"
+    );
     Some(Problem::new(Code::NodeLost, cause, "See 'systole incident'").on(name))
 }
 
@@ -123,7 +126,7 @@ fn retry(fence: &Fencing) -> &'static str {
 }
 
 fn not_unfenced(fence: &Fencing) -> Option<Problem> {
-    if fence.action != "on" || fence.state == FenceState::Done {
+    if fence.action.cuts_off() || fence.state == FenceState::Done {
         return None;
     }
 

@@ -62,7 +62,7 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
     }
 
     for (node, reports) in by_node(cluster, &[DISK_STALLED, DISK_FAILED]) {
-        let cause = format!("Node {node} stores no changes: {}", reports.cause());
+        let cause = format!("Node {node} cannot write its CIB: {}", reports.cause());
         found.push(Problem::new(Code::StateDiskFailing, cause, DISK_REMEDY).on(node));
     }
     found

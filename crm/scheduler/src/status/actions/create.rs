@@ -1,6 +1,7 @@
 //! Creates actions, or finds those that exist.
 
 use cib_model::{Attrs, NoQuorumPolicy, Role};
+use crm_graph::Ground;
 
 use crate::base::{
     Action, ActionFlags, ActionIx, NodeIx, Rels, Requires, RscFlags, RscIx, Sym, task,
@@ -150,6 +151,7 @@ impl Status {
             flags,
             needs,
             reason: None,
+            fence: None,
             cause: None,
             priority: 0,
             meta,
@@ -207,7 +209,7 @@ impl Status {
             let stop = self[action].task == task::STOP;
             self[action].clear(ActionFlags::RUNNABLE);
             if self[rsc].is(RscFlags::MANAGED) && stop && !self[node].unclean {
-                self.fence_node(node, "stop is unrunnable", false);
+                self.fence_node(node, Ground::StopImpossible);
             }
         } else if !on_dc && n.pending {
             self[action].clear(ActionFlags::RUNNABLE);

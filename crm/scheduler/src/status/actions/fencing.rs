@@ -1,17 +1,18 @@
 //! Marks nodes as unclean and creates their fencing actions.
 
 use cib_model::{Str, eq_ci};
+use crm_graph::{FenceAction, Ground, PlannedFence};
 
 use crate::base::{ActionFlags, ActionIx, DigestMatch, NodeIx, NodeKind, RscFlags, RscIx, task};
 use crate::status::Status;
 
 impl Status {
     /// Marks a node for fencing, or the resource of a guest node for recovery.
-    pub(crate) fn fence_node(&mut self, node: NodeIx, reason: &str, priority_delay: bool) {
+    pub(crate) fn fence_node(&mut self, node: NodeIx, ground: Ground) {
         if let Some(launcher) = self.node_launcher(node) {
             if !self[launcher].is(RscFlags::FAILED) && self[launcher].is(RscFlags::MANAGED) {
                 let text = format!(
-                    "Guest node {} will be fenced (by recovering its guest resource {}): {reason}",
+                    "Guest node {} will be fenced (by recovering its guest resource {}): {ground}",
                     self[node].name, self[launcher].id
                 );
                 self.warn_of_state(text);
@@ -30,17 +31,17 @@ impl Status {
             if !unmanaged && !self[node].remote_reset {
                 self.node_mut(node).remote_reset = true;
                 let what = if self.can_fence(node) { "will be fenced" } else { "is unclean" };
-                let text = format!("Remote node {} {what}: {reason}", self[node].name);
+                let text = format!("Remote node {} {what}: {ground}", self[node].name);
                 self.warn_of_state(text);
             }
             self.node_mut(node).unclean = true;
-            self.fence_op(node, None, true, Some(reason), false);
+            self.fence_op(node, None, true, Some(ground));
         } else if !self[node].unclean {
             let what = if self.can_fence(node) { "will be fenced" } else { "is unclean" };
-            let text = format!("Cluster node {} {what}: {reason}", self[node].name);
+            let text = format!("Cluster node {} {what}: {ground}", self[node].name);
             self.warn_of_state(text);
             self.node_mut(node).unclean = true;
-            self.fence_op(node, None, true, Some(reason), priority_delay);
+            self.fence_op(node, None, true, Some(ground));
         }
     }
 
@@ -49,27 +50,54 @@ impl Status {
     pub(crate) fn fence_op(
         &mut self,
         node: NodeIx,
-        op: Option<&str>,
+        op: Option<FenceAction>,
+        optional: bool,
+        ground: Option<Ground>,
+    ) -> ActionIx {
+        let reason = ground.as_ref().map(Ground::to_string);
+        let op = op.unwrap_or(self.config.fence_action);
+        self.stonith_action(node, PlannedFence { action: op, ground }, optional, reason.as_deref())
+    }
+
+    /// Like [`Status::fence_op`], for unfencing.
+    pub(crate) fn unfence_op(
+        &mut self,
+        node: NodeIx,
         optional: bool,
         reason: Option<&str>,
-        priority_delay: bool,
     ) -> ActionIx {
-        let op: Str = op.map_or_else(|| self.config.fence_action.clone(), Str::from);
-        let mut optional = optional;
+        let fence = PlannedFence { action: FenceAction::On, ground: None };
+        self.stonith_action(node, fence, optional, reason)
+    }
+
+    fn stonith_action(
+        &mut self,
+        node: NodeIx,
+        fence: PlannedFence,
+        mut optional: bool,
+        reason: Option<&str>,
+    ) -> ActionIx {
+        let op = fence.action;
         let key = format!("stonith-{}-{op}", self[node].name);
         let sym = self.names.intern(&key);
         let action = match self.singletons.get(&sym) {
             Some(found) => *found,
             None => {
                 let action = self.cluster_action(&key, task::STONITH, Some(node), true);
-                self[action].meta.set("stonith_action", &op);
+                self[action].meta.set("stonith_action", op.name());
                 if self.config.unfencing && self.add_device_digests(action, node) {
                     optional = false;
                 }
                 action
             }
         };
-        let delayed = priority_delay || self[action].meta.has("priority-fencing-delay");
+
+        let is_lost = fence.ground == Some(Ground::Lost);
+        if self[action].fence.as_ref().is_none_or(|known| known.ground.is_none()) {
+            self[action].fence = Some(Box::new(fence));
+        }
+
+        let delayed = is_lost || self[action].meta.has("priority-fencing-delay");
         if self.config.priority_fencing_ms > 0 && delayed {
             let delay = self.priority_delay(node).to_string();
             self[action].meta.set("priority-fencing-delay", &delay);
@@ -80,7 +108,7 @@ impl Status {
                 self[action].meta.set("rival-fencing-delay", &delay);
             }
         }
-        let possible = self.can_fence(node) && (&*op != "on" || self.may_unfence());
+        let possible = self.can_fence(node) && (op.cuts_off() || self.may_unfence());
         if !optional && possible {
             self[action].clear(ActionFlags::OPTIONAL);
             self.set_reason(action, reason, false);

@@ -1,0 +1,21 @@
+//! The private node attribute in which a member lists what its fences are waiting for. It is only displayed.
+
+use crm_fencer::FenceWait;
+
+pub const ATTRIBUTE: &str = "#fence-waits";
+
+/// Keeps the value short when many remote nodes are lost at once.
+const WAITS_MAX: usize = 64;
+
+/// The attribute's value; `None` if it is to be deleted.
+pub fn encode(waits: &[FenceWait]) -> Option<String> {
+    if waits.is_empty() {
+        return None;
+    }
+    serde_json::to_string(&waits[..waits.len().min(WAITS_MAX)]).ok()
+}
+
+/// The waits of a later release may be unreadable, and are then not shown.
+pub fn decode(value: &str) -> Vec<FenceWait> {
+    serde_json::from_str(value).unwrap_or_default()
+}
