@@ -11,11 +11,15 @@ use anyhow::{Context, anyhow};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cib_xml::Doc;
 use crm_api::Request;
-use crm_api::secret::Change;
+use crm_api::secret::{Change, Place};
 use membership_conf::{Config, parse_named};
 
 use crate::files;
 use crate::host::Host;
+
+fn witness_host(config: &Config) -> Option<&str> {
+    config.quorum.device.as_ref().map(|device| device.host.as_str())
+}
 
 fn read_key(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
     match common_fs::bounded::read(path, common_fs::SETTINGS_MAX) {
@@ -87,11 +91,18 @@ impl Restore {
                 }
             }
         }
+        let restores_other_witness =
+            !restore.requests.is_empty() && witness_host(&running) != witness_host(&saved);
+
         let saved = backup.private.as_ref().map_or(&[][..], |private| &private.secrets);
         let cib = Doc::parse(&backup.cib)?;
         let needed = secrets_in(&cib);
         for place in secrets_with_revisions(&cib) {
             let present = secrets::read(&place).ok();
+            // The witness may have been set up again since, at the same address.
+            if place == Place::of_witness() && present.is_some() && !restores_other_witness {
+                continue;
+            }
             match saved.iter().find(|secret| secret.place == place && secret.value.is_some()) {
                 Some(secret) if secret.value != present => {
                     let verb = if present.is_some() { "replace" } else { "restore" };

@@ -63,8 +63,8 @@ impl FromStr for Token {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Token> {
-        let wrong = "invalid token: use the one printed by `systole cluster setup` or `systole cluster \
-            node add`";
+        let wrong = "invalid token: use the one printed by `systole cluster setup`, `systole cluster \
+            node add` or `systole quorum device setup`";
         let (digits, member) = text.trim().split_once('@').context(wrong)?;
         ensure!(digits.len() == 64 && digits.is_ascii(), wrong);
         let mut secret = [0; 32];

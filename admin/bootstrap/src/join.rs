@@ -51,7 +51,9 @@ pub fn fetch_grant<T>(
     install: impl FnOnce(&Grant) -> anyhow::Result<T>,
 ) -> anyhow::Result<(Grant, T)> {
     let mut member = Channel::connect(token)?;
-    let granted: Result<Grant, String> = member.receive().context("the member did not respond")?;
+    let granted: Result<Grant, String> = member.receive().context(
+        "the member did not respond as to a node; a witness uses 'systole witness --join'",
+    )?;
     let grant = granted.map_err(|reason| anyhow!("the cluster refused: {reason}"))?;
     let installed = install(&grant);
     member.send(&installed.as_ref().map(drop).map_err(|error| format!("{error:#}")))?;

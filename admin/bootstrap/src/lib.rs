@@ -13,3 +13,4 @@ pub mod invitation;
 pub mod join;
 pub mod reboot;
 pub mod service;
+pub mod witness;

@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 
 /// The unit of a remote node's daemon.
 pub const REMOTE_UNIT: &str = "systole-remote";
+pub(crate) const WITNESS_UNIT: &str = "systole-witness";
 /// The unit that runs the daemon.
 const UNIT: &str = "systole.service";
 
@@ -62,6 +63,13 @@ pub fn control(action: Action, quiet: bool) -> anyhow::Result<()> {
 pub fn start_remote(quiet: bool) -> anyhow::Result<()> {
     let started = systemctl(&["enable", "--now", REMOTE_UNIT], quiet)?;
     ensure!(started, "{REMOTE_UNIT} failed to start; see 'journalctl -u {REMOTE_UNIT}'");
+    Ok(())
+}
+
+/// Starts the witness, now and at boot.
+pub(crate) fn start_witness() -> anyhow::Result<()> {
+    let started = systemctl(&["enable", "--now", WITNESS_UNIT], true)?;
+    ensure!(started, "{WITNESS_UNIT} failed to start; see 'journalctl -u {WITNESS_UNIT}'");
     Ok(())
 }
 

@@ -38,6 +38,43 @@ pub(crate) fn of_configuration(
     crm_fencer::audit(&config, &agents, &site)
 }
 
+/// The waits of two nodes that both have quorum alone.
+pub struct Pair {
+    /// `fencing-race-margin`.
+    pub margin: Duration,
+    /// The one that the drills support.
+    pub measured_margin: Option<Duration>,
+    pub undrilled: Option<String>,
+    /// The grace period and the fence.
+    other_waits: Duration,
+}
+
+impl Pair {
+    /// From the loss of the node that fences first, until its resources are started.
+    pub fn recovery_time(&self, margin: Duration) -> Duration {
+        self.other_waits + margin
+    }
+}
+
+/// `None` without `two_node`.
+pub fn pair(cib: Doc, conf: &Config) -> Option<Pair> {
+    /// A login, a prompt power-off, and the wait after it.
+    const USUAL_FENCE: Duration = Duration::from_secs(3);
+    if !conf.quorum.two_node {
+        return None;
+    }
+
+    let (config, agents, site) = facts(cib, Some(conf), &[]);
+    let fence = site.drilled.values().max().copied().unwrap_or(USUAL_FENCE);
+    let mut names = site.nodes.iter().map(|node| &node.name);
+    Some(Pair {
+        margin: site.race_margin,
+        measured_margin: crm_fencer::measured_margin(&config, &agents, &site),
+        undrilled: names.find(|name| !site.drilled.contains_key(*name)).cloned(),
+        other_waits: conf.totem.grace_period + conf.totem.grace_extension + fence,
+    })
+}
+
 /// The finding about nodes whose resources would stay down after they lose power, if there are any.
 ///
 /// # Errors

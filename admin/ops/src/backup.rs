@@ -212,9 +212,10 @@ pub fn secrets_in(cib: &Doc) -> BTreeSet<Place> {
     places.collect()
 }
 
-/// The secrets that a configuration needs, or that a rollback of one of its applications would.
+/// The secrets that a configuration needs, or that a rollback of one of its applications would, and the witness's.
 pub fn secrets_with_revisions(cib: &Doc) -> BTreeSet<Place> {
     let mut places = secrets_in(cib);
+    places.insert(Place::of_witness());
     places.extend(crm_procedures::demands::secrets(workloads_list::ALL, cib));
     places
 }

@@ -346,7 +346,7 @@ fn check_leaving(facts: &Facts, node: Option<&str>) -> anyhow::Result<Leaving> {
     Ok(Leaving { objections, shutdown: Some(shutdown) })
 }
 
-fn leaving_nodes<'a>(cib: &Doc, info: &'a Info) -> Vec<&'a str> {
+pub(crate) fn leaving_nodes<'a>(cib: &Doc, info: &'a Info) -> Vec<&'a str> {
     let is_leaving = |state: &RecordedNode<'_>| {
         state.transient_values().any(|(name, value)| name == "shutdown" && value != "0")
     };

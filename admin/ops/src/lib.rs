@@ -41,6 +41,7 @@ pub mod outage;
 pub mod procedure;
 mod procedure_list;
 pub mod property;
+pub mod quorum;
 mod random;
 pub mod readiness;
 pub mod reboot;

@@ -53,7 +53,7 @@ pub fn options(cib: &Doc) -> Options {
 /// without quorum while the others have it.
 pub fn quorum_obstacle(conf: &Config) -> Option<&'static str> {
     const ADD_VOTE: &str = "a watchdog proves nothing unless the other nodes are a majority without the lost \
-        one: add a third node, or a witness ('systole quorum device add')";
+        one: add a third node, or a witness ('systole quorum device setup HOST')";
 
     let quorum = &conf.quorum;
     if !quorum.enabled {

@@ -55,6 +55,14 @@ pub(crate) fn quorumtool(given: &ParsedArgs, out: &mut Out) -> i32 {
 fn quorum(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if let Some(votes) = given.get("expected") {
         let votes = votes.parse().map_err(|_| usage("invalid number of votes"))?;
+        // Corosync refuses this too.
+        if matches!(ask(&Request::Membership)?, Response::Membership(ring) if ring.loses_quorum_expecting(votes))
+        {
+            return Err(ToolError::new(
+                exit::ERROR,
+                "Unable to set expected votes: the cluster would lose quorum",
+            ));
+        }
         ask(&Request::ExpectVotes(votes))?;
     }
     if given.has("votes") {

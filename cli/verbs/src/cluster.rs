@@ -13,6 +13,7 @@ mod service;
 mod setup;
 mod stop;
 mod watch;
+pub(crate) mod witness;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -53,7 +53,8 @@ fn execute(session: &mut Session, node: &str, args: &Args) -> anyhow::Result<()>
     if !args.yes && !is_confirmed(session, node)? {
         bail!("nothing was changed");
     }
-    confirmed(session, node, Duration::from_secs(args.wait))
+    confirmed(session, node, Duration::from_secs(args.wait))?;
+    crate::pair::offer_margin(session, false)
 }
 
 /// Runs a drill that the user has confirmed.

@@ -4,7 +4,7 @@ use clap::{Arg, ArgAction, Command};
 
 /// Nouns and verbs, at any level, on which the option has no effect.
 const UNUSED: &str = "agents audit check cleanup compare completion daemon demo describe diff doctor explain failcount \
-    fence keygen list man membership quorum readiness rekey relations reload remote replay sbd schemas secret \
+    fence keygen list man membership readiness rekey relations reload remote replay sbd schemas secret \
     show status support-bundle verify watch witness";
 
 /// Replaces the general help where it does not apply.
@@ -31,7 +31,8 @@ pub(crate) fn described(parent: Command) -> Command {
             }
             ("cluster", "stop") => force.help("Skip the checks of whether this node may leave"),
             ("volume", "create") => force.help("Do without fencing, and override holds and limits"),
-            ("ticket", _)
+            ("quorum", "expect") => force.help("Accept the loss of quorum"),
+            ("ticket" | "quorum", _)
             | ("volume", "resize")
             | ("procedure", "follow")
             | ("stonith", "history" | "confirm") => force.hide(true),

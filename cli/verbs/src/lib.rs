@@ -67,6 +67,7 @@ mod node;
 mod objects;
 mod options;
 mod outcome;
+mod pair;
 mod phrases;
 mod preview;
 mod procedure;
@@ -139,6 +140,10 @@ pub struct RemoteArgs {
 /// Options of the witness. The binary passes them on, as this crate does not link it.
 #[derive(Clone, Debug, clap::Args)]
 pub struct WitnessArgs {
+    /// Set this host up as the witness of a cluster, and start its unit. Reads the token of `systole quorum device
+    /// setup` or `systole cluster setup` from standard input
+    #[arg(long, conflicts_with_all = ["listen", "port", "tls", "without_client_certificate", "keep_active_partition_tie_breaker", "max_clients", "socket"])]
+    join: bool,
     /// The IP address to listen on (default: all)
     #[arg(long)]
     pub listen: Option<std::net::IpAddr>,
@@ -438,6 +443,7 @@ pub fn run(
     };
     let result = match cli.noun {
         Noun::Daemon(args) => return Err(BinaryCommand::Daemon(args)),
+        Noun::Witness(args) if args.join => cluster::witness::join(cli.json).map(|()| 0),
         Noun::Witness(args) => return Err(BinaryCommand::Witness(args)),
         Noun::Remote(args) => return Err(BinaryCommand::Remote(args)),
         Noun::Keygen { out } => return Err(BinaryCommand::Keygen(out, cli.json)),

@@ -39,13 +39,20 @@ impl Verb {
 pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Status => cluster::status(session).map(|_| ()),
-        Verb::Expect { votes } => session
-            .ask(Request::ExpectVotes(*votes))
-            .map(|_| session.report(&format!("The cluster now expects {votes} votes."))),
+        Verb::Expect { votes } => expect(session, *votes),
         Verb::Unblock => unblock(session),
         Verb::DismissLoss => dismiss_loss(session),
         Verb::Device(verb) => device::run(session, verb),
     }
+}
+
+fn expect(session: &mut Session, votes: u32) -> anyhow::Result<()> {
+    if !session.force {
+        admin_ops::quorum::ensure_kept_expecting(session, votes)?;
+    }
+    session.ask(Request::ExpectVotes(votes))?;
+    session.report(&format!("The cluster now expects {votes} votes."));
+    Ok(())
 }
 
 fn unblock(session: &mut Session) -> anyhow::Result<()> {

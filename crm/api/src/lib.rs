@@ -480,6 +480,15 @@ pub struct Membership {
 }
 
 impl Membership {
+    /// Whether this many expected votes would end the members' quorum.
+    pub fn loses_quorum_expecting(&self, votes: u32) -> bool {
+        let has_two_nodes = self.flags.iter().any(|flag| flag == "2Node");
+        self.quorate
+            && !has_two_nodes
+            && votes > self.expected_votes
+            && self.total_votes <= votes / 2
+    }
+
     /// Whether the remaining members keep quorum without these. Votes of a witness that is down do not count.
     pub fn has_quorum_without(&self, without: &[impl AsRef<str>]) -> bool {
         let is_other = |name: &str| !without.iter().any(|node| node.as_ref() == name);

@@ -135,6 +135,11 @@ impl Place {
         Ok(Place { resource: resource.to_owned(), parameter: parameter.to_owned() })
     }
 
+    /// The certificates and the key with which the nodes connect to their witness. No id in a CIB begins with a digit.
+    pub fn of_witness() -> Place {
+        Place { resource: "0-witness".to_owned(), parameter: "credentials".to_owned() }
+    }
+
     /// The id of the primitive.
     pub fn resource(&self) -> &str {
         &self.resource

@@ -11,6 +11,7 @@ use membership_base::timers;
 use membership_base::{Incarnation, Instant, NodeId, View};
 
 use crate::fate::{Fate, Grace, InCib};
+use crate::precedence::Precedence;
 use crate::remotes::Remotes;
 use crate::watchdogs::Watchdogs;
 use crate::{Fenced, Hello, IncarnationState, Load, Options, Seen, Setup, WatchdogOf};
@@ -46,6 +47,11 @@ pub(crate) struct Cluster {
     quorum_lost_at: Option<Instant>,
     /// The last time at which it gained quorum, unless all nodes have been members since.
     pub(crate) quorum_gained_at: Option<Instant>,
+    /// The last ring whose views may wait for a witness, and when it was installed.
+    pub(crate) ring: Option<(u64, Instant)>,
+    /// Whether this daemon has been without quorum.
+    has_lacked_quorum: bool,
+    pub(crate) precedence: Precedence,
     /// See [`crate::Input::Joining`].
     pub(crate) joining: Vec<NodeId>,
     /// See [`crate::Input::GraceExtension`].
@@ -91,6 +97,9 @@ impl Cluster {
             voter_missing: None,
             quorum_lost_at: None,
             quorum_gained_at: None,
+            ring: None,
+            has_lacked_quorum: false,
+            precedence: Precedence::default(),
             joining: Vec::new(),
             grace_extension: Duration::ZERO,
             has_unprotected: false,
@@ -319,7 +328,38 @@ impl Cluster {
 
     /// Whether a missing node may also have quorum, and fence this partition.
     pub(crate) fn is_rival(&self, node: NodeId) -> bool {
-        !self.view.sole && self.fate(node).may_be_apart()
+        // Without `wait_for_all`, two nodes that start in a split have never seen each other.
+        let acts_unseen = !self.has_lacked_quorum || !self.view.quorate;
+        let fate = self.fate(node);
+        !self.view.sole && (fate.may_be_apart() || (acts_unseen && fate.is_unseen()))
+    }
+
+    /// See [`crate::Input::Resumed`].
+    pub(crate) fn resume(&mut self, down: &[NodeId]) {
+        for node in down {
+            self.fate_mut(*node).remembered_as_down();
+        }
+
+        if down.len() + 1 == self.setup.nodes.len() {
+            self.started = true;
+        } else {
+            self.precedence.go_last();
+        }
+    }
+
+    /// The nodes that are known to be down.
+    pub(crate) fn down(&self) -> Vec<NodeId> {
+        self.setup.nodes.keys().copied().filter(|node| self.proof(*node).is_some()).collect()
+    }
+
+    /// When the members of a view were known. A witness and the grace period both wait for the same nodes to show up,
+    /// so they run side by side. But without fencing, the other partition needs the grace period after the vote, to
+    /// stop its resources.
+    fn formed_at(&self, now: Instant, view: &View) -> Instant {
+        match self.ring {
+            Some((ring, at)) if view.id <= ring && self.is_protected_by_fencing() => at,
+            _ => now,
+        }
     }
 
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
@@ -362,13 +402,15 @@ impl Cluster {
             self.fates.entry(*member).or_default();
         }
         let grace_period = self.grace_period();
+        let formed_at = self.formed_at(now, &view);
         let mut returned = Vec::new();
         for (node, fate) in &mut self.fates {
-            if let Some(missed) = fate.enter(now, *node, &view, grace_period) {
+            if let Some(missed) = fate.enter(formed_at, *node, &view, grace_period) {
                 returned.push((*node, missed));
             }
         }
 
+        self.precedence.enter(&view, self.setup.nodes.len());
         self.remotes.enter(&view.members);
         let is_silent = |member: &NodeId| !self.hellos.contains_key(member);
         self.all_sent_hello = !old.members.iter().any(is_silent);
@@ -387,9 +429,10 @@ impl Cluster {
             self.quorum_lost_at = Some(now);
         }
         if view.quorate && !self.view.quorate {
-            self.quorum_gained_at = Some(now);
+            let at = if view.id == self.view.id { now } else { self.formed_at(now, &view) };
+            self.quorum_gained_at = Some(at);
             for fate in self.fates.values_mut() {
-                fate.quorum_gained(now);
+                fate.quorum_gained(at);
             }
         }
         if view.quorate {
@@ -397,6 +440,7 @@ impl Cluster {
             self.since_earlier_quorum =
                 std::mem::replace(&mut self.since_quorum, view.members.clone());
         }
+        self.has_lacked_quorum |= !view.quorate;
         self.was_quorate = self.view.quorate;
         self.view = view;
         self.note_complete();

@@ -30,6 +30,7 @@ use crate::outages::Absences;
 use crate::pending::{PendingOperation, PendingOperations};
 use crate::plan_throttle::{Cause, PlanThrottle};
 use crate::post_notify::PostNotifications;
+use crate::precedence::Proposal;
 use crate::retries::Retries;
 use crate::transition::Execution;
 use crate::{
@@ -108,6 +109,8 @@ pub(crate) struct Dc {
     leaving: BTreeSet<NodeId>,
     /// The blocked shutdowns that were broadcast in this view.
     detained: BTreeMap<NodeId, String>,
+    /// The last proposal in this view of who loses a split.
+    proposed: Option<Proposal>,
     /// The reason why transitions do not complete, as recorded in the CIB.
     blocked: Option<String>,
     /// Whether that reason is an action that keeps failing.
@@ -154,6 +157,7 @@ impl Dc {
             failed_plans: 0,
             leaving: BTreeSet::new(),
             detained: BTreeMap::new(),
+            proposed: None,
             blocked: None,
             is_retrying: false,
             shortfalls: Vec::new(),
@@ -337,6 +341,7 @@ impl Dc {
     fn begin_view(&mut self, now: Instant, cluster: &Cluster) {
         self.leaving.clear();
         self.detained.clear();
+        self.proposed = None;
         self.fences.try_again(now, cluster.options.fencing_attempts);
         self.record_nodes(cluster, false);
         let delay = cluster.options.cluster_delay_ms;

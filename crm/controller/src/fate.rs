@@ -162,6 +162,11 @@ impl Fate {
         }
     }
 
+    /// Whether it has not been a member since this daemon started.
+    pub(crate) fn is_unseen(&self) -> bool {
+        self.standing == Standing::Absent && self.incarnation.is_none()
+    }
+
     pub(crate) fn is_connected(&self) -> bool {
         self.standing == Standing::Connected
     }
@@ -270,9 +275,6 @@ impl Fate {
     pub(crate) fn read_as_off(&mut self, grace: Grace) -> bool {
         let Some(grace_ends) = self.fence_due_at(grace) else { return false };
         self.standing = Standing::ReadAsOff { grace_ends };
-        if mutant(Mutant::ReadingProves) {
-            self.evidence = Evidence::Fenced(Proof::Device);
-        }
         true
     }
 
@@ -284,6 +286,11 @@ impl Fate {
 
         self.proven(fenced.proof);
         true
+    }
+
+    pub(crate) fn remembered_as_down(&mut self) {
+        debug_assert!(self.is_unseen());
+        self.proven(Proof::Remembered);
     }
 
     pub(crate) fn guest_stopped(&mut self) {

@@ -5,14 +5,12 @@ use std::time::Duration;
 
 use crm_graph::{Action, FenceAction, Ground, Transition};
 use membership_base::mutant::{Mutant, mutant};
+use membership_base::timers::FENCE_PAUSE_MAX;
 use membership_base::{Incarnation, Instant};
 
 use crate::cluster::Cluster;
 use crate::fence_limit::{FenceLimiter, PRESENT, Verdict};
 use crate::{Effect, Fenced, Level, MemberFence, Message, NEVER, Rival, Subject};
-
-/// Maximum backoff between attempts to fence the same node.
-const FENCE_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Minimum grace period for a node to rejoin after fencing that may have hit a later incarnation than
 /// intended.
@@ -268,6 +266,7 @@ impl Fences {
                 has_lowest_id: cluster.view.members.iter().all(|member| *member > id),
                 delay_ms: fence.rival_delay_ms,
                 grace_left: cluster.fate(id).grace_left(now),
+                turn: cluster.precedence.turn(),
             });
             let unfenced_by = fence.unfenced_by.clone();
             fence.request =
@@ -280,7 +279,9 @@ impl Fences {
             let subject = Subject::fence(target, fence.action);
             effects.push(Effect::LogAbout(Level::Notice, text, subject));
             let (target, action, incarnation) = (target.clone(), fence.action, fence.incarnation);
-            let delay_ms = fence.delay_ms;
+            // The priority only decides a race, and a target without quorum takes part in none.
+            let has_won = cluster.view.sole && !cluster.options.ignores_quorum;
+            let delay_ms = if has_won { 0 } else { fence.delay_ms };
             effects.push(Effect::Fence {
                 ticket,
                 target,

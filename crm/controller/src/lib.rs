@@ -38,6 +38,7 @@ mod outages;
 mod pending;
 mod plan_throttle;
 mod post_notify;
+mod precedence;
 mod remotes;
 mod retries;
 mod role;
@@ -50,7 +51,7 @@ use std::time::Duration;
 use cib_model::write::ResourceRecord;
 use crm_attributes::Update;
 use crm_executor::{Agent, Operation, Outcome, Report, StartedWith};
-use crm_graph::{FenceAction, Transition};
+use crm_graph::{FenceAction, Transition, Turn, Yielding};
 use crm_history::{Absence, Note};
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Guarantee, Incarnation, Instant, NodeId, View};
@@ -302,6 +303,10 @@ pub enum Message {
     GuestFenced { node: String },
     /// The watchdogs of the sender and of absent nodes.
     Watchdogs(Vec<Announcement>),
+    /// The DC says which of two nodes should lose a split.
+    Precedence { view: u64, yielding: Option<(NodeId, Yielding)> },
+    /// Acknowledges the view's [`Message::Precedence`] with this number.
+    PrecedenceSeen { view: u64, number: u32 },
 }
 
 impl Message {
@@ -414,6 +419,8 @@ pub struct Rival {
     pub delay_ms: u64,
     /// How much longer it waits before it fences, if a device has falsely read it as off.
     pub grace_left: Duration,
+    /// This node's turn; `None` if the two have not agreed on one.
+    pub turn: Option<Turn>,
 }
 
 /// The result of a fencing operation, as the controller needs it.
@@ -475,6 +482,11 @@ pub enum Input {
     Clock(u64),
     /// A new membership.
     View(View),
+    /// A ring was installed, whose views may wait for a witness.
+    RingInstalled { ring: u64 },
+    /// The previous daemon of this node was alone with quorum, and knew these nodes to be down. Follows a view in
+    /// which this one is alone with quorum too, and has met no other node before.
+    Resumed { down: Vec<NodeId> },
     /// These nodes are not members, but are in contact with all members.
     Joining(Vec<NodeId>),
     /// How much longer than [`Setup::grace_period`] to wait where only fencing protects the resources. Zero until
@@ -662,6 +674,8 @@ pub enum Effect {
     WatchdogsChanged,
     /// All members of a quorate view have learned that this node has no watchdog.
     WatchdogWithdrawn,
+    /// Whether a witness should prefer the other node in a split.
+    YieldsVote(bool),
     /// Whether this node is the DC from now on.
     Dc(bool),
     /// Leave the ring and exit: everything that ran on this node has been stopped.

@@ -11,6 +11,7 @@ use cib_model::write::ResourceRecord;
 use crm_executor::code::NOT_RUNNING;
 use crm_executor::{Agent, Operation, Status};
 use crm_history::{Absence, Reason};
+use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant, NodeId, View};
 
 use crate::cluster::{Cluster, Difference};
@@ -98,6 +99,8 @@ impl Controller {
                 self.quorum_lost = self.cancelled_quorum_lost.take();
                 self.watch_quorum(now);
             }
+            Input::RingInstalled { ring } => self.cluster.ring = Some((ring, now)),
+            Input::Resumed { down } => self.cluster.resume(&down),
             Input::Joining(nodes) => self.cluster.joining = nodes,
             Input::GraceExtension(time) => self.cluster.grace_extension = time,
             Input::Unprotected(has_any) => self.cluster.has_unprotected = has_any,
@@ -144,6 +147,20 @@ impl Controller {
             Input::HistoryEdited { remote, resources } => self.history_edited(remote, &resources),
             Input::Metadata { agent, text } => {
                 self.agents.insert(agent, AgentTraits::from_metadata(&text));
+            }
+            Input::PoweredOff { target } if mutant(Mutant::ReadingProves) => {
+                let fenced = crate::Fenced {
+                    tickets: Vec::new(),
+                    target,
+                    action: crm_graph::FenceAction::Off,
+                    error: None,
+                    client: String::new(),
+                    incarnation: None,
+                    outdated: false,
+                    is_left_off: true,
+                    proof: crm_graph::Proof::Device,
+                };
+                self.fenced(now, fenced);
             }
             Input::PoweredOff { target } => {
                 let node = self.cluster.node_id(&target);
@@ -236,6 +253,11 @@ impl Controller {
             Role::Dc(dc) => dc.fences.postponed().collect(),
             Role::Joining | Role::FormerDc(_) | Role::Member(_) => Vec::new(),
         }
+    }
+
+    /// The nodes that are known to be down.
+    pub fn down(&self) -> Vec<NodeId> {
+        self.cluster.down()
     }
 
     /// The recent node outages, oldest first.
@@ -581,6 +603,19 @@ impl Controller {
                 }
             }
             Message::Watchdogs(all) => self.watchdogs_announced(now, sender, all),
+            Message::Precedence { view, yielding } => {
+                if view == self.cluster.view.id {
+                    let number = self.cluster.precedence.proposed(local, yielding);
+                    self.broadcast(Message::PrecedenceSeen { view, number });
+                    self.effects
+                        .push_back(Effect::YieldsVote(self.cluster.precedence.yields_vote(local)));
+                }
+            }
+            Message::PrecedenceSeen { view, number } => {
+                if view == self.cluster.view.id && sender != local {
+                    self.cluster.precedence.acknowledged(local, number);
+                }
+            }
             Message::Started => self.cluster.started = true,
             Message::LeaveGranted { to } => {
                 // A grant from an earlier DC came with a write that may not have been applied.

@@ -116,7 +116,7 @@ fn zone_s(zone: &TimeZone, wall: Duration) -> i32 {
     at.map_or(0, |at| zone.to_offset(at).seconds())
 }
 
-fn since_boot() -> Duration {
+pub(crate) fn since_boot() -> Duration {
     // Linux has supported this clock for longer than other features that the daemon requires.
     clock_gettime(ClockId::CLOCK_BOOTTIME).map(Duration::from).unwrap_or_default()
 }

@@ -50,6 +50,7 @@ use crate::storage::archive::Archive;
 use crate::storage::attributes::AttributeFile;
 use crate::storage::cib::CibFiles;
 use crate::storage::incidents::Incidents;
+use crate::storage::last_standing::LastStandingFile;
 use crate::{Options, ipc};
 use ignored_settings::IgnoredSettings;
 use load::LoadMeter;
@@ -97,6 +98,7 @@ struct Daemon {
     ignored: IgnoredSettings,
     started: StartParams,
     attribute_file: AttributeFile,
+    last_standing: LastStandingFile,
     archive: Archive,
     incidents: Incidents,
     agents: Agents,

@@ -55,6 +55,10 @@ impl Ring {
         self.transport.synced(view);
     }
 
+    pub(crate) fn yield_vote(&self, yields: bool) {
+        self.device.lock().yields(yields);
+    }
+
     pub(crate) fn report_powered_off(&self, ring: u64, nodes: Vec<NodeId>) {
         self.device.lock().powered_off(ring, nodes);
     }

@@ -7,6 +7,7 @@ mod directory;
 mod history;
 pub(crate) mod incidents;
 pub(crate) mod last_run;
+pub(crate) mod last_standing;
 mod lines_backwards;
 pub(crate) mod lock;
 pub(crate) mod scheduler_inputs;

@@ -1,6 +1,5 @@
 //! Carries out the steps of the operations that this node owns.
 
-use cib_model::WATCHDOG_AGENT;
 use membership_base::Instant;
 
 use crate::operation::{Known, Operation, Step, Usage};
@@ -50,6 +49,11 @@ impl Fencer {
         let usage = Usage {
             fencing: others.filter_map(|other| self.device_used_by(other)).collect(),
             reading: devices.filter(|device| self.is_being_read(device)).cloned().collect(),
+            gates: self
+                .owned
+                .get(id)
+                .map(|operation| self.gates(operation.target()))
+                .unwrap_or_default(),
         };
 
         while let Some(operation) = self.owned.get_mut(id) {
@@ -86,7 +90,15 @@ impl Fencer {
                         self.effects.push_back(Effect::Broadcast(message));
                     }
                 }
-                Step::CheckPower { left } => self.check_power(&target, Wait::RaceDelay, left),
+                Step::CheckPower { left } => {
+                    self.check_power(now, &target, Wait::RaceDelay, left);
+                    self.check_contacts(now, &target);
+                }
+                Step::Probe { attempt, device, timeout_ms } => {
+                    if let Some(device) = self.config.devices.get(&device).cloned() {
+                        self.probe(now, &target, &device, Some((id, attempt)), timeout_ms);
+                    }
+                }
                 Step::AwaitWatchdog { device, action, timeout_ms } => {
                     if let Some(device) = self.config.devices.get(&device).cloned() {
                         let purpose = RunFor::Watchdog(id);
@@ -103,10 +115,11 @@ impl Fencer {
 
     /// Drops an operation that has no more runs.
     fn retire(&mut self, now: Instant, id: &OperationId, state: &State) {
-        if let Some(operation) = self.owned.remove(id)
-            && *state == State::Done
-        {
+        let Some(operation) = self.owned.remove(id) else { return };
+        if *state == State::Done {
             self.power_on_later(now, id, &operation);
+        } else if self.members.contains(operation.target()) {
+            self.restore_supplies(id, &operation);
         }
     }
 
@@ -129,25 +142,6 @@ impl Fencer {
         self.effects.push_back(Effect::Broadcast(Message::End(record)));
     }
 
-    /// Ends this member's agents for a fence that a watchdog has completed. A BMC that answers later must not get
-    /// a power-off for a node that is booting, or has rejoined.
-    pub(crate) fn end_late_attempts(&mut self, record: &Record) {
-        let device = record.device.as_ref().and_then(|id| self.config.devices.get(id));
-        if record.state == State::Done && device.is_some_and(|it| it.agent == WATCHDOG_AGENT) {
-            self.cancel(&record.id);
-        }
-    }
-
-    /// Drops an operation, and ends its agent if that runs on this node.
-    pub(crate) fn cancel(&mut self, own: &OperationId) {
-        self.owned.remove(own);
-        for (run, purpose) in &self.running {
-            if matches!(purpose, RunFor::Attempt { id, .. } if id == own) {
-                self.effects.push_back(Effect::EndRun { run: *run });
-            }
-        }
-    }
-
     /// Gives a new operation the current configuration. Returns whether the operation can take steps.
     fn prepare(&mut self, now: Instant, id: &OperationId) -> bool {
         let Some(operation) = self.owned.get(id) else { return false };
@@ -155,7 +149,9 @@ impl Fencer {
             return true;
         }
         let is_off = self.is_off(operation.target());
-        let delay_if_off = self.delay_if_off(operation.target());
+        let is_out_of_race = self.is_out_of_race(operation.target());
+        let rivalry = self.rivalries.get(operation.target());
+        let ignores_random_delays = rivalry.is_some_and(|rivalry| rivalry.ignores_random_delays);
         let refused = self.refused_devices(operation.target());
         let is_reading_agents = self.is_reading_agents();
 
@@ -168,7 +164,8 @@ impl Fencer {
             agents: &self.agents,
             listed: &self.listed,
             is_off,
-            delay_if_off,
+            is_out_of_race,
+            ignores_random_delays,
             refused,
         };
         operation.prepare(known, &mut self.rng);

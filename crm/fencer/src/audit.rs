@@ -17,6 +17,8 @@ use crate::targets::SharedTarget;
 /// The time to allow for a power-off that no drill has measured: the stock agents wait 5 s for the login and 20 s
 /// for the power to drop. It is also the default of `fencing-race-margin`.
 const SLOW_POWER_OFF: Duration = Duration::from_secs(25);
+/// Two nodes do not notice a split at exactly the same time.
+const MARGIN_MIN: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -135,6 +137,24 @@ fn fallback_remedy(config: &Configuration, site: &Site) -> &'static str {
     } else {
         "run 'systole stonith watchdog enable', or add a second fencing level with a switched PDU"
     }
+}
+
+/// A drill is one sample of a healthy host, so allow half as much again.
+fn margin_for(power_off: Duration) -> Duration {
+    power_off + power_off / 2
+}
+
+/// The `fencing-race-margin` for the slowest power-off that a drill has measured, in whole seconds.
+pub fn measured_margin(
+    config: &Configuration,
+    agents: &BTreeMap<String, FenceAgent>,
+    site: &Site,
+) -> Option<Duration> {
+    let power_off = |(node, drilled): (&String, &Duration)| {
+        Some(drilled.saturating_sub(config.schedule(node, agents, Duration::ZERO)?.first.0))
+    };
+    let slowest = site.drilled.iter().filter_map(power_off).max()?;
+    Some(Duration::from_secs_f64(margin_for(slowest).as_secs_f64().ceil()).max(MARGIN_MIN))
 }
 
 struct Audit<'a> {
@@ -394,10 +414,9 @@ impl<'a> Audit<'a> {
             return (SLOW_POWER_OFF, evidence);
         };
 
-        // A drill is one sample of a healthy host, so allow half as much again.
         let measured = drilled.saturating_sub(delay);
         let evidence = format!("the drill of {node} needed {:.1} s", measured.as_secs_f64());
-        (measured + measured / 2, evidence)
+        (margin_for(measured), evidence)
     }
 
     /// Reports single points of failure that leave nodes unfenceable.

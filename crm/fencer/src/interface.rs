@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crm_graph::FenceAction;
-use membership_base::Incarnation;
+use membership_base::{Feature, Incarnation};
 use serde::{Deserialize, Serialize};
 
 use crate::device::Configuration;
@@ -98,6 +98,8 @@ pub enum Message {
     SystemUuid(String),
     /// A device has powered a node back on after fencing, so no takeover is needed.
     PoweredOn { target: String, device: String },
+    /// The target has rejoined: the member that runs an agent for this operation ends it.
+    Recall { id: OperationId },
 }
 
 impl Message {
@@ -105,6 +107,7 @@ impl Message {
     pub fn since(&self) -> u8 {
         match self {
             Message::SystemUuid(_) | Message::PoweredOn { .. } => 12,
+            Message::Recall { .. } => Feature::RECALL.since,
             _ => 10,
         }
     }
@@ -137,6 +140,8 @@ pub enum Input {
     /// A member has connected to a remote node (in total order). Operations already in flight do not cover
     /// anything that runs there from now on.
     Returned { target: String },
+    /// A member has sent its join message. Without `has_rebooted`, it has the resources of an earlier daemon.
+    Joined { node: String, incarnation: Incarnation, has_rebooted: bool },
     /// A message in the total order, with its sender's name.
     Delivered(String, Message),
     /// Fence this node. The result comes as [`Effect::Ended`] with the same `ticket`.
@@ -243,6 +248,6 @@ pub enum Effect {
     Log(String),
     /// The fence readiness of these members has changed.
     Readiness(Vec<Readiness>),
-    /// End the agent of this run, whose result no fence depends on; [`Input::Finished`] is still expected.
+    /// End the agent of this run; [`Input::Finished`] is still expected.
     EndRun { run: RunId },
 }

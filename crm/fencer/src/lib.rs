@@ -11,8 +11,8 @@
 //!   rejoined from another view in between;
 //! - operations on one target are serialized, so that the *on* of one cannot race with the *off* of the next;
 //! - operations use a device in request order, up to the device's concurrency limit;
-//! - an operation that has run an agent is never cancelled; it can be withdrawn only before that, and only if
-//!   it has no other requester;
+//! - an operation with a single requester can be withdrawn until an agent has run. After that, it is recalled only
+//!   because its missing target has rejoined, and stays pending while a command may still take effect;
 //! - every request ends in exactly one [`Record`] that is not pending;
 //! - device verification is read-only and runs only while no node is being fenced;
 //! - a device that verification has contradicted is not used for that node.
@@ -36,6 +36,7 @@ mod power;
 mod power_on;
 mod race;
 mod readiness;
+mod recall;
 mod record;
 mod steps;
 mod targets;
@@ -50,7 +51,7 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant, Rng};
 
 pub use agent::{AGENT_DIRS, BUILT_IN, is_agent_name, is_bmc_agent, lacks_sbd_disks};
-pub use audit::{Finding, Host, Severity, Site, audit, power_loss};
+pub use audit::{Finding, Host, Severity, Site, audit, measured_margin, power_loss};
 pub use bmc_addresses::BmcAddresses;
 pub use cib_model::FenceLevel as Level;
 use coverage::Query;
@@ -59,7 +60,7 @@ use device::Agents;
 pub use device::{Configuration, Device, HostCheck, complaint, listens_for_dumps};
 pub use fault::{Contradiction, Fault};
 pub use interface::{AgentFailure, Effect, Input, Message, RunId};
-use operation::Operation;
+use operation::{Operation, Target};
 pub use race::Race;
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};
 use record::MANUAL;
@@ -109,8 +110,8 @@ pub struct Fencer {
     listed: BTreeMap<String, Vec<String>>,
     /// Devices that report a missing node as off, as (node, device).
     off: BTreeSet<(String, String)>,
-    /// For each missing rival, the delay that no BMC's reading shortens; see [`race`].
-    least_delays: BTreeMap<String, Duration>,
+    /// By rival.
+    rivalries: BTreeMap<String, race::Rivalry>,
     /// Nodes that have to be unfenced again; see [`lockout`].
     locked_out: BTreeSet<String>,
     /// Reboots whose power-on is outstanding; see [`power_on`].
@@ -140,7 +141,14 @@ enum RunFor {
     /// The metadata of an agent.
     Metadata(String),
     /// A query whether a missing node is off.
-    Power { target: String, device: String },
+    Power { target: String, device: String, asked_at: Instant },
+    /// A query whether a rival's device answers, perhaps in place of an attempt.
+    Contact {
+        target: String,
+        device: String,
+        asked_at: Instant,
+        attempt: Option<(OperationId, u64)>,
+    },
     /// Verification of a device, with its configuration at the start of the run.
     Verification { key: verify::Key, device: Box<Device> },
 }
@@ -158,7 +166,7 @@ impl RunFor {
     fn read_device(&self) -> Option<&str> {
         match self {
             RunFor::Verification { device, .. } => Some(&device.id),
-            RunFor::Power { device, .. } => Some(device),
+            RunFor::Power { device, .. } | RunFor::Contact { device, .. } => Some(device),
             _ => None,
         }
     }
@@ -190,7 +198,7 @@ impl Fencer {
             tickets: Vec::new(),
             listed: BTreeMap::new(),
             off: BTreeSet::new(),
-            least_delays: BTreeMap::new(),
+            rivalries: BTreeMap::new(),
             locked_out: BTreeSet::new(),
             power_ons: BTreeMap::new(),
             uuids: BTreeMap::new(),
@@ -223,6 +231,9 @@ impl Fencer {
             Input::Returned { target } => {
                 self.stop_watching(|(node, _)| *node == target);
                 self.outdate_operations_on(&[target]);
+            }
+            Input::Joined { node, incarnation, has_rebooted } => {
+                self.joined(&node, incarnation, has_rebooted)
             }
             Input::Delivered(sender, message) => self.delivered(now, &sender, message),
             Input::Request {
@@ -268,7 +279,7 @@ impl Fencer {
             Input::Running(nodes) => self.discard_power_checks(&nodes),
             Input::CheckPower { target, timeout_ms } => {
                 let left = Duration::from_millis(timeout_ms);
-                self.check_power(&target, power::Wait::GracePeriod, left);
+                self.check_power(now, &target, power::Wait::GracePeriod, left);
             }
             Input::Finished { run, result } => self.finished(now, run, result),
             Input::VerifyEvery(every) => self.verify_every(now, every),
@@ -344,8 +355,9 @@ impl Fencer {
 
         // A member is neither off nor missing.
         self.off.retain(|(node, _)| !members.contains(node));
-        self.least_delays.retain(|node, _| !members.contains(node));
+        self.rivalries.retain(|node, _| !members.contains(node));
         self.withdraw_for_missing(|record| members.contains(&record.target));
+        self.recall(|record| members.contains(&record.target), Target::MayHaveRebooted);
 
         self.plan_checks(now);
         self.announce_uuid();
@@ -519,6 +531,7 @@ impl Fencer {
             Message::Verify { device } => self.claimed(now, sender, device),
             Message::Verified(found) => self.learn_checks(now, sender, found),
             Message::SystemUuid(text) => self.learn_uuid(sender, &text),
+            Message::Recall { id } => self.end_attempts(&id),
             Message::PoweredOn { target, device } => self.powered_on(&target, &device),
         }
     }
@@ -711,9 +724,19 @@ impl Fencer {
 
     fn finished(&mut self, now: Instant, run: RunId, result: Result<String, AgentFailure>) {
         match self.running.remove(&run) {
-            Some(RunFor::Power { target, device }) => {
-                let code = result.err().and_then(|failure| failure.code);
-                self.power_checked(now, target, device, code == Some(STATUS_OFF));
+            Some(RunFor::Power { target, device, asked_at }) => {
+                let is_off = result.as_ref().is_err_and(|failure| failure.code == Some(STATUS_OFF));
+                self.note_contact(now, (&target, &device), asked_at, result.is_ok() || is_off);
+                self.power_checked(now, target, device, is_off);
+            }
+            Some(RunFor::Contact { target, device, asked_at, attempt }) => {
+                let failure = result.err().filter(|failure| failure.code != Some(STATUS_OFF));
+                self.note_contact(now, (&target, &device), asked_at, failure.is_none());
+                if let Some((id, attempt)) = attempt
+                    && let Some(operation) = self.owned.get_mut(&id)
+                {
+                    operation.ran(attempt, failure);
+                }
             }
             Some(RunFor::Attempt { id, attempt, what }) => {
                 let error = result.err();
@@ -765,6 +788,7 @@ impl Fencer {
 
         // A second operation would power the node back on, or restart it twice.
         if record.is_fencing() && !has_failed && !outdated {
+            self.rivalries.remove(&record.target);
             self.withdraw_for_missing(|other| {
                 let covers_incarnation =
                     record.incarnation.is_none() || record.incarnation == other.incarnation;

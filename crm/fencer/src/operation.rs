@@ -10,9 +10,12 @@
 //!             └──────────┘  │                      └─ retry ─┘ │
 //!          no level is left └──────── the task has ended ──────┘
 //! ```
+//!
+//! If the target rejoins, `Running` leads to `Recalled` instead.
 
 mod discovery;
 mod plan;
+mod recall;
 mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -22,10 +25,11 @@ use crm_graph::FenceAction;
 use membership_base::Instant;
 
 use crate::device::{Agents, Configuration, Delay};
-use crate::record::WITHDRAWN;
+use crate::race::Gate;
 use crate::steps::{Steps, Task};
 use crate::{AgentFailure, Awaited, Cause, State};
 use discovery::CapabilityQuery;
+pub(crate) use recall::Target;
 use watchdog::Fallback;
 
 /// Minimum grace period beyond an agent's timeout before an unresponsive executor is abandoned.
@@ -62,8 +66,9 @@ pub(crate) struct Known<'a> {
     pub(crate) listed: &'a BTreeMap<String, Vec<String>>,
     /// Whether the target's devices report it as off.
     pub(crate) is_off: bool,
-    /// The part of the requested delay that applies even then.
-    pub(crate) delay_if_off: Duration,
+    /// See [`crate::Fencer::is_out_of_race`].
+    pub(crate) is_out_of_race: bool,
+    pub(crate) ignores_random_delays: bool,
     /// The devices that must not be used for the target, with the reasons.
     pub(crate) refused: BTreeMap<String, String>,
 }
@@ -74,6 +79,8 @@ pub(crate) struct Usage {
     pub(crate) fencing: Vec<String>,
     /// The devices whose state is being read.
     pub(crate) reading: Vec<String>,
+    /// The devices that the target gets time to use first.
+    pub(crate) gates: BTreeMap<String, Gate>,
 }
 
 /// The owner's next step.
@@ -89,6 +96,12 @@ pub(crate) enum Step {
         executor: String,
         device: String,
         action: FenceAction,
+        timeout_ms: u64,
+    },
+    /// See [`RunKind::Probe`].
+    Probe {
+        attempt: u64,
+        device: String,
         timeout_ms: u64,
     },
     /// Read the power state of the target, if that takes less than the rest of the delay.
@@ -115,6 +128,17 @@ struct AgentRun {
     attempt: u64,
     executor: String,
     deadline: Instant,
+    kind: RunKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RunKind {
+    Command,
+    /// It only waits for a silent device. It has the timeout and the retries of the command, so that this node reaches
+    /// the next level no sooner than its rival.
+    Probe,
+    /// A command whose agent was told to end.
+    Recalled,
 }
 
 /// One member's attempts at the current task.
@@ -153,6 +177,10 @@ enum Phase {
     /// The next attempt starts as soon as the device is free.
     Ready,
     Running(AgentRun),
+    /// Its agent was ended, and a command may take effect until then. `None` before the next step.
+    Recalled {
+        until: Option<Instant>,
+    },
     Ended(State),
 }
 
@@ -164,8 +192,7 @@ pub(crate) struct Operation {
     agents: Agents,
     /// Whether the target's devices have reported it as off.
     is_off: bool,
-    /// See [`Known::delay_if_off`].
-    delay_if_off: Duration,
+    is_out_of_race: bool,
     /// See [`Known::refused`].
     refused: BTreeMap<String, String>,
     phase: Phase,
@@ -179,7 +206,10 @@ pub(crate) struct Operation {
     /// For the current task: the members that may still try it.
     executors: VecDeque<String>,
     fallback: Fallback,
+    /// Numbers the runs.
     attempts: u64,
+    /// The runs that were no probes.
+    commands: u64,
     /// Attempts of the member that last tried the current task.
     spent: Option<AttemptCount>,
     errors: Vec<String>,
@@ -199,7 +229,7 @@ impl Operation {
             config: Configuration::default(),
             agents: Agents::new(),
             is_off: false,
-            delay_if_off: Duration::ZERO,
+            is_out_of_race: false,
             refused: BTreeMap::new(),
             phase: Phase::New { metadata_until: None },
             questions: Vec::new(),
@@ -210,6 +240,7 @@ impl Operation {
             executors: VecDeque::new(),
             fallback: Fallback::None,
             attempts: 0,
+            commands: 0,
             spent: None,
             errors: Vec::new(),
             cause: None,
@@ -292,6 +323,7 @@ impl Operation {
                 Some(race.map_or(*until, |race| race.check_at.min(*until)))
             }
             Phase::Running(run) => Some(run.deadline),
+            Phase::Recalled { until } => *until,
             // The release of its device advances a ready operation.
             Phase::NextTask | Phase::Ready | Phase::Ended(_) => None,
         }
@@ -308,6 +340,10 @@ impl Operation {
                 (Awaited::Delay { device: device? }, Some(*until))
             }
             Phase::Ready => (Awaited::Turn { device: device? }, None),
+            Phase::Recalled { until } => (Awaited::SentCommand, *until),
+            Phase::Running(run) if run.kind == RunKind::Probe => {
+                (Awaited::Contact { device: device? }, Some(run.deadline))
+            }
             // The member that waits for a watchdog knows its time.
             Phase::Running(_) if self.is_watchdog(device.as_ref()?) => return None,
             Phase::Running(run) => (
@@ -330,29 +366,17 @@ impl Operation {
         self.order.if_missing
     }
 
-    /// Shortens the requested delay to `delay_if_off`: a node that is off fences nobody.
-    pub(crate) fn target_is_off(&mut self, now: Instant, delay_if_off: Duration) {
+    /// Skips the requested delay if the target is known to fence nobody.
+    pub(crate) fn target_is_off(&mut self, now: Instant, is_out_of_race: bool) {
         self.is_off = true;
-        self.delay_if_off = delay_if_off;
+        self.is_out_of_race |= is_out_of_race;
 
-        if let Phase::Delayed { until, race } = &mut self.phase
+        if is_out_of_race
+            && let Phase::Delayed { until, race } = &mut self.phase
             && let Some(delay) = race.take()
         {
-            let skipped = delay.length.saturating_sub(delay_if_off);
-            *until = now + until.since(now).saturating_sub(skipped);
+            *until = now + until.since(now).saturating_sub(delay.length);
         }
-    }
-
-    /// Cancels the operation, unless an agent has already run for it.
-    pub(crate) fn withdraw(&mut self) {
-        if self.attempts == 0 && !self.has_ended() {
-            self.phase = Phase::Ended(State::Failed(WITHDRAWN.to_owned()));
-        }
-    }
-
-    /// Whether the operation was cancelled before any agent ran.
-    pub(crate) fn is_withdrawn(&self) -> bool {
-        self.attempts == 0 && self.has_ended()
     }
 
     /// Handles the result of an attempt.
@@ -363,8 +387,11 @@ impl Operation {
         self.last = Some((task.device.clone(), run.executor.clone()));
         self.phase = Phase::Ready;
 
-        if let Some(failure) = failure {
-            return self.attempt_failed(&task, &run, failure);
+        match (run.kind, failure) {
+            (RunKind::Recalled, Some(_)) => return self.agent_recalled(&task),
+            (_, Some(failure)) => return self.attempt_failed(&task, &run, failure),
+            (RunKind::Probe, None) => return self.choose_executors(&task),
+            (RunKind::Command | RunKind::Recalled, None) => {}
         }
 
         if self.listens_for_dumps(&task.device) {
@@ -386,8 +413,7 @@ impl Operation {
     fn attempt_failed(&mut self, task: &Task, run: &AgentRun, failure: AgentFailure) {
         if self.order.if_missing && self.members.contains(&self.order.target) {
             // The target has rejoined; another attempt would restart it needlessly.
-            self.phase = Phase::Ended(State::Failed("the node has rejoined".to_owned()));
-            return;
+            return self.end_as_rejoined();
         }
 
         // A missing agent on one member does not hide what the device told another one.
@@ -452,7 +478,7 @@ impl Operation {
 
         if level.tasks.is_empty() {
             // On this result, the target's resources are started elsewhere.
-            assert!(self.attempts > 0, "fencing was confirmed although no agent was run");
+            assert!(self.commands > 0, "fencing was confirmed although no agent was run");
             self.phase = Phase::Ended(State::Done);
             self.level_ended();
         }
@@ -576,6 +602,7 @@ impl Operation {
                 self.ran(run.attempt, Some(failure));
             }
             Phase::Delayed { .. } | Phase::Running(_) => return Some(Step::Wait),
+            Phase::Recalled { until } => return self.recalled_step(now, until),
             Phase::Ended(state) => return Some(self.end(state)),
         }
         None
@@ -591,10 +618,24 @@ impl Operation {
         if self.postpone_level(&task) {
             return None;
         }
+
+        let is_race = self.order.if_missing && task.action.cuts_off() && !self.is_out_of_race;
+        let kind = match usage.gates.get(&task.device).filter(|_| is_race) {
+            Some(Gate::Closed) => RunKind::Probe,
+            Some(&Gate::OpensAt(until)) if now < until => {
+                let race =
+                    RaceDelay { length: until.since(now), check_at: now + POWER_CHECK_INTERVAL };
+                self.phase = Phase::Delayed { until, race: Some(race) };
+                self.choose_executors(&task);
+                return None;
+            }
+            Some(Gate::OpensAt(_)) | None => RunKind::Command,
+        };
+
         if self.must_wait_for_device(now, &task, usage) {
             return Some(Step::Wait);
         }
-        self.attempt(now, task)
+        self.attempt(now, task, kind)
     }
 
     fn must_wait_for_device(&self, now: Instant, task: &Task, usage: &Usage) -> bool {
@@ -604,6 +645,17 @@ impl Operation {
         // The first attempt never waits for a reading. If it fails, the reading may have had the only session.
         let is_retry = self.spent.as_ref().is_some_and(|spent| now < spent.until);
         is_at_limit || (is_retry && usage.reading.contains(&task.device))
+    }
+
+    /// Gives the task all its attempts, and their whole timeouts.
+    fn choose_executors(&mut self, task: &Task) {
+        let Task { device: id, action, .. } = task;
+        let device = &self.config.devices[id];
+        self.executors = self.executors_for(device, action.name(), task.configured_as.name());
+        if let Some(level) = self.levels.front() {
+            self.executors.retain(|member| !level.tried.contains(&(id.clone(), member.clone())));
+        }
+        self.spent = None;
     }
 
     fn begin_task(&mut self, now: Instant, task: &Task) {
@@ -635,17 +687,13 @@ impl Operation {
                 .push(format!("{id} has an action ({action}) to be executed on target {target}"));
         }
 
-        self.executors = self.executors_for(device, action.name(), task.configured_as.name());
-        if let Some(level) = self.levels.front() {
-            self.executors.retain(|member| !level.tried.contains(&(id.clone(), member.clone())));
-        }
-        self.spent = None;
+        self.choose_executors(task);
 
         let is_race = self.order.if_missing && !requested.is_zero();
         let mut requested = *requested;
         let mut race = None;
-        if is_race && self.is_off {
-            requested = requested.min(self.delay_if_off);
+        if is_race && self.is_out_of_race {
+            requested = Duration::ZERO;
         } else if is_race {
             race = Some(RaceDelay { length: requested, check_at: now });
         }
@@ -653,7 +701,7 @@ impl Operation {
         self.phase = Phase::Delayed { until: now + wait, race };
 
         if self.executors.is_empty() {
-            let text = self.no_executor_reason(device, action.name());
+            let text = self.no_executor_reason(&self.config.devices[id], action.name());
             self.note(text);
         } else if !wait.is_zero() {
             self.pending_logs.push(format!(
@@ -670,7 +718,7 @@ impl Operation {
 
     /// Starts an attempt on the next executor. Attempts on one node share a timeout; `None` if too little
     /// time remains.
-    fn attempt(&mut self, now: Instant, task: Task) -> Option<Step> {
+    fn attempt(&mut self, now: Instant, task: Task, kind: RunKind) -> Option<Step> {
         let executor = self.executors.pop_front()?;
         // Only the first executor has waited for the delay.
         let longest = if self.spent.is_none() { task.longest() } else { task.timeout() };
@@ -705,6 +753,18 @@ impl Operation {
             "{executor} would be asked to fence itself with {id}"
         );
 
+        self.attempts += 1;
+        let attempt = self.attempts;
+        let deadline = spent.until + grace;
+        self.phase =
+            Phase::Running(AgentRun { attempt, executor: executor.clone(), deadline, kind });
+
+        let timeout_ms = u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX);
+        if kind == RunKind::Probe {
+            return Some(Step::Probe { attempt, device: id, timeout_ms });
+        }
+
+        self.commands += 1;
         self.pending_logs.push(match spent.attempts {
             1 => format!(
                 "Requesting that {executor} perform '{action}' action targeting {target} using {id} \
@@ -713,13 +773,6 @@ impl Operation {
             ),
             number => format!("Attempt {number} to execute {} ({action})", device.agent),
         });
-
-        self.attempts += 1;
-        let attempt = self.attempts;
-        let deadline = spent.until + grace;
-        self.phase = Phase::Running(AgentRun { attempt, executor: executor.clone(), deadline });
-
-        let timeout_ms = u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX);
         Some(Step::Run { attempt, executor, device: id, action, timeout_ms })
     }
 

@@ -33,7 +33,7 @@ pub(crate) enum Wait {
 impl Fencer {
     /// Queries the devices that would fence the node, if they can answer within `left`. The queries of a device
     /// stay within its `pcmk_action_limit`, but a fence does not wait for them.
-    pub(crate) fn check_power(&mut self, target: &str, wait: Wait, left: Duration) {
+    pub(crate) fn check_power(&mut self, now: Instant, target: &str, wait: Wait, left: Duration) {
         self.off.retain(|(node, _)| node != target);
 
         let refused = self.refused_devices(target);
@@ -48,8 +48,12 @@ impl Fencer {
         }
 
         for device in devices {
-            let purpose = RunFor::Power { target: target.to_owned(), device: device.id.clone() };
-            let is_repeated = self.running.values().any(|known| *known == purpose);
+            let purpose = RunFor::Power {
+                target: target.to_owned(),
+                device: device.id.clone(),
+                asked_at: now,
+            };
+            let is_repeated = self.running.values().any(|known| matches!(known, RunFor::Power { target: node, device: id, .. } if node == target && *id == device.id));
             if is_repeated || self.queries_of(&device.id).len() >= device.action_limit() {
                 continue;
             }
@@ -98,10 +102,11 @@ impl Fencer {
         );
     }
 
-    fn queries_of(&self, device: &str) -> Vec<RunId> {
+    pub(crate) fn queries_of(&self, device: &str) -> Vec<RunId> {
         let mut runs = Vec::new();
         for (run, purpose) in &self.running {
-            if matches!(purpose, RunFor::Power { device: asked, .. } if asked == device) {
+            if matches!(purpose, RunFor::Power { device: asked, .. } | RunFor::Contact { device: asked, .. } if asked == device)
+            {
                 runs.push(*run);
             }
         }
@@ -159,10 +164,10 @@ impl Fencer {
             return;
         }
 
-        let delay_if_off = self.delay_if_off(&target);
+        let is_out_of_race = self.is_out_of_race(&target);
         for operation in self.owned.values_mut() {
             if operation.target() == target {
-                operation.target_is_off(now, delay_if_off);
+                operation.target_is_off(now, is_out_of_race);
             }
         }
         self.effects.push_back(Effect::PoweredOff { target });

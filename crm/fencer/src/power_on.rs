@@ -88,6 +88,20 @@ impl Fencer {
         }
     }
 
+    /// A node with two power supplies has rejoined in the middle of its reboot, and must not be left with one.
+    pub(crate) fn restore_supplies(&mut self, fence: &OperationId, operation: &Operation) {
+        for device in operation.half_switched_devices() {
+            let timeout_ms = operation.timeout_ms();
+            let power_on = PowerOn {
+                fence: fence.clone(),
+                timeout_ms,
+                stage: Stage::Due,
+                precaution_until: None,
+            };
+            self.power_ons.insert((operation.target().to_owned(), device), power_on);
+        }
+    }
+
     /// Whether a successful operation has left its target off, so that another one would interrupt no boot.
     pub fn has_left_off(&self, record: &Record) -> bool {
         let device = record.device.as_ref().and_then(|id| self.config.devices.get(id));
@@ -193,7 +207,8 @@ impl Fencer {
 
     fn interrupt(&mut self, stage: &Stage) {
         if let Stage::Running(own) = stage {
-            self.cancel(own);
+            self.owned.remove(own);
+            self.end_attempts(own);
         }
     }
 

@@ -4,16 +4,26 @@
 //! power-off. The node with the earlier first one goes ahead. The other waits until the last one has had the
 //! margin to take effect. The wait ends if an outlet or a hypervisor reads the first node as off.
 //!
+//! The margin separates the commands, and so passes only while the devices answer: see [`contact`]. A node that may
+//! run nothing takes a [`Turn`] behind both schedules.
+//!
 //! This assumes that both have the same configuration and resource priorities, notice the split at about the same
-//! time, and that a power-off which works at all takes less than the margin.
+//! time, regain their devices at about the same time, and that a power-off which works at all takes less than the
+//! margin.
+
+mod contact;
 
 use std::cmp::{Ordering, Reverse};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cib_model::WATCHDOG_AGENT;
-use membership_base::Rng;
+use crm_graph::Turn;
 use membership_base::mutant::{Mutant, mutant};
+use membership_base::{Instant, Rng};
 
+pub(crate) use self::contact::Gate;
+use self::contact::{Contact, Lead};
 use crate::Fencer;
 use crate::agent::is_bmc_agent;
 use crate::device::{Agents, Configuration, Device};
@@ -39,6 +49,20 @@ pub struct Race {
     pub grace_left: Duration,
     /// `fencing-race-margin`.
     pub margin: Duration,
+    /// `None` if the two have not agreed on one. The rival may then draw random delays.
+    pub turn: Option<Turn>,
+}
+
+/// A race, from the first request to fence the rival until that has succeeded or the rival is back.
+pub(crate) struct Rivalry {
+    /// The end of the requested delay. A repeated request does not begin it again.
+    delay_ends: Instant,
+    /// The margin keeps the nodes apart, so `pcmk_delay_max` would only slow both down.
+    pub(crate) ignores_random_delays: bool,
+    /// Set if the rival goes first.
+    lead: Option<Lead>,
+    /// By device, for those that the margin applies to.
+    contacts: BTreeMap<String, Contact>,
 }
 
 /// The times after a fence's request at which its commands are sent, if the levels before them fail at once.
@@ -48,6 +72,8 @@ pub(crate) struct Schedule {
     pub(crate) first: (Duration, Duration),
     /// The latest time for the last level.
     pub(crate) last: Duration,
+    /// The earliest time for the last level.
+    last_if_fixed: Duration,
     only_reserves: bool,
 }
 
@@ -55,6 +81,20 @@ impl Schedule {
     /// Random delays are compared by their means.
     fn rank(&self) -> Duration {
         self.first.0 + self.first.1
+    }
+
+    fn without_random_delays(self) -> Schedule {
+        Schedule { first: (self.first.0, self.first.0), last: self.last_if_fixed, ..self }
+    }
+
+    /// What has to be added to this schedule, so that it begins a margin after the last command of `ahead`.
+    fn delay_behind(&self, ahead: &Schedule, margin: Duration) -> Duration {
+        (ahead.last + ahead.margin(margin)).saturating_sub(self.first.0)
+    }
+
+    /// The time that its commands need to take effect.
+    fn margin(&self, configured: Duration) -> Duration {
+        if self.only_reserves { configured.min(RESERVATION_MARGIN) } else { configured }
     }
 
     /// The time between the last command of the schedule that goes first, and the first command of the other.
@@ -91,9 +131,14 @@ impl Configuration {
                 continue;
             }
             let first = (earliest, latest);
-            let known =
-                schedule.get_or_insert(Schedule { first, last: latest, only_reserves: true });
+            let known = schedule.get_or_insert(Schedule {
+                first,
+                last: latest,
+                last_if_fixed: earliest,
+                only_reserves: true,
+            });
             known.last = latest;
+            known.last_if_fixed = earliest;
             known.only_reserves &= level.iter().all(|d| RESERVATIONS.contains(&d.agent.as_str()));
         }
         schedule
@@ -129,48 +174,80 @@ fn wait_in_agent(device: &Device) -> Duration {
 
 impl Fencer {
     /// Returns the delay to request for fencing `rival`. It includes [`Race::own_delay`].
-    pub fn enter_race(&mut self, rival: &str, race: Race) -> Duration {
-        let delay = self.race_delay(rival, race);
-        let least = if mutant(Mutant::ReadingEndsRace) { Duration::ZERO } else { delay };
-        self.least_delays.insert(rival.to_owned(), least);
+    pub fn enter_race(&mut self, now: Instant, rival: &str, race: Race) -> Duration {
+        if let Some(rivalry) = self.rivalries.get(rival) {
+            return rivalry.delay_ends.since(now);
+        }
+
+        let ignores_random_delays = race.turn.is_some() && !race.margin.is_zero();
+        let (delay, lead) = self.place_in_race(rival, race, ignores_random_delays);
+        let rivalry = Rivalry {
+            delay_ends: now + delay,
+            ignores_random_delays,
+            lead,
+            contacts: BTreeMap::new(),
+        };
+        self.rivalries.insert(rival.to_owned(), rivalry);
         delay
     }
 
-    fn race_delay(&self, rival: &str, race: Race) -> Duration {
+    fn place_in_race(
+        &self,
+        rival: &str,
+        race: Race,
+        ignores_random_delays: bool,
+    ) -> (Duration, Option<Lead>) {
         let own = self.config.schedule(rival, &self.agents, race.own_delay);
         let theirs = self.config.schedule(&self.local, &self.agents, race.rival_delay);
-        let (Some(own), Some(theirs)) = (own, theirs) else { return race.own_delay };
+        let (Some(mut own), Some(mut theirs)) = (own, theirs) else {
+            return (race.own_delay, None);
+        };
 
-        let rival_goes_first = match theirs.rank().cmp(&own.rank()) {
+        let is_usually_second = match theirs.rank().cmp(&own.rank()) {
             Ordering::Less => true,
             Ordering::Equal => race.rival_wins_ties,
             Ordering::Greater => false,
         };
-        if !rival_goes_first {
-            return race.own_delay;
+        let waits = match race.turn {
+            Some(Turn::First) => false,
+            Some(Turn::Last) => true,
+            Some(Turn::Usual) | None => is_usually_second,
+        };
+        if !waits {
+            return (race.own_delay, None);
         }
 
         let configured = race.grace_left + race.own_delay;
-        let mut margin = race.margin;
-        if margin.is_zero() || mutant(Mutant::NoRaceMargin) {
-            return configured;
+        if race.margin.is_zero() || mutant(Mutant::NoRaceMargin) {
+            return (configured, None);
         }
-        if theirs.only_reserves {
-            margin = margin.min(RESERVATION_MARGIN);
+        if ignores_random_delays {
+            own = own.without_random_delays();
+            theirs = theirs.without_random_delays();
         }
-        configured + (theirs.last + margin).saturating_sub(own.first.0)
+
+        let mut lead = Lead::new(race.margin, theirs.last, race.grace_left);
+        if !is_usually_second {
+            // The rival may not have learned that this node yields, and would then wait as usual.
+            theirs.last += theirs.delay_behind(&own, race.margin);
+            lead = lead.doubled();
+        }
+
+        // A disk decides between two nodes that reach it at the same moment.
+        let needs_contact = !theirs.only_reserves && !mutant(Mutant::MarginWithoutContact);
+        (configured + own.delay_behind(&theirs, race.margin), needs_contact.then_some(lead))
     }
 
-    /// The part of the requested delay that remains while `target` is read as off. A BMC reports a software
-    /// state, which can be wrong after its restart, so a rival gets its whole time. An outlet or a hypervisor knows.
-    pub(crate) fn delay_if_off(&self, target: &str) -> Duration {
+    /// Whether the readings show that `target` fences nobody. A BMC reports a software state, which can be wrong
+    /// after its restart, so a rival gets its whole time. An outlet or a hypervisor knows.
+    pub(crate) fn is_out_of_race(&self, target: &str) -> bool {
         let is_bmc =
             |id: &String| self.config.devices.get(id).is_some_and(|d| is_bmc_agent(&d.agent));
         let is_read_by_bmc = self.off.iter().any(|(node, device)| node == target && is_bmc(device));
+        let is_doubted = is_read_by_bmc
+            && self.rivalries.contains_key(target)
+            && !mutant(Mutant::ReadingEndsRace);
 
-        match self.least_delays.get(target) {
-            Some(least) if is_read_by_bmc => *least,
-            _ => Duration::ZERO,
-        }
+        self.is_off(target) && !is_doubted
     }
 }

@@ -29,6 +29,12 @@ pub enum Awaited {
         executor: String,
     },
     Watchdog,
+    /// The margin of a race begins once the device answers.
+    Contact {
+        device: String,
+    },
+    /// The target has rejoined, but its device may have accepted the command.
+    SentCommand,
     /// The DC pauses before it requests the fence again.
     Repetition,
 }
@@ -46,6 +52,12 @@ impl fmt::Display for Awaited {
             Awaited::Delay { device } => write!(f, "the delay before {device} is used"),
             Awaited::Turn { device } => write!(f, "{device}, which is busy"),
             Awaited::Agent { device, executor } => write!(f, "the agent of {device} on {executor}"),
+            Awaited::Contact { device } => {
+                write!(f, "an answer from {device}, and then for its turn after the other node")
+            }
+            Awaited::SentCommand => {
+                write!(f, "a command that may have been sent before the node rejoined")
+            }
             Awaited::Watchdog => write!(f, "the node's watchdog"),
             Awaited::Repetition => write!(f, "its next attempt"),
         }

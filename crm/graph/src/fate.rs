@@ -118,6 +118,8 @@ pub enum Proof {
     Recorded,
     /// It was added, and has not been a member yet. It would otherwise be fenced before its first start.
     NeverStarted,
+    /// The previous daemon of the last node had one of the other proofs.
+    Remembered,
 }
 
 impl Proof {
@@ -130,6 +132,7 @@ impl Proof {
             Proof::Operator => "confirmed by an operator",
             Proof::GuestStopped => "because its guest resource was stopped",
             Proof::Recorded => "according to the CIB",
+            Proof::Remembered => "according to the previous daemon",
             Proof::NeverStarted => "because it has never been started",
         }
     }
@@ -144,6 +147,7 @@ impl Proof {
             Proof::Operator => "an operator confirmed that".to_owned(),
             Proof::GuestStopped => "its guest resource was stopped".to_owned(),
             Proof::Recorded => "the CIB records its shutdown, or an earlier fence".to_owned(),
+            Proof::Remembered => "that was known before this daemon restarted".to_owned(),
             Proof::NeverStarted => "it has never been started".to_owned(),
         }
     }

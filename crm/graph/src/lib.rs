@@ -7,6 +7,7 @@
 
 mod dependencies;
 mod fate;
+mod precedence;
 mod reach;
 mod xml;
 
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub use dependencies::{Dependencies, Order, Relations, Task};
 pub use fate::{FenceAction, Ground, PlannedFence, Proof};
+pub use precedence::{Turn, Yielding};
 
 /// A string shared between the actions of a plan.
 pub type Str = Arc<str>;
@@ -61,6 +63,8 @@ pub struct Transition {
     pub is_frozen: bool,
     /// The safety orderings that the scheduler has dropped, and the limits that it has exhausted.
     pub shortfalls: Vec<String>,
+    /// The one of two nodes that should lose a split.
+    pub yielding: Option<(Str, Yielding)>,
 }
 
 /// An action that is not part of the plan.

@@ -51,7 +51,16 @@ fn proof_of(cluster: &ClusterState, node: &NodeView) -> Option<Down> {
     }
 
     let mut fences = cluster.fences.iter().filter(|fence| fence.target == name);
-    let fence = fences.rfind(|fence| fence.action.cuts_off() && fence.state == State::Done)?;
+    let Some(fence) = fences.rfind(|fence| fence.action.cuts_off() && fence.state == State::Done)
+    else {
+        // The history of fences was cleared, or has ended with the previous daemon.
+        let is_recorded = outage.is_some_and(|away| away.fenced_ms.is_some());
+        return is_recorded.then(|| Down {
+            node: name.to_owned(),
+            proof: Proof::Recorded,
+            device: None,
+        });
+    };
     let is_current = match (node.sort, outage) {
         (NodeSort::Cluster, Some(away)) => {
             fence.at_s.saturating_mul(1000) >= away.since_ms.saturating_sub(SAME_OUTAGE_MS)

@@ -14,7 +14,7 @@ use crm_history::Fact;
 use crm_procedures::job::Job;
 use membership_base::{Guarantee, NodeId};
 
-use crate::{AlertCall, AlertCallId, Effect, Input, Query, ReadinessJob, SecretJob};
+use crate::{AlertCall, AlertCallId, Effect, Input, LastStanding, Query, ReadinessJob, SecretJob};
 
 /// The number of records that drivers reserve space for; see [`Driver::force_start_params`].
 pub const RESERVED_RECORDS: usize = 32;
@@ -88,6 +88,10 @@ pub trait Driver {
     }
     /// Stores the node's transient attributes until a graceful shutdown or a reboot.
     fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>);
+    /// Stores the record until the host reboots. Without it, the next daemon waits for the other nodes.
+    fn save_last_standing(&mut self, _record: Option<LastStanding>) {}
+    /// Executes [`Effect::YieldVote`]. Without it, the witness uses its tie-breaker.
+    fn yield_vote(&mut self, _yields: bool) {}
     /// Runs a resource agent, then sends [`Input::AgentFinished`].
     fn run_agent(&mut self, run: crm_executor::RunId, operation: Operation);
     /// Kills a resource agent with its whole process group.
@@ -192,6 +196,8 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
             }
         }
         Effect::KeepAttributes(attributes) => driver.save_attributes(attributes),
+        Effect::KeepLastStanding(record) => driver.save_last_standing(record),
+        Effect::YieldVote(yields) => driver.yield_vote(yields),
         Effect::KillAgent { run } => driver.kill_agent(run),
         Effect::RunRemotely { node, run, operation } => driver.run_remotely(&node, run, operation),
         Effect::KillRemotely { node, run } => driver.kill_remotely(&node, run),

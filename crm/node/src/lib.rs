@@ -47,7 +47,7 @@ pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
 pub use driver::{Driver, Exit, RESERVED_RECORDS, execute, unrecorded_start};
-pub use node::{DiskTimeouts, Node, SelfFencing};
+pub use node::{DiskTimeouts, LastStanding, Node, Restart, SelfFencing};
 pub use query::{Answer, Query};
 pub use secret_job::{SecretFiles, SecretJob, fill_in_secrets};
 pub use watchdog::lease::{Feeder, WatchdogOrder};
@@ -358,6 +358,10 @@ pub enum Effect {
     /// Store the node's transient attributes for recovery after a daemon crash; see
     /// [`Node::with_attributes`].
     KeepAttributes(Vec<crm_attributes::Update>),
+    /// Store or remove the record for [`Node::with_last_standing`], before the next effect.
+    KeepLastStanding(Option<LastStanding>),
+    /// Whether the witness should prefer the other node in a split.
+    YieldVote(bool),
     /// Kill the whole process group of a resource agent.
     KillAgent {
         run: crm_executor::RunId,
@@ -465,7 +469,7 @@ pub enum Effect {
     RestartHost,
     /// Exit the daemon.
     End(Exit),
-    /// Kill the whole process group of a fence agent that only reads a state.
+    /// Kill the whole process group of a fence agent.
     KillFenceAgent {
         run: crm_fencer::RunId,
     },

@@ -11,6 +11,7 @@ mod fence_waits;
 mod health;
 mod images;
 mod incidents;
+mod last_standing;
 mod log;
 mod lost_state;
 mod monitor_retries;
@@ -60,6 +61,7 @@ use crate::watchdog::Watchdogs;
 use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
 
 pub(crate) use self::barrier::BarrierMessage;
+pub use self::last_standing::{LastStanding, Restart};
 pub(crate) use self::log::LogMessage;
 pub(crate) use self::ping::PingMessage;
 pub use self::self_fence::{DiskTimeouts, SelfFencing};
@@ -104,6 +106,7 @@ pub struct Node {
     names: Names,
     voters: Voters,
     vote_wait: Option<vote_wait::VoteWait>,
+    last_standing: last_standing::Memory,
     /// Nodes that were removed from the configuration or converted to vote-only, but may still run resources.
     removed: BTreeSet<NodeId>,
     store: Store,
@@ -201,6 +204,7 @@ impl Node {
             removed: voters.in_doubt(setup.local),
             voters,
             vote_wait: None,
+            last_standing: last_standing::Memory::None,
             store,
             attributes: Attributes::new(&name).with_own(FEATURE_SET_OF, cib_model::FEATURE_SET),
             alerts: Alerts::new(&setup.version),
@@ -643,6 +647,7 @@ impl Node {
             self.barrier.view_changed();
             self.pings_view_changed();
         }
+        self.forget_last_standing_unless_alone();
         self.sync_unreported = false;
         self.witness_view(now, &lost);
         self.with_secrets(now, Secrets::view_changed);
@@ -654,6 +659,7 @@ impl Node {
         self.readiness_input(now, crm_readiness::Input::View(view.clone()));
         self.store.handle(now, cib_store::Input::View(view.clone()));
         self.controller.handle(now, crm_controller::Input::View(view));
+        self.resume_if_alone(now);
         let ours = &self.view.transitional_members;
         let newcomers = self.names_of(self.view.members.iter().filter(|id| !ours.contains(id)));
         let (id, apart) = (self.view.id, !newcomers.is_empty());
@@ -742,6 +748,16 @@ impl Node {
                     let action = history::result(self.wall_ms(now), report);
                     self.record(now, Fact::Result { key: report.operation.tag.clone(), action });
                 }
+                if let crm_controller::Message::Hello(hello) = &message
+                    && hello.view == self.view.id
+                {
+                    let joined = crm_fencer::Input::Joined {
+                        node: name,
+                        incarnation: hello.incarnation,
+                        has_rebooted: !hello.inherited,
+                    };
+                    self.fencer.handle(now, joined);
+                }
                 self.barrier.controller_message(&message);
                 self.controller.handle(now, crm_controller::Input::Delivered { sender, message });
             }
@@ -823,6 +839,7 @@ impl Node {
                 break;
             }
         }
+        self.note_last_standing();
         self.observe_fence_waits();
         self.publish_observations();
         self.end_inherited_waits();

@@ -4,7 +4,7 @@
 //! all members of the view can decode it. If not, all members ignore it: it was sent in an earlier view, and
 //! an older node has joined since.
 
-use membership_base::Guarantee;
+use membership_base::{Feature, Guarantee};
 use postcard::Error;
 
 use crate::Message;
@@ -22,6 +22,10 @@ impl Message {
             | Message::Readiness(_)
             | Message::Incident(_) => 12,
             Message::Survey(_) | Message::Controller(crm_controller::Message::Watchdogs(_)) => 14,
+            Message::Controller(
+                crm_controller::Message::Precedence { .. }
+                | crm_controller::Message::PrecedenceSeen { .. },
+            ) => Feature::PRECEDENCE.since,
             _ => 10,
         }
     }

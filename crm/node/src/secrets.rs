@@ -238,6 +238,11 @@ impl Secrets {
 
         let mut places = marked(cx.store.doc(), cx.time);
         places.extend(crm_procedures::demands::secrets(cx.setup.workloads, cx.store.doc()));
+        // Only a node that joins can lack it, so a failover does not wait for the disk.
+        let may_have_witness = cx.setup.expected_votes > cx.setup.votes.values().sum();
+        if may_have_witness && cx.view.transitional_members != cx.view.members {
+            places.push(Place::of_witness());
+        }
         self.recent.retain(|_, until| *until > cx.now);
         places.extend(self.recent.keys().cloned());
         places.sort();

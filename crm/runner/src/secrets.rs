@@ -30,6 +30,11 @@ impl Secrets {
         }
     }
 
+    /// The file with the value of a secret.
+    pub fn file_of(&self, place: &Place) -> std::path::PathBuf {
+        place.files(&self.directory).0
+    }
+
     /// Keeps former values masked, by recording them in the daemon's runtime directory.
     pub fn remember_in(&mut self, run_dir: &Path) {
         self.used = Some(UsedSecrets::new(run_dir));

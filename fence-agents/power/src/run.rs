@@ -91,6 +91,7 @@ fn fence<D: Device>(
         power_wait: settings.power_wait,
         status_sleep: settings.status_sleep,
         retry_on: settings.retry_on,
+        is_recallable: settings.caller != Caller::User,
     };
     if matches!(settings.action, Action::Off | Action::Reboot) {
         sleep(settings.delay);

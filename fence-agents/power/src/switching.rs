@@ -37,6 +37,10 @@ const CYCLE_TIME: Duration = Duration::from_secs(10);
 const CYCLE_OFF_MIN: Duration = Duration::from_secs(1);
 /// Delay before the agent logs what it is waiting for. If it is killed, that is the only diagnostic.
 const WARN_AFTER: Duration = Duration::from_secs(10);
+/// A login that takes longer than this has probably been repeated.
+const OUTAGE_MIN: Duration = Duration::from_secs(3);
+/// The time that a node needs to rejoin after an outage of the network.
+const REJOIN_TIME: Duration = Duration::from_secs(2);
 
 /// A host's power state as reported by a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -210,6 +214,8 @@ pub(crate) struct Fencing<D, R> {
     pub(crate) status_sleep: Duration,
     /// The number of attempts to power on in a reboot. The action `on` makes one more.
     pub(crate) retry_on: u32,
+    /// Whether a cluster runs this agent.
+    pub(crate) is_recallable: bool,
 }
 
 impl<D: Device, R: Runtime> Fencing<D, R> {
@@ -248,11 +254,22 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
     }
 
     pub(crate) fn off(&mut self) -> Outcome<D> {
-        let before = self.power()?;
+        let before = self.power_before_command()?;
         self.send_off(before)?;
         let has_seen_power = self.confirm_off()?;
 
         Ok(if before == Power::Off && !has_seen_power { Done::AlreadyOff } else { Done::Off })
+    }
+
+    /// If the device was unreachable, the network has probably just returned, and the host with it. The cluster gets a
+    /// moment to notice that, and to end this agent.
+    fn power_before_command(&mut self) -> Result<Power, Failure<D::Error>> {
+        let began = self.runtime.now();
+        let power = self.power()?;
+        if self.is_recallable && power == Power::On && self.runtime.now() - began > OUTAGE_MIN {
+            self.runtime.sleep(REJOIN_TIME);
+        }
+        Ok(power)
     }
 
     pub(crate) fn reboot(&mut self) -> Outcome<D> {
@@ -263,7 +280,7 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
     /// Reboots using the BMC's own power cycle, or by off and on if the cycle cannot be observed.
     pub(crate) fn cycle(&mut self) -> Outcome<D> {
         // BMCs refuse to cycle a host that they consider off.
-        if self.power()? != Power::On {
+        if self.power_before_command()? != Power::On {
             return self.reboot();
         }
 

@@ -47,6 +47,8 @@ mutants! {
     ContradictedDevice = "contradicted-device-used",
     /// Two nodes fence each other without a margin for a slow power-off.
     NoRaceMargin = "no-race-margin",
+    /// The margin passes although the devices cannot be reached.
+    MarginWithoutContact = "margin-orders-agents",
     /// A BMC's "off" reading ends the whole wait for a node that fences first.
     ReadingEndsRace = "reading-ends-race",
     /// A check of a BMC is killed before a fence, although its agent does not log out.

@@ -10,6 +10,9 @@ use std::time::Duration;
 
 use crate::Instant;
 
+/// The longest pause before a failed fence is repeated. The second of two racing nodes allows for it.
+pub const FENCE_PAUSE_MAX: Duration = Duration::from_secs(10);
+
 /// How long a partition that has gained quorum waits for nodes that it has not lost itself. The ports of a
 /// recovering network do not all come up at once.
 pub const SETTLE: Duration = Duration::from_secs(1);

@@ -32,7 +32,14 @@ macro_rules! features {
 }
 
 // A row is a doc comment with the fallback, followed by `NAME since VERSION;`.
-features! {}
+features! {
+    /// Neither of two nodes yields to the other, and random delays count in their race.
+    PRECEDENCE since 15;
+    /// An agent that another member runs for the owner of a fence continues after its target has rejoined.
+    RECALL since 15;
+    /// Lower expected votes do not end `wait_for_all`; `quorum unblock` does.
+    VOTES_END_WAIT since 15;
+}
 
 /// An inclusive range of supported protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

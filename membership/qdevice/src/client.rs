@@ -65,6 +65,8 @@ pub enum Input {
     Ring { ring: RingId, members: Vec<NodeId> },
     /// Whether the partition has quorum.
     Quorate(bool),
+    /// Whether the other of two nodes should get the vote in a split.
+    Yields(bool),
     /// The configured node list changed.
     Configured(Vec<NodeId>),
     /// The witness or its settings changed. All members have stopped counting the old witness's votes;
@@ -101,6 +103,10 @@ pub enum Effect {
     Vote {
         ring: RingId,
         vote: bool,
+    },
+    /// The witness confirms that this node, which is alone in the ring, was the last one with quorum.
+    WasLast {
+        ring: RingId,
     },
     /// Run the heuristics with this timeout, replacing any run in progress. A timeout counts as failure.
     Check(Duration),
@@ -179,6 +185,8 @@ pub struct Client {
     secured: bool,
     ring: Option<(RingId, Vec<NodeId>)>,
     quorate: bool,
+    /// See [`Input::Yields`]. It ends when this node gets the vote all the same.
+    yields: bool,
     /// Whether the witness has been sent this ring's members on this connection.
     is_ring_reported: bool,
     /// Nodes that are known to be down in this ring, until the witness can be told.
@@ -218,6 +226,7 @@ impl Client {
             secured: false,
             ring: None,
             quorate: false,
+            yields: false,
             is_ring_reported: false,
             down_nodes: Vec::new(),
             vote: None,
@@ -285,6 +294,7 @@ impl Client {
                     self.send_quorum();
                 }
             }
+            Input::Yields(yields) => self.yields = yields,
             Input::Configured(nodes) => self.configured(nodes),
             Input::Replaced(settings) => self.replaced(now, *settings),
             Input::Told { ring, vote } => self.told(now, ring, vote),
@@ -533,6 +543,9 @@ impl Client {
                 | Message::AskForVoteReply { ring, vote }
                 | Message::HeuristicsChangeReply { ring, vote, .. },
             ) => self.decided(ring, vote),
+            (Link::Up, Message::WasLast { ring }) => {
+                self.effects.push_back(Effect::WasLast { ring })
+            }
             (Link::Up, Message::SetOptionReply(_)) => {}
             (_, other) => {
                 self.end(now, &format!("the witness sent an unexpected message: {other:?}"))
@@ -639,17 +652,52 @@ impl Client {
             return;
         }
         match vote {
-            Vote::Ack => self.announce_vote(true),
+            Vote::Ack => {
+                let is_new = !matches!(self.vote, Some((true, _)));
+                self.announce_vote(true);
+                if is_new && self.is_alone() {
+                    self.won_alone();
+                }
+            }
             Vote::Nack => self.announce_vote(false),
             // The witness always revokes the vote before reassigning it.
             Vote::AskLater | Vote::WaitForReply | Vote::NoChange => {}
         }
     }
 
+    fn is_alone(&self) -> bool {
+        self.ring.as_ref().is_some_and(|(_, members)| members.len() == 1)
+    }
+
+    fn won_alone(&mut self) {
+        // The other node must not take the vote away when it has rebooted. With `lms`, it cannot.
+        if self.reported_heuristics() != self.heuristics
+            && self.settings.algorithm != Algorithm::Lms
+        {
+            self.send(Message::HeuristicsChange(Heuristics::Pass));
+        }
+        self.yields = false;
+
+        if !self.quorate {
+            self.send(Message::AskIfLast);
+        }
+    }
+
+    /// Every witness prefers the better heuristics, so a node yields by reporting its own one grade lower.
+    fn reported_heuristics(&self) -> Heuristics {
+        if !self.yields || !self.is_alone() || self.settings.nodes.len() != 2 {
+            return self.heuristics;
+        }
+        match self.heuristics {
+            Heuristics::Pass => Heuristics::Undefined,
+            Heuristics::Undefined | Heuristics::Fail => Heuristics::Fail,
+        }
+    }
+
     fn send_members(&mut self) {
         let Some((ring, members)) = &self.ring else { return };
         let nodes = members.iter().map(|id| (*id, None)).collect();
-        let list = List::Membership { ring: *ring, heuristics: self.heuristics };
+        let list = List::Membership { ring: *ring, heuristics: self.reported_heuristics() };
         self.send(Message::NodeList { list, nodes });
         self.send_quorum();
 

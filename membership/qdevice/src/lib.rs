@@ -19,6 +19,7 @@
 pub mod client;
 pub mod decision;
 pub mod external;
+mod last_nodes;
 mod options;
 pub mod server;
 mod types;

@@ -27,8 +27,9 @@ pub(crate) mod kind {
     pub(crate) const KEEP_ACTIVE: u16 = 23;
     /// Exclusive upper bound of the option types.
     pub(crate) const END: u16 = 24;
-    /// Systole's own option, with a number far from Corosync's. Other witnesses ignore it.
+    /// Systole's own options, with numbers far from Corosync's. Other witnesses ignore them.
     pub(crate) const POWERED_OFF: u16 = 0x5301;
+    pub(crate) const WAS_LAST: u16 = 0x5302;
 }
 
 /// Writes options one after the other.

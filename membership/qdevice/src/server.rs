@@ -18,9 +18,10 @@ use std::time::Duration;
 use membership_base::{Instant, NodeId};
 
 use crate::decision::{self, Voter};
+use crate::last_nodes::LastNodes;
 use crate::wire::{
-    Algorithm, Changes, ErrorCode, Frame, Heuristics, Init, List, Message, Reader, Refused, Tls,
-    Vote,
+    Algorithm, Changes, ErrorCode, Frame, Heuristics, Init, List, Message, Reader, Refused, RingId,
+    Tls, Vote,
 };
 
 /// Handshake timeout.
@@ -124,6 +125,8 @@ pub struct Node {
     pub config_version: Option<u64>,
     /// The last vote sent to the node.
     pub vote: Option<Vote>,
+    /// The ring that this vote was for.
+    voted_in: RingId,
     /// Sequence number of the last decision sent to the node.
     last_sent_seq: u32,
     /// Whether the node has acknowledged that decision.
@@ -199,6 +202,7 @@ pub struct Server {
     started: Instant,
     connections: BTreeMap<ConnectionId, Connection>,
     clusters: BTreeMap<String, Cluster>,
+    last_nodes: LastNodes,
     effects: VecDeque<Effect>,
 }
 
@@ -209,6 +213,7 @@ impl Server {
             started: now,
             connections: BTreeMap::new(),
             clusters: BTreeMap::new(),
+            last_nodes: LastNodes::default(),
             effects: VecDeque::new(),
         }
     }
@@ -414,7 +419,26 @@ impl Server {
                     self.drop_powered_off(now, id, &nodes);
                 }
             }
+            Message::AskIfLast => {
+                let cluster = connection.cluster.as_deref().unwrap_or_default();
+                let reply = if self.last_nodes.was_last(cluster, &node.voter) {
+                    Message::WasLast { ring: node.voter.ring }
+                } else {
+                    Message::SetOptionReply(Changes::default())
+                };
+                self.send(id, seq, reply);
+            }
             Message::NodeList { list, nodes } => {
+                if let (List::Quorum { quorate: true }, Some(cluster)) = (list, &connection.cluster)
+                {
+                    let has_vote = node.vote == Some(Vote::Ack) && node.voted_in == node.voter.ring;
+                    self.last_nodes.has_quorum(
+                        cluster,
+                        &node.voter,
+                        has_vote,
+                        self.settings.connections_max,
+                    );
+                }
                 let nodes = nodes.into_iter().map(|(node, _)| node).collect();
                 self.listed(now, id, seq, list, nodes)?;
             }
@@ -494,6 +518,7 @@ impl Server {
             },
             config_version: None,
             vote: None,
+            voted_in: RingId::default(),
             last_sent_seq: 0,
             confirmed: true,
             may_hold_vote: false,
@@ -638,11 +663,15 @@ impl Server {
             return false;
         };
         let breaker = first.init.tie_breaker;
+
+        // While the last node was rebooting, the vote may have gone to a node that only waits for it.
+        let last = self.last_nodes.of(name).filter(|node| cluster.nodes.contains_key(node));
+        let active = last.map_or_else(|| cluster.active.clone(), |node| [node].into());
         let chosen = if first.init.algorithm == Algorithm::Lms {
-            decision::lms(&voters, &cluster.active, breaker)
+            decision::lms(&voters, &active, breaker)
         } else {
             let keep_active = nodes.iter().all(|node| node.keep_active);
-            decision::ffsplit(&voters, &cluster.active, keep_active, breaker)
+            decision::ffsplit(&voters, &active, keep_active, breaker)
         };
         cluster.chosen = chosen.unwrap_or_default();
         cluster.phase = Phase::TakingBack;
@@ -704,6 +733,7 @@ impl Server {
                 node.last_sent_seq = node.last_sent_seq.wrapping_add(1);
                 node.confirmed = false;
                 node.vote = Some(vote);
+                node.voted_in = node.voter.ring;
                 node.may_hold_vote |= vote == Vote::Ack;
                 let message = Message::VoteInfo { ring: node.voter.ring, vote };
                 let frame = Frame { seq: Some(node.last_sent_seq), message };

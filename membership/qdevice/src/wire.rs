@@ -97,6 +97,10 @@ pub enum Message {
     /// These nodes have announced their leave, or fence devices have reported, since this ring was installed,
     /// that they are off. It is sent as a [`Message::SetOption`], which any witness answers.
     PoweredOff { ring: RingId, nodes: Vec<NodeId> },
+    /// Asks whether the last partition with quorum was this node alone. It is sent as a [`Message::SetOption`] too.
+    AskIfLast,
+    /// The answer if it was, with the node's current ring. Otherwise the answer is a [`Message::SetOptionReply`].
+    WasLast { ring: RingId },
     /// Heartbeat request.
     EchoRequest,
     /// Heartbeat reply.
@@ -247,6 +251,8 @@ fn message(kind: u16, o: &Options<'_>) -> Result<Message, ErrorCode> {
         6 if o.get(kind::POWERED_OFF).is_some() => {
             Message::PoweredOff { ring: ring()?, nodes: powered_off(o)? }
         }
+        6 if o.get(kind::WAS_LAST).is_some() => Message::AskIfLast,
+        7 if o.get(kind::WAS_LAST).is_some() => Message::WasLast { ring: ring()? },
         6 => Message::SetOption(changes(o)?),
         7 => Message::SetOptionReply(changes(o)?),
         8 => Message::EchoRequest,
@@ -404,6 +410,15 @@ impl Frame {
                     o.long(kind::POWERED_OFF, node.0);
                 }
                 6
+            }
+            Message::AskIfLast => {
+                o.byte(kind::WAS_LAST, 1);
+                6
+            }
+            Message::WasLast { ring } => {
+                write_ring(o, *ring);
+                o.byte(kind::WAS_LAST, 1);
+                7
             }
             Message::EchoRequest => 8,
             Message::EchoReply => 9,

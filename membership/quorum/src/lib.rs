@@ -7,7 +7,8 @@
 //! - `wait_for_all`: after startup a node is not quorate until it has seen all nodes at once, or joins a
 //!   member that has. The wait can be cancelled. A restarted daemon waits again, as in votequorum: it does
 //!   not know whether the others continued without it, and with `two_node` the fenced node would otherwise
-//!   fence the survivor. Where a minority can be quorate, seeing the others is not enough: a node that loses
+//!   fence the survivor. Only the last node is exempt ([`Votequorum::resume`]).
+//!   Where a minority can be quorate, seeing the others is not enough: a node that loses
 //!   them before it has caught up with their state waits again ([`Votequorum::up_to_date`]).
 //! - `auto_tie_breaker`: in an even split, the partition with the tie-breaker node keeps quorum.
 //! - `last_man_standing`: a partition that has been quorate for a while lowers the expected votes to its own,
@@ -69,6 +70,8 @@ pub enum Control {
     DeviceLate { ring: u64 },
     /// The sender is about to leave cleanly.
     Leave,
+    /// The sender is alone in this ring, and the witness has seen no other partition with quorum since the sender had it.
+    WasLast { ring: u64 },
 }
 
 impl Control {
@@ -81,6 +84,7 @@ impl Control {
             Control::Device { ring, vote: true } => (5, ring),
             Control::DeviceLate { ring } => (6, ring),
             Control::Leave => (7, 0),
+            Control::WasLast { ring } => (8, ring),
         };
         [&[kind][..], &u64::to_le_bytes(number)].concat()
     }
@@ -96,6 +100,7 @@ impl Control {
             4 | 5 => Some(Control::Device { ring: number, vote: *kind == 5 }),
             6 => Some(Control::DeviceLate { ring: number }),
             7 => Some(Control::Leave),
+            8 => Some(Control::WasLast { ring: number }),
             _ => None,
         }
     }
@@ -219,6 +224,17 @@ impl Votequorum {
             others_expect: None,
             gives_up_device: false,
         }
+    }
+
+    /// Ends the wait for the other nodes, because none can have continued without this one.
+    pub fn resume(&mut self) {
+        self.waiting = false;
+        self.known.waiting = false;
+    }
+
+    /// Whether all nodes are present if only these votes are expected.
+    pub(crate) fn has_all_of(&self, expected: u32) -> bool {
+        self.waiting && self.total_votes() >= expected
     }
 
     /// This member's state, to be attached to the next view. Any call that can affect quorum may change it.
@@ -390,9 +406,11 @@ impl Votequorum {
         match control {
             Control::ExpectedVotes(votes) if self.outdated => self.others_expect = Some(votes),
             Control::ExpectedVotes(votes) => self.expect_votes(votes),
-            Control::CancelWaitForAll => {
-                self.waiting = false;
-                self.known.waiting = false;
+            Control::CancelWaitForAll => self.resume(),
+            Control::WasLast { ring } => {
+                if ring == self.device_reports.ring && self.members == [sender] {
+                    self.resume();
+                }
             }
             Control::Shrink => {
                 if self.may_shrink() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 
-use membership_base::{Delivered, Instant, NodeId, View};
+use membership_base::{Delivered, Feature, Instant, NodeId, View};
 
 use crate::{Control, Rules, Votequorum};
 
@@ -119,12 +119,24 @@ impl<C> Views<C> {
 
     /// Applies a delivered control message.
     pub fn control(&mut self, sender: NodeId, control: Control) {
+        if let Control::ExpectedVotes(votes) = control
+            && self.quorum.has_all_of(votes)
+            && self.view.supports(Feature::VOTES_END_WAIT)
+        {
+            self.quorum.resume();
+        }
+
         let changed = self.quorum.control(sender, control);
         if self.holds {
             self.decide();
         } else if changed.is_some() {
             self.announce_again();
         }
+    }
+
+    /// Call before the first view; see [`Votequorum::resume`].
+    pub fn resume(&mut self) {
+        self.quorum.resume();
     }
 
     /// See [`Votequorum::set_outdated`].

@@ -191,7 +191,7 @@ impl Driver {
     ) -> Result<Driver, StartError> {
         let DriverShared { shared, mail, sink } = wiring;
         let Options { config, config_file, key: key_option, state_dir, lock_memory, .. } = options;
-        let Options { pulse, versions, silence_limit, .. } = options;
+        let Options { pulse, versions, silence_limit, was_last, .. } = options;
         let (places, unresolved) = address::resolve_nodes(&config, me, address::OwnLinks::Any)?;
         let mut sockets = Vec::new();
         let mut v6 = false;
@@ -211,7 +211,10 @@ impl Driver {
         let mut settings = settings(&config, me, key, saved, salt, &sockets, v6);
         settings.timing.tolerated = tolerance::tolerated(&config, silence_limit).0;
         settings.versions = versions;
-        let views = Views::new(rules(&config, me));
+        let mut views = Views::new(rules(&config, me));
+        if was_last {
+            views.resume();
+        }
         let saver = state::Writer::start(state_dir)?;
         saver.save(saved);
         let mut driver = Driver {

@@ -231,6 +231,11 @@ impl Transport {
         self.post_blocking(DriverRequest::Control(Control::Device { ring: ring.seq, vote }));
     }
 
+    /// Passes on the witness's word that this node was the last one with quorum. Blocks like [`Self::device_vote`].
+    pub fn was_last(&self, ring: wire::RingId) {
+        self.post_blocking(DriverRequest::Control(Control::WasLast { ring: ring.seq }));
+    }
+
     /// Requests the state and waits for it, for at most two seconds.
     pub fn status(&self) -> Option<Status> {
         let (sender, receiver) = channel();

@@ -32,3 +32,4 @@ pub use shared::{
     Event, LinkStatus, Options, Reload, ReloadAnswer, ReloadError, SilenceLimit, StartError, Status,
 };
 pub use socket::unread_bytes;
+pub use state::last_incarnation;

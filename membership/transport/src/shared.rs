@@ -47,6 +47,8 @@ pub struct Options {
     pub versions: Versions,
     /// A limit for [`crate::Transport::tolerate_pauses`].
     pub silence_limit: Option<SilenceLimit>,
+    /// See [`Votequorum::resume`](membership_quorum::Votequorum::resume).
+    pub was_last: bool,
 }
 
 /// Upper limit on how long the ring may keep a silent member, for components that rely on this node detecting
@@ -72,6 +74,7 @@ impl Options {
             pulse: None,
             versions: PROTOCOL,
             silence_limit: None,
+            was_last: false,
         }
     }
 }

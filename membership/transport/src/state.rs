@@ -113,6 +113,11 @@ fn overwrite(path: &Path, text: &str) -> io::Result<()> {
     file.sync_all()
 }
 
+/// The incarnation that was begun last with this state directory.
+pub fn last_incarnation(dir: &Path) -> Incarnation {
+    load(dir).incarnation
+}
+
 /// Begins a new incarnation of this node; it is on disk before it is used anywhere.
 pub(crate) fn begin_incarnation(dir: &Path) -> io::Result<Incarnation> {
     let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! TLS with the certificates created by `corosync-qnetd-certutil` and `corosync-qdevice-net-certutil` (or
-//! `pcs`).
+//! `pcs`), or by `systole witness --join`.
 //!
-//! These tools use an NSS database, which only NSS can read. The certificates are therefore exported with
+//! The former use an NSS database, which only NSS can read. The certificates are therefore exported with
 //! NSS's tools to `ca.pem`, `cert.pem` and `key.pem` next to the database, and re-exported whenever the
 //! database is newer. Without a database, existing files are used as they are.
 //!
@@ -58,14 +58,14 @@ pub(crate) struct CertLocation {
 pub(crate) const NODE: CertLocation = CertLocation {
     directory: "/etc/corosync/qdevice/net",
     name: "Cluster Cert",
-    remedy: "corosync-qdevice-net-certutil -Q",
+    remedy: "systole quorum device setup` or `corosync-qdevice-net-certutil -Q",
 };
 
 /// The witness's certificate.
 pub(crate) const SERVER: CertLocation = CertLocation {
     directory: "/etc/corosync/qnetd",
     name: "QNetd Cert",
-    remedy: "corosync-qnetd-certutil -i",
+    remedy: "systole witness --join` or `corosync-qnetd-certutil -i",
 };
 
 /// Exports the certificates if necessary, and builds a configuration from them.
@@ -135,11 +135,25 @@ fn run(command: &mut Command) -> anyhow::Result<Vec<u8>> {
 }
 
 /// The TLS configuration of a node whose witness is `host`.
-pub(crate) fn of_node(host: String) -> anyhow::Result<Arc<ClientConfig>> {
-    let mut config = load(NODE, |files| {
+///
+/// `credentials` has the node's certificate, the CA's, and the key. Certificates that another tool has installed later
+/// belong to a later witness.
+pub(crate) fn of_node(host: String, credentials: PathBuf) -> anyhow::Result<Arc<ClientConfig>> {
+    let build = |files: &Certificates| {
         let verifier = WitnessVerifier { roots: files.roots()?, host, provider: provider() };
         files.for_client_with(Arc::new(verifier))
-    })?;
+    };
+
+    let changed = |path: &Path| fs::metadata(path).and_then(|data| data.modified()).ok();
+    let mut config = if changed(&credentials) > changed(&Path::new(NODE.directory).join("key.pem"))
+    {
+        let [authority, own, key] = [(); 3].map(|()| credentials.clone());
+        build(&Certificates { authority, own, key, revoked: None })
+            .map_err(|reason| anyhow!("{reason}; run 'systole quorum device setup' again"))?
+    } else {
+        load(NODE, build)?
+    };
+
     // The witness's name is not a host name.
     config.enable_sni = false;
     Ok(Arc::new(config))

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 
 pub use membership_qdevice::server::Settings;
 pub use membership_qdevice::wire::Tls;
-pub use node::{Device, Vote};
+pub use node::{Device, Verdict, Vote};
 pub use server::run;
 
 #[derive(Clone, Debug)]

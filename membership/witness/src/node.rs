@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -32,8 +32,16 @@ const READ: usize = 4096;
 /// Send timeout, after which the witness counts as lost.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Called with the ring, and whether this node has the witness's vote in it. It may block.
-pub type Vote = Arc<dyn Fn(RingId, bool) + Send + Sync>;
+/// What the witness says about this node in a ring.
+#[derive(Clone, Copy, Debug)]
+pub enum Verdict {
+    Vote(bool),
+    /// It was the last one with quorum, and need not wait for the others.
+    WasLast,
+}
+
+/// Takes a verdict to the ring. It may block.
+pub type Vote = Arc<dyn Fn(RingId, Verdict) + Send + Sync>;
 
 /// The socket of `corosync-qdevice-tool`.
 const SOCKET: &str = "/run/corosync-qdevice/corosync-qdevice.sock";
@@ -42,15 +50,18 @@ const SOCKET: &str = "/run/corosync-qdevice/corosync-qdevice.sock";
 pub struct Device {
     me: NodeId,
     vote: Vote,
+    credentials: PathBuf,
     /// The device's identity and the channel to its thread, which exits when this is dropped.
     running: Option<(u64, mailbox::Sender)>,
     quorate: bool,
+    yields: bool,
 }
 
 impl Device {
-    /// Creates the handle, with no device configured.
-    pub fn new(me: NodeId, vote: Vote) -> Device {
-        Device { me, vote, running: None, quorate: false }
+    /// Creates the handle, with no device configured. `credentials` is the file in which the cluster keeps the
+    /// certificates that `systole quorum device setup` has fetched.
+    pub fn new(me: NodeId, vote: Vote, credentials: PathBuf) -> Device {
+        Device { me, vote, credentials, running: None, quorate: false, yields: false }
     }
 
     /// Applies a configuration that the members have adopted. A new device is connected once the next ring is
@@ -70,10 +81,11 @@ impl Device {
                 *running = identity;
                 mail.send(DeviceEvent::Replace(Box::new((settings, device))));
             }
-            None => match start(settings, device, self.vote.clone()) {
+            None => match start(settings, device, self.vote.clone(), self.credentials.clone()) {
                 Ok(mail) => {
                     self.running = Some((identity, mail));
                     self.input(Input::Quorate(self.quorate));
+                    self.input(Input::Yields(self.yields));
                 }
                 Err(error) => tracing::error!(
                     %error,
@@ -93,6 +105,12 @@ impl Device {
     pub fn quorate(&mut self, quorate: bool) {
         self.quorate = quorate;
         self.input(Input::Quorate(quorate));
+    }
+
+    /// Reports whether the other of two nodes should get the vote in a split.
+    pub fn yields(&mut self, yields: bool) {
+        self.yields = yields;
+        self.input(Input::Yields(yields));
     }
 
     /// Reports that all members have received this node's vote.
@@ -116,6 +134,7 @@ fn start(
     settings: Settings,
     device: membership_conf::Device,
     vote: Vote,
+    credentials: PathBuf,
 ) -> io::Result<mailbox::Sender> {
     let (mail, inbox) = mailbox::channel();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -125,6 +144,7 @@ fn start(
             clock: Clock::start(),
             device,
             vote,
+            credentials,
             stream: None,
             opening: None,
             checking: None,
@@ -159,6 +179,7 @@ struct Driver {
     clock: Clock,
     device: membership_conf::Device,
     vote: Vote,
+    credentials: PathBuf,
     stream: Option<Stream>,
     /// The task that connects or performs the TLS handshake.
     opening: Option<JoinHandle<anyhow::Result<Stream>>>,
@@ -271,7 +292,8 @@ impl Driver {
                 Effect::StartTls => {
                     let host = self.device.host.clone();
                     let stream = self.stream.take();
-                    self.opening = stream.map(|stream| tokio::spawn(secure(stream, host)));
+                    self.opening = stream
+                        .map(|stream| tokio::spawn(secure(stream, host, self.credentials.clone())));
                 }
                 Effect::Send(bytes) => self.send(&bytes).await,
                 Effect::Close => {
@@ -280,7 +302,13 @@ impl Driver {
                         task.abort();
                     }
                 }
-                Effect::Vote { ring, vote } => (self.vote)(ring, vote),
+                Effect::Vote { ring, vote } => (self.vote)(ring, Verdict::Vote(vote)),
+                Effect::WasLast { ring } => {
+                    tracing::info!(
+                        "the witness confirms that this node was the last one with quorum"
+                    );
+                    (self.vote)(ring, Verdict::WasLast);
+                }
                 Effect::Check(limit) => {
                     let commands = self.device.heuristics.as_ref().map(|h| h.commands.clone());
                     let checks = checks::run(commands.unwrap_or_default(), limit);
@@ -360,9 +388,9 @@ async fn open(address: SocketAddr) -> io::Result<TcpStream> {
 }
 
 /// Starts TLS. The certificates are reread each time because they may have been renewed.
-async fn secure(stream: Stream, host: String) -> anyhow::Result<Stream> {
+async fn secure(stream: Stream, host: String, credentials: PathBuf) -> anyhow::Result<Stream> {
     let Stream::Plain(stream) = stream else { bail!("TLS has already started") };
-    let config = tokio::task::spawn_blocking(|| certificates::of_node(host)).await??;
+    let config = tokio::task::spawn_blocking(|| certificates::of_node(host, credentials)).await??;
     // The verifier checks the witness's name, regardless of this address.
     let name = ServerName::IpAddress(stream.peer_addr()?.ip().into());
     let secured = TlsConnector::from(config).connect(name, stream).await?;

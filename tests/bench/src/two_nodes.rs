@@ -42,7 +42,7 @@ impl Arbiter {
     fn configure(self, lab: LabBuilder) -> LabBuilder {
         match self {
             Arbiter::TwoNode => lab,
-            Arbiter::Witness => lab.witness_with("votes: 1", "tls: off"),
+            Arbiter::Witness => with_witness(lab),
         }
     }
 }
@@ -67,8 +67,12 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
+pub(crate) fn with_witness(lab: LabBuilder) -> LabBuilder {
+    lab.witness_with("votes: 1", "tls: off")
+}
+
 /// Starts the witness, and returns once both nodes have its vote.
-fn start_witness(cluster: &Cluster, stack: Stack) -> anyhow::Result<()> {
+pub(crate) fn start_witness(cluster: &Cluster, stack: Stack) -> anyhow::Result<()> {
     let witness = match stack {
         Stack::Systole => "exec systole witness --tls=off",
         Stack::Pacemaker => "mkdir -p /run/corosync-qnetd; exec corosync-qnetd -f -s off",

@@ -39,6 +39,7 @@ mod users;
 mod watch;
 mod watchdogs;
 mod web;
+mod witness;
 mod writers;
 
 pub use certificates::Certificates;

@@ -44,6 +44,7 @@ mod orphans;
 mod own_bmc;
 mod package;
 mod pages;
+mod pairs;
 mod parameters;
 mod partial_faults;
 mod passing_conditions;

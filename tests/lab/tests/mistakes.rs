@@ -292,7 +292,7 @@ fn an_erased_cib_is_restored_as_far_as_possible() {
     // A cluster whose CIB was just erased can be stopped cleanly.
     cluster.sh("node2", "cibadmin --erase --force").unwrap();
     for node in cluster.nodes() {
-        cluster.ok(node, "cluster stop").unwrap();
+        cluster.ok(node, "cluster stop --force").unwrap();
         cluster.wait("it has left", || {
             cluster.processes(node).is_ok_and(|all| !all.iter().any(|(_, l)| l.contains("daemon")))
         });

@@ -105,6 +105,27 @@ fn install(cluster: &Cluster, node: &str) {
     assert_eq!(state, "inactive\ninactive\n");
 }
 
+/// Lets node1 log in to these hosts.
+fn allow_ssh(cluster: &Cluster, shared: &Path, hosts: &[&str]) {
+    let shared = shared.display();
+    cluster.sh("node1", &format!("ssh-keygen -q -N '' -f {shared}/id")).unwrap();
+    let serve = format!(
+        "ssh-keygen -q -N '' -f /run/key && mkdir /run/sshd && \
+         useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd && \
+         {UNPACKED}/openssh-server/usr/sbin/sshd -f /dev/null -h /run/key -o StrictModes=no \
+         -o AuthorizedKeysFile={shared}/id.pub"
+    );
+    for host in hosts {
+        cluster.sh(host, &serve).unwrap();
+    }
+
+    let trust = format!(
+        "printf 'IdentityFile {shared}/id\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\n' \
+         >/etc/ssh/ssh_config.d/lab.conf"
+    );
+    cluster.sh("node1", &trust).unwrap();
+}
+
 /// The web server starts in the sandbox of its unit. From there it reaches the daemon, and can run agents.
 fn web_server(cluster: &Cluster) {
     let run = |script: &str| cluster.sh("node1", script).unwrap();
@@ -127,7 +148,6 @@ fn web_server(cluster: &Cluster) {
 #[ignore = "needs root and packages"]
 fn a_cluster_is_installed_upgraded_and_removed() {
     let directory = tempfile::tempdir().unwrap();
-    let shared = directory.path().display();
     let lab = Lab::builder("package", 2).packages().build().expect("a lab (root, systemd, dbus)");
     let cluster = boot(lab);
 
@@ -140,31 +160,20 @@ fn a_cluster_is_installed_upgraded_and_removed() {
 
     let said = cluster.sh("node1", "systole doctor; true").unwrap();
     assert!(said.contains("ring0_addr 127.0.0.1 is a loopback address"), "{said}");
-    let serve = format!(
-        "ssh-keygen -q -N '' -f {shared}/id && ssh-keygen -q -N '' -f /run/key && mkdir /run/sshd && \
-         useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd && \
-         {UNPACKED}/openssh-server/usr/sbin/sshd -f /dev/null -h /run/key -o StrictModes=no \
-         -o AuthorizedKeysFile={shared}/id.pub"
-    );
-    cluster.sh("node2", &serve).unwrap();
-    let trust = format!(
-        "printf 'IdentityFile {shared}/id\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\n' \
-         >/etc/ssh/ssh_config.d/lab.conf"
-    );
-    cluster.sh("node1", &trust).unwrap();
+    allow_ssh(&cluster, directory.path(), &["node2"]);
     // As in the README, one command creates the cluster. It replaces the example left by Corosync's package.
     let [first, second] = ["node1", "node2"].map(|node| cluster.bmc_address(node).unwrap());
     let device = format!(
         "node1 fence_systole_ipmi ip={first} username={BMC_USER} password={BMC_PASSWORD} lanplus=1 cipher=3"
     );
     cluster.sh("node1", &format!("echo '{device}' >/run/fences")).unwrap();
-    // On a terminal, the command prompts for the other device. The first password is wrong.
+    // On a terminal, the command prompts for a witness, and for the other device. The first password is wrong.
     let wrong = format!("fence_systole_ipmi\n{second}\n{BMC_USER}\nwrong\nlanplus=1 cipher=3\n");
     let right = format!("\n{second}\n\n{BMC_PASSWORD}\n\nn\n");
     // The README has a third node.
     let from_readme = crate::readme::commands()[0].replace(" gamma=10.77.0.3", "");
     let setup = format!(
-        "printf '{wrong}{right}' | script --quiet --return --command \"{from_readme} --fence @/run/fences\" \
+        "printf '\n{wrong}{right}' | script --quiet --return --command \"{from_readme} --fence @/run/fences\" \
          /dev/null"
     );
     let said =
@@ -237,6 +246,46 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     assert_eq!(cluster.sh(&first, left).unwrap(), "");
 }
 
+#[test]
+#[ignore = "needs root and packages"]
+fn one_command_sets_up_two_nodes_and_their_witness() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = boot(Lab::builder("pair", 3).packages().build().unwrap());
+    for host in cluster.nodes() {
+        install(&cluster, host);
+    }
+    allow_ssh(&cluster, directory.path(), &["node2", "node3"]);
+    for node in ["node1", "node2"] {
+        let bmc = cluster.bmc_address(node).unwrap();
+        let device = format!(
+            "{node} fence_systole_ipmi ip={bmc} username={BMC_USER} password={BMC_PASSWORD} lanplus=1"
+        );
+        cluster.sh("node1", &format!("echo '{device}' >>/run/fences")).unwrap();
+    }
+
+    let setup = commands(include_str!("../../../manual/src/witness.md"), 0);
+    let setup = format!("{} --fence @/run/fences </dev/null 2>&1", setup.trim());
+    let said = cluster.exec("node1", &["sh", "-c", &setup], Duration::from_secs(300)).unwrap();
+    assert!(
+        said.success() && said.stdout.contains("the witness's vote, over TLS"),
+        "{}",
+        said.stdout
+    );
+
+    // The witness is enabled, and keeps its certificates.
+    cluster.power_off("node3").unwrap();
+    cluster.power_on("node3").unwrap();
+    let count = "test $(corosync-qnetd-tool -l -v | grep -c 'client certificate verified') = 2";
+    cluster.wait("both nodes are connected again", || cluster.sh("node3", count).is_ok());
+
+    cluster.make_vip("vip", VIP, "");
+    let watch = cluster.watch(VIP);
+    let owner = cluster.wait_owner(&watch, None);
+    cluster.must("node1", "property set stonith-action=off");
+    cluster.power_off(&owner).unwrap();
+    cluster.wait_owner(&watch, Some(&owner));
+}
+
 /// Lists a system's files, except for package metadata, logs and backups of the user databases.
 const FILES: &str = "find /etc /usr /var \\( -path /var/lib/dpkg -o -path /var/cache -o -path /var/log \\) \
     -prune -o ! -type d ! -name '*-' ! -name .pwd.lock -print | sort";
@@ -279,7 +328,9 @@ fn a_bare_debian_runs_a_node_and_is_as_before_once_the_package_is_purged() {
     assert_eq!(cluster.owners(&watch), ["node1"]);
 
     // The host can also be the witness of another cluster, on port 5403.
-    run(&commands(include_str!("../../../manual/src/witness.md"), 0));
+    run(
+        "echo 'OPTIONS=\"--tls off\"' >/etc/default/systole-witness; systemctl enable --now systole-witness",
+    );
     let listens = "grep -q ':151B ' /proc/net/tcp /proc/net/tcp6";
     cluster.wait("the witness listens", || cluster.sh("node1", listens).is_ok());
     run("systemctl disable --now systole-witness && rm /etc/default/systole-witness");

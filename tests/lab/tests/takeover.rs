@@ -197,7 +197,7 @@ fn systole_takes_over_from_pacemaker_and_gives_back_without_a_restart() {
     cluster.must("node1", "property set maintenance-mode=true");
     cluster.settle();
     for node in cluster.nodes() {
-        cluster.must(node, "cluster stop");
+        cluster.must(node, "cluster stop --force");
     }
     cluster.wait_ended("systole daemon");
 

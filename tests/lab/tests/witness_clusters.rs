@@ -85,7 +85,7 @@ impl Node {
                 return Some(Input::Told { ring, vote });
             }
             Effect::StartTls | Effect::Check(_) => panic!("nobody has asked for it"),
-            Effect::Notice(_) => {}
+            Effect::Notice(_) | Effect::WasLast { .. } => {}
         }
         None
     }

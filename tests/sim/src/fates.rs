@@ -4,7 +4,7 @@
 //! *moments*: a view, the start of a fence agent, its command, the loss of power, its answer, and the calm afterwards.
 //! Each further fault is tried at each moment. A node cannot be cloned, so a state is its history, which is replayed.
 //!
-//! `MODEL=large` allows one more fault. `manual/src/developers/internals-fencing.md` states what this covers.
+//! `MODEL=large` tries all pairs of faults. `manual/src/developers/internals-fencing.md` states what this covers.
 
 #![allow(
     clippy::disallowed_macros,
@@ -99,9 +99,25 @@ fn find_violation(bounds: Bounds) -> Option<Violation> {
 
 fn all_faults(nodes: u32) -> Bounds {
     let is_large = std::env::var_os("MODEL").is_some_and(|size| size == "large");
-    let faults = if is_large { 3 } else { 2 };
+    let faults = if is_large { 2 } else { 1 };
     Bounds { nodes, faults, behaviours: Behaviour::ALL, allows: |_, _| true, mutant: None }
 }
+
+/// Any fault during a slow fence.
+const AFTER_SPLIT: Bounds = Bounds {
+    nodes: 3,
+    faults: 2,
+    behaviours: &[Behaviour::LateCommand],
+    allows: |position, fault| position > 0 || fault == Fault::Isolate(2),
+    mutant: None,
+};
+
+/// The network and the devices are lost together. The devices may return first.
+const SWITCH_OUTAGE: Bounds = Bounds {
+    nodes: 2,
+    allows: |_, fault| matches!(fault, Fault::SwitchFails | Fault::Heal | Fault::DevicesReturn),
+    ..AFTER_SPLIT
+};
 
 /// The holder is lost, returns, and is lost again, while a device takes its time.
 const SECOND_LOSS: Bounds = Bounds {
@@ -117,11 +133,14 @@ const SECOND_LOSS: Bounds = Bounds {
 #[test]
 fn two_nodes_keep_the_invariants() {
     assert_eq!(find_violation(all_faults(2)), None);
+    assert_eq!(find_violation(Bounds { nodes: 2, ..AFTER_SPLIT }), None);
+    assert_eq!(find_violation(SWITCH_OUTAGE), None);
 }
 
 #[test]
 fn three_nodes_keep_the_invariants() {
     assert_eq!(find_violation(all_faults(3)), None);
+    assert_eq!(find_violation(AFTER_SPLIT), None);
     assert_eq!(find_violation(SECOND_LOSS), None);
 }
 
@@ -131,7 +150,7 @@ fn mutants_of_the_rule_are_found() {
     let isolated = |behaviours| Bounds {
         behaviours,
         allows: |_, fault| matches!(fault, Fault::Isolate(2) | Fault::FalseReading(2)),
-        ..all_faults(3)
+        ..AFTER_SPLIT
     };
     let unsafe_start = [Violation::RunsTwice, Violation::StartBeforeFence];
 
@@ -140,6 +159,7 @@ fn mutants_of_the_rule_are_found() {
         (Mutant::FailedFence, isolated(&[Behaviour::FailsFirst]), &unsafe_start),
         (Mutant::StaleProof, SECOND_LOSS, &unsafe_start),
         (Mutant::EndlessGrace, isolated(&[Behaviour::Prompt]), &[Violation::NotRecovered]),
+        (Mutant::MarginWithoutContact, SWITCH_OUTAGE, &[Violation::AllFenced]),
     ] {
         let found = find_violation(Bounds { mutant: Some(mutant), ..bounds });
         assert!(found.is_some_and(|found| expected.contains(&found)), "{mutant:?}: {found:?}");

@@ -43,15 +43,15 @@ pub use world::{
     cut_off_migration, deployment, draw, fence_that_does_nothing, forgetful_node,
     incompatible_release, one_stop_fails_everywhere, play, play_recorded, procedure_pairs,
     refused_everywhere, rolling_update, rolling_upgrade, run, run_with_readiness,
-    short_disturbances, short_outages, slow_start, two_nodes_apart, upgrade_from_previous,
-    verdicts, volumes,
+    short_disturbances, short_outages, slow_start, switch_outage, two_nodes_apart,
+    upgrade_from_previous, verdicts, volumes,
 };
 
 /// A run with predefined events.
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 14] = [
+pub const SCRIPTS: [(&str, Script); 15] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -63,6 +63,7 @@ pub const SCRIPTS: [(&str, Script); 14] = [
     ("procedures", procedure_pairs),
     ("deployment", deployment),
     ("bad-devices", bad_devices),
+    ("switch-outage", switch_outage),
     ("short-disturbances", short_disturbances),
     ("verdicts", verdicts),
     ("volumes", volumes),

@@ -72,7 +72,12 @@ fn options(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
             }
             "--mutants" => {
                 // The model checker in `fates.rs` finds these.
-                let of_model = [Mutant::ReadingProves, Mutant::StaleProof, Mutant::EndlessGrace];
+                let of_model = [
+                    Mutant::ReadingProves,
+                    Mutant::StaleProof,
+                    Mutant::EndlessGrace,
+                    Mutant::MarginWithoutContact,
+                ];
                 out.mutants = Mutant::ALL
                     .iter()
                     .copied()

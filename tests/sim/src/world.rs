@@ -59,7 +59,7 @@ use membership_totem as totem;
 use crate::check::{Checker, Mark};
 
 pub(crate) use agents::Run;
-pub use bad_devices::bad_devices;
+pub use bad_devices::{bad_devices, switch_outage};
 pub use bmc::Quirk;
 pub use deployments::deployment;
 pub use disturbances::short_disturbances;

@@ -54,6 +54,11 @@ const GROUPS: &[Group] = &[
         tests: Tests::Plain(|_| mutants()),
     },
     Group {
+        name: "model",
+        contents: "the model check of fencing, with all pairs of faults",
+        tests: Tests::Plain(|_| model()),
+    },
+    Group {
         name: "architectures",
         contents: "wire and disk formats on emulated s390x and aarch64",
         tests: Tests::Plain(|_| architectures::test()),
@@ -359,6 +364,11 @@ fn components(run: &Run, group: &Group) -> anyhow::Result<()> {
 fn documentation() -> anyhow::Result<()> {
     let mut doc = cargo(&["doc", "--no-deps", "--keep-going"]);
     run(doc.args(nextest::WORKSPACE).env("RUSTDOCFLAGS", "--deny warnings"))
+}
+
+fn model() -> anyhow::Result<()> {
+    let mut test = cargo(&["test", "--locked", "-p", "tests-sim", "-p", "tests-features"]);
+    run(test.args(["--lib", "fates"]).env("MODEL", "large"))
 }
 
 fn mutants() -> anyhow::Result<()> {

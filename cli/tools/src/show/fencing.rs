@@ -22,7 +22,7 @@ impl Fencing {
         let mut shown: Vec<(Record, u64)> = Vec::new();
         for (record, at) in events.into_iter().rev() {
             let kind =
-                |r: &Record| (r.target.clone(), r.action.clone(), status(r), r.executor.clone());
+                |r: &Record| (r.target.clone(), r.action, status(r), r.executor.clone());
             let pending = record.state == State::Pending;
             if full || pending || !shown.iter().any(|(later, _)| kind(later) == kind(&record)) {
                 shown.push((record, at));
@@ -151,7 +151,7 @@ fn event_xml(record: &Record, at: u64) -> Element {
     let ended = record.state != State::Pending;
     // Keep Pacemaker's attribute order, because scripts grep the text.
     Element::new("fence_event")
-        .attr("action", &record.action)
+        .attr("action", record.action)
         .attr("target", &record.target)
         .attr("client", &record.client)
         .attr("origin", &record.id.asked_by)

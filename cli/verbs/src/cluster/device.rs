@@ -8,15 +8,19 @@ use admin_bootstrap::conf::{self, DEVICE, DeviceOption, HEURISTICS};
 use admin_ops::edit::{no_such, pair, refusal};
 use anyhow::ensure;
 use clap::{Args, Subcommand};
+use crm_api::secret::Place;
 use membership_conf::{Config, KEYS};
 
 use super::conf::{change_cluster, change_file};
+use super::witness;
 use crate::print_json;
 use crate::session::Session;
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Add a witness: `add model net host=ADDRESS algorithm=ffsplit`
+    /// Make a host the witness, with certificates, and arm the nodes' watchdogs
+    Setup(witness::Setup),
+    /// Add a witness that is already running: `add model net host=ADDRESS algorithm=ffsplit`
     Add(Options),
     /// Change the witness options; an empty value removes one
     Update(Options),
@@ -65,7 +69,14 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
         Verb::Update(Options { words, .. }) => {
             change_cluster(session, |text, old| updated(text, old, words))
         }
-        Verb::Remove { .. } => change_cluster(session, removed),
+        Verb::Setup(verb) => witness::run(session, verb),
+        Verb::Remove { .. } => {
+            change_cluster(session, removed)?;
+            if admin_base::secrets::exists(&Place::of_witness()) {
+                witness::keep_credentials(session, None)?;
+            }
+            Ok(())
+        }
         Verb::Status => status(session),
     }
 }
@@ -95,7 +106,9 @@ fn removed(text: &str, config: &Config) -> anyhow::Result<String> {
 fn must_exist(config: &Config) -> anyhow::Result<()> {
     match config.quorum.device {
         Some(_) => Ok(()),
-        None => Err(no_such("there is no witness; add one with 'systole quorum device add'")),
+        None => {
+            Err(no_such("there is no witness; add one with 'systole quorum device setup HOST'"))
+        }
     }
 }
 
@@ -151,7 +164,9 @@ fn status(session: &mut Session) -> anyhow::Result<()> {
         return Ok(());
     }
     if ring.device.is_none() {
-        return Err(no_such("there is no witness; add one with 'systole quorum device add'"));
+        return Err(no_such(
+            "there is no witness; add one with 'systole quorum device setup HOST'",
+        ));
     }
     let status = qdevice::NODE.request("status").map_err(|error| {
         refusal(error.exit, format!("the connection state is unknown: {}", error.text))

@@ -1,12 +1,15 @@
 //! Invites new nodes: prints the token, and waits for their connections.
 
+use std::io::Write;
 use std::net::SocketAddr;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use admin_bootstrap::invitation::{Channel, Invitation, TokenUses};
 use anyhow::Context;
 use clap::Args;
 
+use crate::note;
 use crate::session::Session;
 
 /// TCP port on which new nodes fetch their files. The ring uses the same UDP port.
@@ -60,4 +63,33 @@ pub(super) fn open(
 pub(super) fn print_token(invitation: &Invitation, nodes: &[&str], minutes: u64) {
     let token = invitation.token.to_string();
     outln!("{}", serde_json::json!({ "token": token, "nodes": nodes, "minutes": minutes }));
+}
+
+/// Runs a command with the token on these hosts, sequentially because each may prompt for a password.
+pub(super) fn log_in(hosts: Vec<String>, command: &str, token: &str, json: bool) {
+    // Remote output appears locally, but must not be mistaken for this command's result.
+    let quiet = if json { " --json" } else { "" };
+    let command = format!("{command}{quiet}");
+    for host in hosts {
+        progress!(json, "Logging in to {host}.");
+        let out = if json { Stdio::null() } else { Stdio::inherit() };
+        let mut ssh = Command::new("ssh");
+        let ssh = ssh.args(["--", &host, &command]).stdin(Stdio::piped()).stdout(out).spawn();
+        let done = ssh.and_then(|mut ssh| {
+            if let Some(mut stdin) = ssh.stdin.take() {
+                writeln!(stdin, "{token}")?;
+            }
+            ssh.wait()
+        });
+        if !done.is_ok_and(|status| status.success()) {
+            let text = format!(
+                "{host} could not be set up with ssh. Run '{command}' there as root, with the token\n  \
+                 {token}"
+            );
+            match json {
+                true => note(json, &text),
+                false => errln!("{text}"),
+            }
+        }
+    }
 }

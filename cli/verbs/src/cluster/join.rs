@@ -63,7 +63,7 @@ pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
     if verb.start { check_and_start(json) } else { Ok(()) }
 }
 
-fn read_token(json: bool) -> anyhow::Result<String> {
+pub(super) fn read_token(json: bool) -> anyhow::Result<String> {
     // Do not prompt in non-interactive JSON mode.
     if !json || std::io::stdin().is_terminal() {
         errln!("Token:");

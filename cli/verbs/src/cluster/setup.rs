@@ -3,9 +3,8 @@
 //! Each step is idempotent, so repeating the command resumes an interrupted setup.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use admin_bootstrap::conf::{self, NewNode};
@@ -27,12 +26,12 @@ use membership_conf::{Config, parse_named};
 
 use super::conf::print_copy_advice;
 use super::fence_devices::{self, Device, Source};
-use super::invitation;
 use super::join::ensure_unused;
 use super::service::check_and_start;
+use super::{invitation, witness};
 use crate::apply::prompt_yes_no;
 use crate::session::Session;
-use crate::{drill, note, print_done, watchdog};
+use crate::{drill, note, pair, print_done, watchdog};
 
 /// Timeout for the daemon to start, and for the cluster to become operational once all nodes have joined.
 const START_TIME: Duration = Duration::from_secs(120);
@@ -55,7 +54,13 @@ pub(crate) struct Setup {
     /// witness (default: prompt)
     #[arg(long)]
     watchdog: bool,
-    /// Log in to the other nodes with ssh, instead of printing a command to run there
+    /// Do not arm the watchdogs, not even with a witness
+    #[arg(long, conflicts_with = "watchdog")]
+    no_watchdog: bool,
+    /// A third host, with Systole installed, that decides between two nodes (default for two nodes: prompt)
+    #[arg(long, value_name = "HOST")]
+    witness: Option<String>,
+    /// Log in to the other hosts with ssh, instead of printing a command to run there
     #[arg(long)]
     ssh: bool,
     /// Time to wait for the other nodes, in minutes
@@ -69,7 +74,7 @@ pub(crate) struct Setup {
     #[arg(long)]
     force: bool,
     /// Only write this file, and print the next steps
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["fence", "ssh", "watchdog"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["fence", "ssh", "watchdog", "witness"])]
     config: Option<PathBuf>,
 }
 
@@ -88,7 +93,19 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     check_devices(&devices, &config)?;
     // A repeated setup may find a witness that was added in the meantime.
     let existing = existing_config(verb);
-    let obstacle = quorum_obstacle(existing.as_ref().unwrap_or(&config));
+    let has_witness = existing.as_ref().is_some_and(|known| known.quorum.device.is_some());
+    let witness = match &verb.witness {
+        None if config.quorum.two_node && !has_witness && can_ask(json) => {
+            ask_for_witness(&text, &config)?
+        }
+        given => given.clone(),
+    };
+    let obstacle = match &witness {
+        Some(host) => {
+            quorum_obstacle(&parse_named(CONF, &witness::conf_with(&text, &config, host)?)?)
+        }
+        None => quorum_obstacle(existing.as_ref().unwrap_or(&config)),
+    };
     if verb.watchdog
         && let Some(obstacle) = &obstacle
     {
@@ -110,14 +127,51 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     if let Some(defaults) = defaults(&session.cib()?)? {
         session.change_quietly(defaults)?;
     }
-    create_devices(&mut session, &devices, own)?;
-    if obstacle.is_none() {
-        offer_watchdogs(&mut session, verb.watchdog)?;
+
+    if let Some(host) = witness.clone() {
+        let Setup { ssh, no_watchdog, wait: expires, port, .. } = *verb;
+        witness::add(&mut session, &witness::Setup { host, ssh, no_watchdog, expires, port })?;
     }
+    create_devices(&mut session, &devices, own)?;
+    if obstacle.is_none() && !verb.no_watchdog {
+        if witness.is_some() && !verb.watchdog {
+            witness::try_watchdogs(&mut session)?;
+        } else {
+            offer_watchdogs(&mut session, verb.watchdog)?;
+        }
+    }
+
     test_devices(&mut session)?;
     watchdog::warn_of_power_loss(&mut session);
+    pair::state_recovery_time(&mut session);
     report_health(&mut session, &verb.name, own)?;
-    offer_drills(&mut session, own)
+    offer_drills(&mut session, own)?;
+    pair::offer_margin(&mut session, can_ask(json))
+}
+
+/// A script inherits the operator's terminal but does not answer prompts.
+fn can_ask(json: bool) -> bool {
+    !json && std::io::stdin().is_terminal()
+}
+
+fn ask_for_witness(text: &str, config: &Config) -> anyhow::Result<Option<String>> {
+    outln!(
+        "Two nodes recover much sooner with a witness, and only then from a pulled power cord. Any third host with\n\
+         Systole will do; it runs no resources."
+    );
+    loop {
+        errln!("The witness's host (empty for none):");
+        let mut line = String::new();
+        common_fs::bounded::read_line(&mut line).context("cannot read the answer")?;
+        let host = line.trim();
+        if host.is_empty() {
+            return Ok(None);
+        }
+        match witness::conf_with(text, config, host) {
+            Ok(_) => return Ok(Some(host.to_owned())),
+            Err(error) => errln!("{error:#}"),
+        }
+    }
 }
 
 /// Rejects devices for unknown nodes, and devices that would share a name or control the same host.
@@ -239,8 +293,9 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
     if verb.ssh {
         let hosts = config.nodes.iter().filter(|node| missing.contains(host::name(node)));
         let hosts = hosts.map(host::reachable_name).collect();
-        let (token, force) = (token.clone(), verb.force);
-        std::thread::spawn(move || log_in(hosts, &token, force, json));
+        let command =
+            format!("systole cluster join --start{}", if verb.force { " --force" } else { "" });
+        std::thread::spawn(move || invitation::log_in(hosts, &command, &token, json));
     } else if json {
         let missing: Vec<&str> = missing.iter().map(String::as_str).collect();
         invitation::print_token(&invitation, &missing, verb.wait);
@@ -279,36 +334,6 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         );
     }
     Ok(())
-}
-
-/// Joins hosts over ssh, sequentially because each may prompt for a password.
-fn log_in(hosts: Vec<String>, token: &str, force: bool, json: bool) {
-    let force = if force { " --force" } else { "" };
-    // Remote output appears locally, but must not be mistaken for this command's result.
-    let quiet = if json { " --json" } else { "" };
-    let command = format!("systole cluster join --start{force}{quiet}");
-    for host in hosts {
-        progress!(json, "Logging in to {host}.");
-        let out = if json { Stdio::null() } else { Stdio::inherit() };
-        let mut ssh = Command::new("ssh");
-        let ssh = ssh.args(["--", &host, &command]).stdin(Stdio::piped()).stdout(out).spawn();
-        let done = ssh.and_then(|mut ssh| {
-            if let Some(mut stdin) = ssh.stdin.take() {
-                writeln!(stdin, "{token}")?;
-            }
-            ssh.wait()
-        });
-        if !done.is_ok_and(|status| status.success()) {
-            let text = format!(
-                "{host} could not be set up with ssh. Run '{command}' there as root, with the token\n  \
-                 {token}"
-            );
-            match json {
-                true => note(json, &text),
-                false => errln!("{text}"),
-            }
-        }
-    }
 }
 
 /// Waits until the cluster has quorum and a DC.
@@ -355,8 +380,7 @@ fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow:
         let json = session.json;
         new.iter().for_each(|new| progress!(json, "Configured the fence device {}.", new.id()));
     }
-    // A script inherits the operator's terminal but does not answer prompts.
-    if session.json || !std::io::stdin().is_terminal() {
+    if !can_ask(session.json) {
         return Ok(());
     }
     let mut answers = BTreeMap::new();
@@ -376,11 +400,10 @@ fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow:
 fn offer_watchdogs(session: &mut Session, is_requested: bool) -> anyhow::Result<()> {
     if !is_requested {
         let is_enabled = admin_ops::watchdog::options(&session.cib()?).watchdog_timeout().is_some();
-        let can_ask = !session.json && std::io::stdin().is_terminal();
         let question = "\nA BMC cannot confirm a fence once it has lost power with its host. Watchdogs cover \
             that case: they\nreset a node that hangs, or that cannot stop its resources without quorum. Use \
             them as the fallback?";
-        if is_enabled || !can_ask || !prompt_yes_no(question)? {
+        if is_enabled || !can_ask(session.json) || !prompt_yes_no(question)? {
             return Ok(());
         }
     }
@@ -472,7 +495,7 @@ fn report_health(session: &mut Session, cluster: &str, own: &str) -> anyhow::Res
 
 /// Offers to fence the other nodes that have not passed a drill.
 fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
-    if session.json || !std::io::stdin().is_terminal() {
+    if !can_ask(session.json) {
         return Ok(());
     }
     let last = admin_ops::drill::last(&session.cib()?, admin_ops::drill::EVERY_DAYS);

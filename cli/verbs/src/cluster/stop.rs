@@ -127,14 +127,15 @@ fn is_zombie(pid: Pid) -> bool {
     status.lines().any(|line| line.starts_with("State:\tZ"))
 }
 
-/// Fails if stopping `node` (default: the local node) would violate a hold or disruption limit, or block commits.
-/// Otherwise, the checks of other commands count the node as stopped from now on, if this returns true.
+/// Fails if stopping `node` (default: the local node) would end quorum, violate a hold or disruption limit, or block
+/// commits. Otherwise, the checks of other commands count the node as stopped from now on, if this returns true.
 pub(super) fn begin_to_leave(session: &Session, node: Option<&str>) -> anyhow::Result<bool> {
     if session.force || !session.is_live() {
         return Ok(false);
     }
     // Use a separate connection: a timeout breaks it, and the node must still be able to leave.
     let Ok(mut other) = Session::connect(session.json) else { return Ok(false) };
+    admin_ops::quorum::ensure_kept_without(&mut other, node)?;
 
     // The recorded shutdown would stop the node, even if the request that follows is refused.
     if session.must_not_preview().is_err() || !may_stop_nodes() {

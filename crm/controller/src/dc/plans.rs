@@ -75,6 +75,7 @@ impl Dc {
         self.failed_plans = 0;
         self.fail_counts = FailCounts::of(&transition);
         self.broadcast_blocked_shutdowns(cluster, &transition);
+        self.propose_precedence(cluster, &transition);
         self.log_shortfalls(&transition);
 
         let adopted = self.pending.adopt(&transition);
@@ -103,6 +104,19 @@ impl Dc {
         }
         self.execution = Some(execution);
         self.complete_delayed();
+    }
+
+    fn propose_precedence(&mut self, cluster: &Cluster, transition: &Transition) {
+        if !cluster.precedence.is_negotiable(&cluster.view) {
+            return;
+        }
+        let yielding = transition
+            .yielding
+            .as_ref()
+            .and_then(|(name, why)| Some((cluster.node_id(name)?, *why)));
+        if self.proposed.replace(yielding) != Some(yielding) {
+            self.broadcast(Message::Precedence { view: cluster.view.id, yielding });
+        }
     }
 
     fn log_shortfalls(&mut self, transition: &Transition) {

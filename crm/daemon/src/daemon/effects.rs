@@ -142,6 +142,14 @@ impl Driver for Daemon {
         self.attribute_file.keep(attributes);
     }
 
+    fn save_last_standing(&mut self, record: Option<crm_node::LastStanding>) {
+        self.last_standing.keep(record);
+    }
+
+    fn yield_vote(&mut self, yields: bool) {
+        self.ring.yield_vote(yields);
+    }
+
     fn run_agent(&mut self, run: RunId, operation: Operation) {
         let kill = self.kills.register(run);
         match operation.agent.is_remote_connection() {
@@ -346,6 +354,7 @@ impl Driver for Daemon {
     }
 
     fn end(&mut self, exit: Exit) {
+        self.last_standing.shut_down();
         if let Some(thread) = watchdog::leave(self.watchdog.take(), &exit) {
             self.pending_reset = Some(thread);
         }

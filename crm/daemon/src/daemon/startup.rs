@@ -36,6 +36,7 @@ use crate::storage::archive::Archive;
 use crate::storage::attributes::AttributeFile;
 use crate::storage::incidents::{self, Incidents};
 use crate::storage::last_run;
+use crate::storage::last_standing::LastStandingFile;
 use crate::{Options, environment, ipc};
 
 impl Daemon {
@@ -86,6 +87,11 @@ impl Daemon {
         let (attribute_file, attributes) =
             AttributeFile::open(&options.run_dir, crash_marker.follows_crash)
                 .context("cannot read the boot id of this host")?;
+        let last_standing = LastStandingFile::new(&options.run_dir, prepared.incarnation)
+            .context("cannot read the boot id of this host")?;
+        // Corosync may have met the other nodes meanwhile, and keeps its quorum anyway.
+        let was_last =
+            last_standing.read(prepared.previous_incarnation).filter(|_| !options.on_corosync);
         super::saved_edits::watch(options.config.clone(), sender.inputs())
             .context("cannot start a thread")?;
         super::own_bmc::watch(sender.inputs()).context("cannot start a thread")?;
@@ -116,6 +122,7 @@ impl Daemon {
             version: options.build.to_owned(),
         })
         .with_attributes(attributes)
+        .with_last_standing(was_last)
         .with_grace_extension(config.totem.grace_extension)
         .with_self_fencing(self_fencing)
         .with_readiness_checks()
@@ -130,9 +137,15 @@ impl Daemon {
             Some(disks) if watchdog.is_some() => Some(watchdog::silence_limit(disks.leeway)),
             _ => None,
         };
-        let ring = prepared.start(heartbeat.pulse(), limit, orders, move |event| {
-            to_loop.send_message(Incoming::Ring(event));
-        })?;
+        let ring = prepared.start(
+            heartbeat.pulse(),
+            node.was_last_standing(),
+            limit,
+            orders,
+            move |event| {
+                to_loop.send_message(Incoming::Ring(event));
+            },
+        )?;
         let mut agents = Agents::new(sender.inputs(), &options.state_dir, log.clone())
             .context("cannot start the file writer thread")?;
         agents.secrets.remember_in(&options.run_dir);
@@ -161,6 +174,7 @@ impl Daemon {
             ignored,
             started: started_files,
             attribute_file,
+            last_standing,
             archive,
             reboot_worker: RebootWorker::new(options.run_dir.clone(), options.state_dir.clone()),
             readiness: ReadinessJobs::new(agents.clone(), sender.inputs()),

@@ -5,11 +5,12 @@ use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context, bail};
+use crm_api::secret::Place;
 use membership_base::{Incarnation, NodeId};
 use membership_clients::{Clients, Order};
 use membership_conf::{Config, Watchdog};
 use membership_transport::{self as transport, Pulse, Transport};
-use membership_witness::Device;
+use membership_witness::{Device, Verdict};
 
 use super::Ring;
 use super::events::{
@@ -27,6 +28,7 @@ pub(crate) struct Prepared {
     pub(crate) nodes: BTreeMap<NodeId, String>,
     /// The incarnation of this start.
     pub(crate) incarnation: Incarnation,
+    pub(crate) previous_incarnation: Incarnation,
     pub(crate) config: Config,
     options: Options,
 }
@@ -56,22 +58,36 @@ impl Prepared {
         if config.unnamed().contains_key(&local) {
             nodes.insert(local, environment::host_name()?);
         }
+        let previous_incarnation = transport::last_incarnation(&options.state_dir.join(STATE));
         let incarnation = transport::begin_incarnation(&options.state_dir.join(STATE))?;
-        Ok(Prepared { local, nodes, incarnation, config, options: options.clone() })
+        Ok(Prepared {
+            local,
+            nodes,
+            incarnation,
+            previous_incarnation,
+            config,
+            options: options.clone(),
+        })
     }
 
     /// Starts the ring's thread.
     pub(crate) fn start(
         self,
         pulse: Pulse,
+        was_last: bool,
         silence_limit: Option<transport::SilenceLimit>,
         orders: Box<dyn Fn(Order) + Send>,
         sink: impl Fn(RingEvent) + Send + 'static,
     ) -> anyhow::Result<Ring> {
         let running: Arc<OnceLock<Transport>> = Arc::default();
         let ring = running.clone();
-        let vote = Arc::new(move |id, vote| ring.wait().device_vote(id, vote));
-        let mut device = Device::new(self.local, vote);
+        let vote = Arc::new(move |id, verdict| match verdict {
+            Verdict::Vote(vote) => ring.wait().device_vote(id, vote),
+            Verdict::WasLast => ring.wait().was_last(id),
+        });
+        let credentials =
+            crm_runner::Secrets::new(&self.options.state_dir).file_of(&Place::of_witness());
+        let mut device = Device::new(self.local, vote, credentials);
         let (local, on_corosync) = (self.local, self.options.on_corosync);
         if !on_corosync {
             device.configure(&self.config);
@@ -103,6 +119,7 @@ impl Prepared {
             options.local = self.options.node;
             options.lock_memory = true;
             options.pulse = Some(pulse);
+            options.was_last = was_last;
             options.silence_limit = silence_limit;
             options.versions = self.options.versions;
             let transport = Transport::start(options, clients.before(report))?;

@@ -44,7 +44,7 @@ impl Operation {
         self.config = known.config.clone();
         self.agents = known.agents.clone();
         self.is_off = known.is_off;
-        self.delay_if_off = known.delay_if_off;
+        self.is_out_of_race = known.is_out_of_race;
         self.refused = known.refused;
 
         let target = &self.order.target;
@@ -59,7 +59,15 @@ impl Operation {
             if levels.is_some() && !is_in_level && !unfences {
                 continue;
             }
-            self.delays.insert(device.id.clone(), device.delay(target, rng));
+            let mut delay = device.delay(target, rng);
+            if known.ignores_random_delays && delay.max > delay.base {
+                delay.drawn = delay.base;
+                self.pending_logs.push(format!(
+                    "pcmk_delay_max of {} does not apply to {target}, because fencing-race-margin keeps the two nodes apart",
+                    device.id
+                ));
+            }
+            self.delays.insert(device.id.clone(), delay);
 
             // A cached list counts only if it has the target, which may have been added since.
             let hosts = known.listed.get(&device.id);

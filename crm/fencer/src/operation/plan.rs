@@ -72,7 +72,7 @@ impl Operation {
     }
 
     /// Whether the device has to unfence nodes.
-    fn must_unfence(&self, device: &str) -> bool {
+    pub(super) fn must_unfence(&self, device: &str) -> bool {
         let device = &self.config.devices[device];
         device.must_unfence(self.agents.get(&device.agent))
     }

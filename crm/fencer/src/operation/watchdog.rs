@@ -88,7 +88,10 @@ impl Operation {
         if self.order.action != FenceAction::Reboot || !has_begun {
             return Vec::new();
         }
+        self.devices_that_power_on(&level.devices)
+    }
 
+    pub(super) fn devices_that_power_on(&self, devices: &[String]) -> Vec<String> {
         let can_power_on = |id: &&String| {
             let device = &self.config.devices[*id];
             let agent = self.agents.get(&device.agent);
@@ -98,6 +101,6 @@ impl Operation {
                 && !STATUS_ECHOES_COMMAND.contains(&device.agent.as_str())
                 && device.stays_off(agent).is_none()
         };
-        level.devices.iter().filter(can_power_on).cloned().collect()
+        devices.iter().filter(can_power_on).cloned().collect()
     }
 }

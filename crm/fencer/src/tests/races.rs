@@ -1,11 +1,30 @@
 //! Two nodes that both have quorum.
 
+use crm_graph::Turn;
+
 use super::*;
 
 const MARGIN: Duration = Duration::from_secs(25);
 
+const SECOND: Race = Race {
+    rival_wins_ties: true,
+    own_delay: Duration::ZERO,
+    rival_delay: Duration::ZERO,
+    grace_left: Duration::ZERO,
+    margin: MARGIN,
+    turn: Some(Turn::Usual),
+};
+
 /// The delays in seconds that `a` and `b` request, if the priority delay protects one of them.
 fn delays(text: &str, protected: Option<(&str, u64)>) -> [u64; 2] {
+    delays_by_turn(text, protected, |_| None)
+}
+
+fn delays_by_turn(
+    text: &str,
+    protected: Option<(&str, u64)>,
+    turn_of: impl Fn(&str) -> Option<Turn>,
+) -> [u64; 2] {
     let config = config(text);
     let priority_delay = |target: &str| match protected {
         Some((node, seconds)) if node == target => Duration::from_secs(seconds),
@@ -18,8 +37,9 @@ fn delays(text: &str, protected: Option<(&str, u64)>) -> [u64; 2] {
             rival_delay: priority_delay(local),
             grace_left: Duration::ZERO,
             margin: MARGIN,
+            turn: turn_of(local),
         };
-        Bench::new(&[local], &config).fencers[0].enter_race(rival, race).as_secs()
+        Bench::new(&[local], &config).fencers[0].enter_race(at(0), rival, race).as_secs()
     })
 }
 
@@ -111,7 +131,7 @@ fn fenced_after_reading(agent: &str, race: Race) -> u64 {
     let mut bench = Bench::new(&["b"], &config(&format!("<resources>{devices}</resources>")));
     bench.confirm_devices("a");
 
-    let delay = bench.fencers[0].enter_race("a", race);
+    let delay = bench.fencers[0].enter_race(at(0), "a", race);
     bench.request_for_missing("a", delay.as_millis() as u64);
     bench.settle(
         |_, line| {
@@ -126,13 +146,7 @@ fn fenced_after_reading(agent: &str, race: Race) -> u64 {
 #[test]
 fn a_bmc_that_reads_the_rival_as_off_leaves_it_time_to_fence_first() {
     let seconds = Duration::from_secs;
-    let second = Race {
-        rival_wins_ties: true,
-        own_delay: Duration::ZERO,
-        rival_delay: Duration::ZERO,
-        grace_left: Duration::ZERO,
-        margin: MARGIN,
-    };
+    let second = SECOND;
 
     for (race, expected) in [
         (second, 25),
@@ -145,4 +159,39 @@ fn a_bmc_that_reads_the_rival_as_off_leaves_it_time_to_fence_first() {
         assert_eq!(fenced_after_reading("fence_ipmilan", race), expected, "{race:?}");
     }
     assert_eq!(fenced_after_reading("fence_virsh", second), 0);
+}
+
+#[test]
+fn the_margin_replaces_random_delays() {
+    let text =
+        format!("<resources>{}</resources>", bmcs("pcmk_delay_max=30s", "pcmk_delay_max=30s"));
+    assert_eq!(delays_by_turn(&text, None, |_| Some(Turn::Usual)), [0, 25]);
+}
+
+#[test]
+fn a_node_that_yields_comes_last_even_if_its_rival_has_not_learned_that() {
+    let text = format!("<resources>{}</resources>", bmcs("", ""));
+    for (turns, expected) in [
+        ([Turn::Last, Turn::First], [50, 0]),
+        ([Turn::Last, Turn::Usual], [50, 25]),
+        ([Turn::First, Turn::Last], [0, 25]),
+    ] {
+        let turn_of = |node: &str| Some(turns[usize::from(node == "b")]);
+        assert_eq!(delays_by_turn(&text, None, turn_of), expected, "{turns:?}");
+    }
+}
+
+#[test]
+fn the_margin_passes_only_while_the_device_answers() {
+    let text = format!("<resources>{}</resources>", bmcs("", ""));
+    let mut bench = Bench::new(&["b"], &config(&text));
+    let delay = bench.fencers[0].enter_race(at(0), "a", SECOND);
+    bench.request_for_missing("a", delay.as_millis() as u64);
+
+    bench.run_until(20_000, |_, _| Err("no answer".into()));
+    bench.run_until(45_000, |_, _| Ok(String::new()));
+    assert!(bench.log.iter().all(|line| line.contains("=monitor")), "{:?}", bench.log);
+
+    bench.settle(|_, _| Ok(String::new()));
+    assert_eq!(bench.ended[0].1.state, State::Done);
 }

@@ -9,7 +9,7 @@ use crm_api::{EventKind, Response};
 use crm_controller::{Fenced, Level};
 use crm_fencer::{Ready, State};
 use crm_history::Fact;
-use membership_base::Instant;
+use membership_base::{Feature, Instant};
 
 use super::{Node, Originator};
 use crate::query::refusal;
@@ -204,6 +204,8 @@ impl Node {
         use crm_fencer::Effect as E;
         match effect {
             E::Broadcast(message) if message.is_optional() && self.view.members.is_empty() => {}
+            E::Broadcast(crm_fencer::Message::Recall { .. })
+                if !self.view.supports(Feature::RECALL) => {}
             E::Broadcast(message) => self.send(Message::Fencer(message)),
             E::Run { run, agent, options, timeout_ms, .. }
                 if agent == cib_model::WATCHDOG_AGENT =>
@@ -278,13 +280,9 @@ impl Node {
                     device: record.device.clone(),
                     error: error.clone(),
                 }));
-                let devices = &self.fencer.configuration().devices;
-                let device = record.device.as_ref().and_then(|id| devices.get(id));
-                let agent = device.map(|device| device.agent.as_str());
-                let proof = crm_fencer::proof_by(record.device.as_deref(), agent);
                 let fenced = Fenced {
                     is_left_off: self.fencer.has_left_off(&record),
-                    proof,
+                    proof: self.fencer.proof_of(&record),
                     tickets: own,
                     target: record.target,
                     action: record.action,
@@ -435,6 +433,7 @@ impl Node {
                 let stored = cib::stored_attributes(self.cib().root(), &self.view, &self.setup);
                 self.attributes.handle(now, crm_attributes::Input::Stored(stored));
             }
+            E::YieldsVote(yields) => self.effects.push_back(Effect::YieldVote(yields)),
             E::WatchdogsChanged => self.review_watchdogs(now),
             E::WatchdogWithdrawn => self.self_fence.lease.withdrawn(),
             E::Note(note) => self.send(Message::History(note)),
@@ -472,10 +471,11 @@ impl Node {
             own_delay: Duration::from_millis(delay_ms),
             rival_delay: Duration::from_millis(rival.delay_ms),
             grace_left: rival.grace_left,
+            turn: rival.turn,
             margin: Duration::from_millis(options.duration_ms("fencing-race-margin").into()),
         };
 
-        let delay = self.fencer.enter_race(target, race);
+        let delay = self.fencer.enter_race(now, target, race);
         if delay > race.own_delay {
             let text = format!(
                 "node {target} may have quorum too, and fences first: its fence waits {} s, or less if an \

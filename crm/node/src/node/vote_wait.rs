@@ -27,6 +27,7 @@ pub(super) struct VoteWait {
 
 impl Node {
     pub(super) fn begin_vote_wait(&mut self, now: Instant, ring: u64, members: &[NodeId]) {
+        self.controller.handle(now, crm_controller::Input::RingInstalled { ring });
         let running = self.names_of(members);
         self.fencer.handle(now, crm_fencer::Input::Running(running));
         self.vote_wait = None;

@@ -133,6 +133,7 @@ const S: Duration = Duration::from_secs(1);
 
 fn fencing<'a>(clock: &'a TestClock, on: bool) -> Fencing<TestHost<'a>, &'a TestClock> {
     Fencing {
+        is_recallable: false,
         device: TestHost {
             clock,
             on,
@@ -445,4 +446,17 @@ fn power_state_overrides_command_error() {
         (fencing.device.complains, fencing.device.delay) = (true, delay);
         assert_eq!(fencing.off().is_ok(), is_off);
     }
+}
+
+#[test]
+fn after_an_outage_a_cluster_has_time_to_end_its_agent() {
+    let took = |is_recallable, busy_until| {
+        let clock = clock();
+        let mut fencing = Fencing { is_recallable, ..fencing(&clock, true) };
+        fencing.device.busy_until = busy_until;
+        assert_eq!(fencing.off(), Ok(Done::Off));
+        clock.0.get()
+    };
+    assert_eq!(took(true, S), took(false, S));
+    assert_eq!(took(true, S * 5), took(false, S * 5) + REJOIN_TIME);
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cib_xml::Doc;
 use crm_executor::{Operation, StartedWith, code};
-use crm_node::{AgentFailure, Effect, Input, Node, Setup};
+use crm_node::{AgentFailure, Effect, Input, LastStanding, Node, Restart, Setup};
 use crm_scheduler::PlanFlags;
 use membership_base::{Delivered, Incarnation, Instant, NodeId, PROTOCOL, View};
 use membership_quorum::{Rules, Votequorum};
@@ -31,6 +31,8 @@ pub(super) enum Fault {
     /// All nodes lose each other and the devices.
     SwitchFails,
     Heal,
+    /// The nodes stay apart.
+    DevicesReturn,
     /// Its device keeps working.
     SwitchOff(u32),
     RestartDaemon(u32),
@@ -45,6 +47,8 @@ pub(super) enum Violation {
     StartBeforeFence,
     /// A partition has quorum and working devices, but not the resource.
     NotRecovered,
+    /// The nodes have powered each other off.
+    AllFenced,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -87,6 +91,9 @@ pub(super) struct Host {
     /// The power-off commands that its device has received.
     pub(super) commands: u32,
     is_isolated: bool,
+    /// A command has cut its power, and it has not rejoined since.
+    is_fenced: bool,
+    last_standing: Option<LastStanding>,
     daemon: Option<Daemon>,
     disk: Disk,
     started: BTreeMap<String, StartedWith>,
@@ -219,6 +226,12 @@ impl Cluster {
             Due::Merge => self.form_views(),
             Due::Login(call) => self.login(call),
             Due::PowerOff { node, is_cycle } => {
+                let host = self.host(node);
+                host.is_fenced |= host.has_power;
+                if self.hosts.values().all(|host| host.is_fenced) {
+                    self.violate(Violation::AllFenced);
+                }
+
                 self.power_off(node);
                 if is_cycle {
                     self.power_on(node);
@@ -263,9 +276,7 @@ impl Cluster {
 impl Cluster {
     fn possible_faults(&self) -> Vec<Fault> {
         let mut faults = Vec::new();
-        if self.reaches_devices {
-            faults.push(Fault::SwitchFails);
-        }
+        faults.push(if self.reaches_devices { Fault::SwitchFails } else { Fault::DevicesReturn });
         if self.hosts.values().any(|host| host.is_isolated) {
             faults.push(Fault::Heal);
         }
@@ -303,6 +314,7 @@ impl Cluster {
                 self.hosts.values_mut().for_each(|host| host.is_isolated = false);
                 self.after(MERGE_MS, Due::Merge);
             }
+            Fault::DevicesReturn => self.reaches_devices = true,
             Fault::SwitchOff(node) => self.power_off(node),
             Fault::RestartDaemon(node) => {
                 self.end_daemon(node);
@@ -321,6 +333,7 @@ impl Cluster {
         host.has_power = false;
         host.active.clear();
         host.started.clear();
+        host.last_standing = None;
         self.form_views();
     }
 
@@ -335,7 +348,7 @@ impl Cluster {
     fn start_daemon(&mut self, node: u32, cib: Doc) {
         let votes: BTreeMap<NodeId, u32> = self.hosts.keys().map(|id| (NodeId(*id), 1)).collect();
         let expected_votes = votes.values().sum();
-        let quorum = Votequorum::new(Rules {
+        let mut quorum = Votequorum::new(Rules {
             enabled: true,
             me: NodeId(node),
             votes: votes.clone(),
@@ -371,8 +384,14 @@ impl Cluster {
             watchdog: None,
             version: "0".to_owned(),
         };
-        self.host(node).daemon =
-            Some(Daemon { node: Node::new(setup), quorum, view: View::default() });
+
+        let host = self.host(node);
+        let kept = host.last_standing.take().map(|record| (record, Restart::AfterCrash));
+        let node = Node::new(setup).with_last_standing(kept);
+        if node.was_last_standing() {
+            quorum.resume();
+        }
+        host.daemon = Some(Daemon { node, quorum, view: View::default() });
     }
 
     fn daemon(&mut self, node: NodeId) -> &mut Daemon {
@@ -437,6 +456,7 @@ impl Cluster {
         call(&mut daemon.node, now);
         if daemon.view.members.len() > 1 {
             host.is_suspect = host.active.contains(RESOURCE);
+            host.is_fenced = false;
         }
 
         while let Some(effect) =
@@ -484,6 +504,7 @@ impl Cluster {
                 self.run_fence_agent(id, run, &device, &options)
             }
             Effect::KillFenceAgent { run } => self.kill_fence_agent(id, run),
+            Effect::KeepLastStanding(record) => self.host(id).last_standing = record,
             Effect::Synced { .. } => self.daemon(NodeId(id)).quorum.up_to_date(),
             Effect::End(_) => {
                 self.end_daemon(id);

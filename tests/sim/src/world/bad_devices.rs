@@ -26,6 +26,32 @@ pub fn bad_devices(scenario: &Scenario) -> Report {
     script(scenario).report()
 }
 
+/// Two nodes lose each other and their BMCs. Successive seeds take 5 to 90 s in steps of 5 s: with either agent, and
+/// with a network that returns together with the BMCs, or later. One node keeps its power (invariant 14).
+pub fn switch_outage(scenario: &Scenario) -> Report {
+    const STEPS: u64 = 18;
+    let outage_ms = (scenario.seed % STEPS + 1) * 5000;
+    let round = scenario.seed / STEPS;
+    let mut world =
+        cluster(scenario, 2, &[if round.is_multiple_of(2) { "bmcs" } else { "stock-bmcs" }]);
+
+    for node in [NodeId(1), NodeId(2)] {
+        let power_off = world.rng.between(ms(500), ms(15_000));
+        world.strike(&Fault::Bmc(node, Quirk::PowersOffAfter(power_off)));
+        world.strike(&Fault::Bmc(node, Quirk::Unreachable(ms(outage_ms))));
+    }
+    let later_ms = if (round / 2).is_multiple_of(2) { 0 } else { 60_000 };
+    world.isolate(NodeId(1), outage_ms, outage_ms + later_ms);
+    world.pass(120_000, 120_000);
+
+    let has_survivor = world.hosts.values().any(|host| host.outages == 0);
+    world.checker.require(has_survivor, || {
+        format!("invariant 14: both nodes were fenced after an outage of {outage_ms} ms")
+    });
+    world.require_well("after the outage");
+    world.report()
+}
+
 /// A started cluster with plain quorum rules, whose devices have been verified.
 fn cluster(scenario: &Scenario, nodes: u32, workload: &[&str]) -> World {
     let mut world = World::new(Scenario { nodes, ..scenario.clone() });

@@ -23,6 +23,10 @@ const LOGIN_REPLIES: u32 = 4;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time after which an agent gives up on a BMC that does not answer a reading.
 const READING_GIVES_UP: Duration = Duration::from_secs(8);
+/// An agent that has lost a packet repeats it after this time.
+const RESEND_AFTER: Duration = Duration::from_secs(1);
+/// How long it does so for a fence.
+const FENCE_GIVES_UP: Duration = Duration::from_secs(20);
 
 const TIMED_OUT: &str = "it took too long";
 
@@ -64,6 +68,8 @@ pub enum Quirk {
     OneSession,
     /// `restarts for TIME`
     Restarts(Duration),
+    /// `is unreachable for TIME`: the agents repeat their packets, and continue once it answers.
+    Unreachable(Duration),
 }
 
 impl Quirk {
@@ -77,6 +83,7 @@ impl Quirk {
             ["always", "reads", "off"] => Quirk::AlwaysReadsOff,
             ["has", "one", "session"] => Quirk::OneSession,
             ["restarts", "for", time] => Quirk::Restarts(duration(time)?),
+            ["is", "unreachable", "for", time] => Quirk::Unreachable(duration(time)?),
             _ => return None,
         })
     }
@@ -97,6 +104,7 @@ impl fmt::Display for Quirk {
             Quirk::ReadsOffUntilCommand => f.write_str("reads off until a command"),
             Quirk::AlwaysReadsOff => f.write_str("always reads off"),
             Quirk::OneSession => f.write_str("has one session"),
+            Quirk::Unreachable(time) => write!(f, "is unreachable for {}", Seconds(time)),
             Quirk::Restarts(time) => write!(f, "restarts for {}", Seconds(time)),
         }
     }
@@ -120,6 +128,7 @@ struct Behaviour {
     reading: Reading,
     has_one_session: bool,
     silent_until: Instant,
+    unreachable_until: Instant,
 }
 
 impl Default for Behaviour {
@@ -130,6 +139,7 @@ impl Default for Behaviour {
             reading: Reading::True,
             has_one_session: false,
             silent_until: Instant(0),
+            unreachable_until: Instant(0),
         }
     }
 }
@@ -142,6 +152,7 @@ pub(super) struct Call {
     run: RunId,
     action: String,
     target: NodeId,
+    first_packet_at: Instant,
     /// The agent is killed then.
     deadline: Instant,
     /// The target's power losses when the run began.
@@ -232,6 +243,7 @@ impl World {
             Quirk::ReadsOffUntilCommand => behaviour.reading = Reading::OffUntilCommand,
             Quirk::AlwaysReadsOff => behaviour.reading = Reading::AlwaysOff,
             Quirk::OneSession => behaviour.has_one_session = true,
+            Quirk::Unreachable(time) => behaviour.unreachable_until = now + time,
             Quirk::Restarts(time) => {
                 behaviour.silent_until = now + time;
                 bmc.abandoned = Default::default();
@@ -274,12 +286,22 @@ impl World {
     ) {
         let outages = self.hosts[&target].outages;
         let deadline = self.now + timeout;
-        let call = Call { host, incarnation, run, action, target, deadline, outages };
+        let mut call = Call {
+            host,
+            incarnation,
+            run,
+            action,
+            target,
+            first_packet_at: self.now,
+            deadline,
+            outages,
+        };
         self.bmc(target).calls.push((call.clone(), false));
 
         let delay = if call.is_fence() { delay } else { Duration::ZERO };
         let start = self.rng.between(ms(5), ms(300));
-        self.schedule(self.now + start + delay, What::Bmc(Step::Login(call)));
+        call.first_packet_at = self.now + start + delay;
+        self.schedule(call.first_packet_at, What::Bmc(Step::Login(call)));
     }
 
     /// The cluster ends an agent. The run's later steps are ignored.
@@ -341,11 +363,19 @@ impl World {
 
     fn is_silent(&self, id: NodeId) -> bool {
         let bmc = &self.hosts[&id].bmc;
-        bmc.is_unplugged || self.now < bmc.behaviour.silent_until
+        bmc.is_unplugged
+            || self.now < bmc.behaviour.silent_until.max(bmc.behaviour.unreachable_until)
     }
 
     fn log_in(&mut self, call: Call) {
         let now = self.now;
+        if now < self.bmc(call.target).behaviour.unreachable_until {
+            let patience = if call.is_fence() { FENCE_GIVES_UP } else { READING_GIVES_UP };
+            if now >= call.deadline.min(call.first_packet_at + patience) {
+                return self.exit_at(now, call, failure("the BMC does not answer"));
+            }
+            return self.schedule(now + RESEND_AFTER, What::Bmc(Step::Login(call)));
+        }
         if self.is_silent(call.target) {
             // A cluster's agent waits for the reply to a fence as long as it is allowed to.
             let is_patient = call.is_fence() && self.hosts[&call.target].bmc.is_unplugged;

@@ -89,6 +89,7 @@ impl World {
         host.unfenced = false;
         host.started.clear();
         host.attributes.clear();
+        host.last_standing = None;
         host.moved_away.clear();
         host.running.clear();
         host.wake_at = None;

@@ -7,7 +7,7 @@ use cib_model::ModelCache;
 use cib_store::Version;
 use crm_executor::StartedWith;
 use crm_history::Recorder;
-use crm_node::{Input, Node, SelfFencing, Setup};
+use crm_node::{Input, LastStanding, Node, Restart, SelfFencing, Setup};
 use fence_agents_sbd::Watcher;
 use membership_base::{Incarnation, Instant, NodeId, View};
 use membership_quorum::Rules;
@@ -148,6 +148,8 @@ pub(crate) struct Host {
     pub(crate) started: BTreeMap<String, StartedWith>,
     /// How many more records can be forced into `started` while the disk is full.
     pub(crate) reserve: usize,
+    /// For the next daemon, with the time of this one's shutdown.
+    pub(crate) last_standing: Option<(LastStanding, Option<Instant>)>,
     /// The node's transient attributes, for the next daemon after a crash.
     pub(crate) attributes: Vec<crm_attributes::Update>,
     /// The parameter with which each resource was last started here.
@@ -191,6 +193,7 @@ impl Host {
             started: BTreeMap::new(),
             reserve: 0,
             attributes: Vec::new(),
+            last_standing: None,
             at: BTreeMap::new(),
             recurring: BTreeMap::new(),
             moved_away: BTreeMap::new(),
@@ -261,6 +264,12 @@ impl Host {
             version: "sim".to_owned(),
         })
         .with_attributes(self.attributes.clone())
+        .with_last_standing(self.last_standing.take().map(
+            |(record, stopped_at)| match stopped_at {
+                Some(at) => (record, Restart::AfterShutdown { ago: now.since(at) }),
+                None => (record, Restart::AfterCrash),
+            },
+        ))
         .with_grace_extension(network.grace_extension)
         .with_self_fencing(self_fencing);
         let node = if self.readiness.is_some() { node.with_readiness_checks() } else { node };

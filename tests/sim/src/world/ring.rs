@@ -72,9 +72,14 @@ impl World {
         settings.timing.token = settings.timing.token.max(network.tolerated);
         settings.timing.grace = self.grace_period() + network.grace_extension;
         settings.ring_seq = self.hosts[&id].disk.ring_seq;
+
+        let mut views = Views::new(Rules { me: id, ..self.rules.clone() });
+        if self.hosts[&id].daemon.as_ref().is_some_and(|daemon| daemon.node.was_last_standing()) {
+            views.resume();
+        }
         Ring {
             totem: Totem::new(settings, self.now),
-            views: Views::new(Rules { me: id, ..self.rules.clone() }),
+            views,
             programs: Programs::new(id),
             device: client_of(id, &self.rules),
             id: RingId::default(),

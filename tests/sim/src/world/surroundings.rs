@@ -60,6 +60,10 @@ impl Surroundings<'_> {
                 self.world.checker.ended(id, &left);
             }
         }
+        let now = self.world.now;
+        if let Some((_, stopped_at)) = &mut self.world.host(id).last_standing {
+            *stopped_at = Some(now);
+        }
         self.world.host(id).attributes.clear();
         self.world.host(id).disk.finish();
         self.world.kill_daemon(id);
@@ -331,6 +335,20 @@ impl Driver for Surroundings<'_> {
         let own = self.world.host(self.id).ring.as_mut();
         if let Some(device) = own.and_then(|own| own.device.as_mut()) {
             device.handle(now, client::Input::PoweredOff { ring, nodes });
+        }
+    }
+
+    fn save_last_standing(&mut self, record: Option<crm_node::LastStanding>) {
+        if !self.world.on_corosync {
+            self.world.host(self.id).last_standing = record.map(|record| (record, None));
+        }
+    }
+
+    fn yield_vote(&mut self, yields: bool) {
+        let now = self.world.now;
+        let own = self.world.host(self.id).ring.as_mut();
+        if let Some(device) = own.and_then(|own| own.device.as_mut()) {
+            device.handle(now, client::Input::Yields(yields));
         }
     }
 

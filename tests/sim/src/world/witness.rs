@@ -174,6 +174,9 @@ impl World {
                 self.trace(|| format!("{id} has the witness's vote: {vote}"));
                 self.send_control(id, Control::Device { ring: ring.seq, vote });
             }
+            client::Effect::WasLast { ring } => {
+                self.send_control(id, Control::WasLast { ring: ring.seq })
+            }
             client::Effect::Notice(notice) => self.trace(|| format!("{id}: {notice}")),
             client::Effect::StartTls | client::Effect::Check(_) => {}
         }

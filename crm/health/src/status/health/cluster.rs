@@ -45,7 +45,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
     if let Some(wait) = &cluster.cib_problems.wait {
         found.push(Problem::new(Code::NoQuorum, wait, MEMBERSHIP));
     } else if !info.quorate {
-        found.push(no_quorum(cluster, status));
+        found.push(waiting_for_all(cluster).unwrap_or_else(|| no_quorum(cluster, status)));
     }
 
     let witness = cluster.membership.as_ref().and_then(|ring| ring.device.as_ref());
@@ -97,6 +97,27 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         ));
     }
     found
+}
+
+/// A partition that has enough votes lacks quorum only because it has not seen the other nodes since its start.
+fn waiting_for_all(cluster: &ClusterState) -> Option<Problem> {
+    let ring = cluster.membership.as_ref()?;
+    let absent = cluster.info.nodes.iter().filter(|(.., is_member)| !is_member);
+    let absent: Vec<&str> = absent.map(|(_, name, _)| name.as_str()).collect();
+    if ring.quorate || ring.total_votes < ring.quorum.max(1) || absent.is_empty() {
+        return None;
+    }
+
+    let absent = absent.join(", ");
+    let cause = format!(
+        "No quorum: since its start, this node waits for {absent}, which may be serving or have a newer \
+         configuration; no resources will be started"
+    );
+    let remedy = format!(
+        "Start {absent}, or restore the network. To continue without {absent}, run 'systole quorum unblock': that \
+         leads to a fence of {absent}, and loses changes that were made only there"
+    );
+    Some(Problem::new(Code::NoQuorum, cause, remedy))
 }
 
 fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {

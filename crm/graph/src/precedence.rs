@@ -1,0 +1,24 @@
+//! Which of two nodes should survive a split.
+
+use serde::{Deserialize, Serialize};
+
+/// Why the other node should survive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Yielding {
+    /// This one may run no service, as in standby.
+    Unable,
+    /// Its resources have the lower priority, and `priority-fencing-delay` is set. That delay decides a race, so this
+    /// matters only to a witness.
+    LowerPriority,
+}
+
+/// When a node fences its rival. Any two turns that the nodes can have at the same time are a margin apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Turn {
+    /// The rival has promised to go last.
+    First,
+    /// The delays decide, or else the node ids.
+    Usual,
+    /// Behind the rival's usual turn.
+    Last,
+}

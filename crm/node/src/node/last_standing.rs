@@ -1,0 +1,129 @@
+//! Remembers through a restart of the daemon that this node was the last one.
+//!
+//! A starting node waits for the others, because they may have continued without it. They cannot have done so while
+//! they were down, or waiting for this one. So the next daemon continues where this one has ended, as Pacemaker does
+//! on a Corosync that keeps running.
+//!
+//! The record does not outlast the host's boot: if an operator lets another node continue, that one fences this host.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crm_controller::Level;
+use membership_base::{Instant, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::Node;
+use crate::Effect;
+
+/// A longer pause is no restart. An operator may have confirmed meanwhile, and rightly, that this node runs nothing.
+const RESTART_MAX: Duration = Duration::from_secs(60);
+
+/// What a node has known while it was alone with quorum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastStanding {
+    cluster: String,
+    /// The other nodes, each with whether it was known to be down.
+    others: BTreeMap<NodeId, bool>,
+}
+
+/// How the previous daemon of this boot has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restart {
+    AfterCrash,
+    AfterShutdown { ago: Duration },
+}
+
+pub(super) enum Memory {
+    None,
+    /// From the previous daemon, until this one has quorum.
+    Inherited(LastStanding),
+    Own(LastStanding),
+}
+
+impl Node {
+    /// Takes the previous daemon's last [`Effect::KeepLastStanding`].
+    #[must_use]
+    pub fn with_last_standing(mut self, kept: Option<(LastStanding, Restart)>) -> Node {
+        if let Some((kept, restart)) = kept
+            && self.may_resume(&kept, restart)
+        {
+            self.effects.push_back(Effect::KeepLastStanding(Some(kept.clone())));
+            self.last_standing = Memory::Inherited(kept);
+        }
+        self
+    }
+
+    /// Whether the vote counter need not wait for the other nodes.
+    pub fn was_last_standing(&self) -> bool {
+        matches!(self.last_standing, Memory::Inherited(_))
+    }
+
+    fn may_resume(&self, kept: &LastStanding, restart: Restart) -> bool {
+        if kept.cluster != self.setup.cluster
+            || !kept.others.keys().copied().eq(self.other_full_nodes())
+        {
+            return false;
+        }
+
+        let options = cib_model::cluster_options(self.cib().root(), self.local_time(Instant(0)));
+        let is_settled =
+            kept.others.values().all(|is_down| *is_down) || !options.flag("fencing-enabled");
+        match restart {
+            // A node that was lost is fenced as an unseen one. Until then, the resources here keep running.
+            Restart::AfterCrash => {
+                is_settled || (options.flag("startup-fencing") && !self.setup.started.is_empty())
+            }
+            Restart::AfterShutdown { ago } => is_settled && ago <= RESTART_MAX,
+        }
+    }
+
+    fn other_full_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.setup
+            .nodes
+            .keys()
+            .copied()
+            .filter(|node| *node != self.setup.local && !self.voters.contains(*node))
+    }
+
+    /// Call before any message of a new view is sent: another node can continue alone once it has this one's CIB.
+    pub(super) fn forget_last_standing_unless_alone(&mut self) {
+        let has_met = |node| self.view.members.contains(&node) || self.view.met.contains(&node);
+        if !matches!(self.last_standing, Memory::None) && self.other_full_nodes().any(has_met) {
+            self.last_standing = Memory::None;
+            self.effects.push_back(Effect::KeepLastStanding(None));
+        }
+    }
+
+    pub(super) fn resume_if_alone(&mut self, now: Instant) {
+        let Memory::Inherited(kept) = &self.last_standing else { return };
+        if !self.view.quorate {
+            return;
+        }
+
+        let down =
+            kept.others.iter().filter(|(_, is_down)| **is_down).map(|(node, _)| *node).collect();
+        self.last_standing = Memory::Own(kept.clone());
+        self.controller.handle(now, crm_controller::Input::Resumed { down });
+        self.log(
+            Level::Notice,
+            "this node was the last one before its daemon restarted, and continues".to_owned(),
+        );
+    }
+
+    pub(super) fn note_last_standing(&mut self) {
+        let is_alone =
+            self.view.members == [self.setup.local] && self.other_full_nodes().next().is_some();
+        if !is_alone || !self.view.quorate || self.dc().is_none() {
+            return;
+        }
+
+        let down = self.controller.down();
+        let others = self.other_full_nodes().map(|node| (node, down.contains(&node))).collect();
+        if !matches!(&self.last_standing, Memory::Own(kept) if kept.others == others) {
+            let record = LastStanding { cluster: self.setup.cluster.clone(), others };
+            self.last_standing = Memory::Own(record.clone());
+            self.effects.push_back(Effect::KeepLastStanding(Some(record)));
+        }
+    }
+}
