@@ -132,8 +132,18 @@ fn facts(
     let agents: BTreeMap<String, FenceAgent> =
         names.filter_map(|name| Some((name.to_owned(), metadata(name)?))).collect();
     let drilled = drill::fence_times(&cib);
-    let model = Model::from_doc(&Arc::new(cib), now);
-    (config, agents, Site { drilled, ..site(&model, conf) })
+    let cib = Arc::new(cib);
+    let mut site = Site { drilled, ..site(&Model::from_doc(&cib, now), conf) };
+
+    if crate::watchdog::are_relied_on(&cib) {
+        let is_untested = |node: &String| {
+            drill::has_watchdog_fired(&cib, node).is_none()
+                && !config.without_watchdog.contains_key(node)
+        };
+        site.untested_watchdogs =
+            site.nodes.iter().map(|node| node.name.clone()).filter(is_untested).collect();
+    }
+    (config, agents, site)
 }
 
 /// A fence agent's metadata, if it is installed locally.
@@ -169,6 +179,7 @@ fn site(model: &Model, conf: Option<&Config>) -> Site {
         has_priorities: is_priority(&model.rsc_defaults.0) || has_priority(&model.resources),
         race_margin: duration("fencing-race-margin"),
         drilled: BTreeMap::new(),
+        untested_watchdogs: Vec::new(),
         served: resources.filter_map(|def| address("ip", def)).collect(),
     }
 }

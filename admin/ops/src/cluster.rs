@@ -358,6 +358,7 @@ fn is_read_only(request: &Request) -> bool {
         | Request::Procedures
         | Request::Incidents
         | Request::Watchdogs { .. }
+        | Request::SharedDisks
         | Request::ResourceLog(_)
         | Request::Log { .. } => true,
         _ => false,

@@ -8,15 +8,18 @@ use std::time::Duration;
 use admin_base::dates::Date;
 use anyhow::ensure;
 use cib_xml::Doc;
+use crm_procedures::edit::node_attribute;
 use crm_procedures::guard::{Rule, listed};
-use crm_procedures::kinds::drill::{ATTRIBUTE, BACK_MS, DrillResult, FENCED_MS};
+use crm_procedures::kinds::drill::{
+    ATTRIBUTE, BACK_MS, DrillResult, FAILED_WATCHDOG, FENCED_MS, WATCHDOG_ATTRIBUTE,
+};
 use crm_procedures::kinds::{Drill, Work};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::disruption::{self, DisruptionPolicy};
 use crate::procedure::{self, Follower};
-use crate::{Cluster, edit};
+use crate::{Cluster, edit, watchdog};
 
 const DAY_S: i64 = 86_400;
 /// Default number of days after which a drill is overdue.
@@ -93,12 +96,36 @@ pub struct DrillTimings {
 /// # Errors
 /// If the drill would do harm or cannot succeed.
 pub fn check(cluster: &mut Cluster, node: &str) -> anyhow::Result<()> {
+    check_drill(cluster, node, Drill::new(node, DEFAULT_TIMEOUT.as_secs()))
+}
+
+/// The same for a drill of the node's watchdog.
+///
+/// # Errors
+/// Also if the node has no watchdog, or a member runs an earlier release.
+pub fn check_watchdog(cluster: &mut Cluster, node: &str) -> anyhow::Result<()> {
+    watchdog::shared_disks(cluster)?;
+    let is_off = watchdog::survey(cluster, None)?
+        .contains(&(node.to_owned(), crm_api::watchdog::State::Off));
+    ensure!(!is_off, "{node} has no armed watchdog: run 'systole stonith watchdog enable' first");
+    check_drill(cluster, node, Drill::of_watchdog(node, DEFAULT_TIMEOUT.as_secs()))
+}
+
+/// Whether the last drill of the node's watchdog has passed; `None` if none has let it expire.
+pub fn has_watchdog_fired(cib: &Doc, node: &str) -> Option<bool> {
+    match DrillResult::split(node_attribute(cib, node, WATCHDOG_ATTRIBUTE)?)? {
+        (_, DrillResult::Failed(_)) => node_attribute(cib, node, FAILED_WATCHDOG).map(|_| false),
+        _ => Some(true),
+    }
+}
+
+fn check_drill(cluster: &mut Cluster, node: &str, drill: Drill) -> anyhow::Result<()> {
     let info = cluster.info()?;
     let is_member = cluster.membership()?.members.iter().any(|(_, name, ..)| name == node);
     ensure!(is_member, "{node} is not a member of the cluster: see 'systole node list'");
     ensure!(info.name != node, "{node} is the local node: run the drill on another node");
 
-    let work = Work::new(Drill::new(node, DEFAULT_TIMEOUT.as_secs()));
+    let work = Work::new(drill);
     let obstacles = procedure::objections(cluster, &work, DisruptionPolicy::Forced)?;
     if obstacles.iter().any(|obstacle| obstacle.rule == Rule::Claim) {
         return Err(disruption::refusal(&obstacles));
@@ -117,11 +144,35 @@ pub fn execute(
     node: &str,
     max_wait: Duration,
     consent: DisruptionPolicy,
-    mut on_step: impl FnMut(&str),
+    on_step: impl FnMut(&str),
 ) -> anyhow::Result<DrillTimings> {
     check(cluster, node)?;
+    follow(cluster, Drill::new(node, max_wait.as_secs()), max_wait, consent, on_step)
+}
 
-    let work = Work::new(Drill::new(node, max_wait.as_secs()));
+/// The same with the node's watchdog in place of a fence.
+///
+/// # Errors
+/// As [`execute`].
+pub fn expire_watchdog(
+    cluster: &mut Cluster,
+    node: &str,
+    max_wait: Duration,
+    consent: DisruptionPolicy,
+    on_step: impl FnMut(&str),
+) -> anyhow::Result<DrillTimings> {
+    check_watchdog(cluster, node)?;
+    follow(cluster, Drill::of_watchdog(node, max_wait.as_secs()), max_wait, consent, on_step)
+}
+
+fn follow(
+    cluster: &mut Cluster,
+    drill: Drill,
+    max_wait: Duration,
+    consent: DisruptionPolicy,
+    mut on_step: impl FnMut(&str),
+) -> anyhow::Result<DrillTimings> {
+    let work = Work::new(drill);
     let follower = Follower { timeout: max_wait, ..Follower::to_the_end(&mut on_step) };
     let result = procedure::run(cluster, work, consent, follower)?;
 

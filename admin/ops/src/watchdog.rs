@@ -44,6 +44,31 @@ pub fn survey(cluster: &mut Cluster, test: Option<&str>) -> anyhow::Result<Surve
     }
 }
 
+/// What each node has announced; `None` for one that is no member.
+///
+/// # Errors
+/// As [`survey`].
+pub fn shared_disks(
+    cluster: &mut Cluster,
+) -> anyhow::Result<Vec<(String, Option<common_disks::SharedDisks>)>> {
+    cluster.require_protocol(watchdog::DRILLS_SINCE)?;
+    match cluster.ask(Request::SharedDisks)? {
+        Response::SharedDisks(all) => Ok(all),
+        other => bail!("unexpected response from the daemon: {other:?}"),
+    }
+}
+
+/// Whether fencing depends on watchdogs, alone or behind SBD disks.
+pub fn are_relied_on(cib: &Doc) -> bool {
+    let options = options(cib);
+    if let Some((_, watchdog)) = options.sbd() {
+        return watchdog.is_some();
+    }
+    let devices = cib_model::fencing(cib.root(), Date::now().time()).devices;
+    options.watchdog_timeout().is_some()
+        || devices.iter().any(|device| crm_fencer::SBD.contains(&device.agent.as_str()))
+}
+
 /// The cluster options of a CIB, as of now.
 pub fn options(cib: &Doc) -> Options {
     cib_model::cluster_options(cib.root(), Date::now().time())

@@ -308,6 +308,8 @@ pub const OPTIONS: &[OptionDef] = &[
         Part::Controller,
         "Watchdog that each node arms unless it has one configured: none, auto, or the path of the device",
     ),
+    plain("fencing-sbd-disks").about(Part::Controller, "SBD disks that each node watches unless it has SBD_DEVICE, separated by commas"),
+    option("fencing-sbd-watchdog", "auto", Check::Device).about(Part::Controller, "Watchdog that each node arms for fencing-sbd-disks: none, auto, or the path of the device"),
     renamed("fencing-max-attempts", "stonith-max-attempts", "10", Check::PositiveInteger).about(
         Part::Controller,
         "Maximum number of fencing attempts before the cluster waits for an event to retry",
@@ -489,7 +491,17 @@ impl Options {
 
     /// `fencing-watchdog-device`: `auto` or a path. `None` if the cluster arms no watchdog.
     pub fn watchdog_device(&self) -> Option<&str> {
-        let device = self.get("fencing-watchdog-device").filter(|text| !eq_ci(text, "none"))?;
+        self.device("fencing-watchdog-device")
+    }
+
+    /// `fencing-sbd-disks`, and `fencing-sbd-watchdog` as in [`Options::watchdog_device`].
+    pub fn sbd(&self) -> Option<(&str, Option<&str>)> {
+        let disks = self.raw("fencing-sbd-disks").filter(|list| !list.trim().is_empty())?;
+        Some((disks, self.device("fencing-sbd-watchdog")))
+    }
+
+    fn device(&self, option: &str) -> Option<&str> {
+        let device = self.get(option).filter(|text| !eq_ci(text, "none"))?;
         Some(if eq_ci(device, "auto") { "auto" } else { device })
     }
 

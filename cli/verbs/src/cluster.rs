@@ -11,6 +11,7 @@ mod node;
 mod remote;
 mod service;
 mod setup;
+mod shared_disks;
 mod stop;
 mod watch;
 pub(crate) mod witness;

@@ -50,7 +50,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
 
 fn execute(session: &mut Session, node: &str, args: &Args) -> anyhow::Result<()> {
     drill::check(session, node)?;
-    if !args.yes && !is_confirmed(session, node)? {
+    if !args.yes && !is_confirmed(session, node, "fencing")? {
         bail!("nothing was changed");
     }
     confirmed(session, node, Duration::from_secs(args.wait))?;
@@ -67,6 +67,29 @@ pub(crate) fn confirmed(
     let consent = session.consent(Duration::ZERO);
     let passed =
         drill::execute(session, node, max_wait, consent, |text| progress!(json, "{text}"))?;
+    print_passed(json, node, "fenced", passed);
+    Ok(())
+}
+
+pub(crate) fn of_watchdog(
+    session: &mut Session,
+    node: &str,
+    is_agreed: bool,
+    max_wait: Duration,
+) -> anyhow::Result<()> {
+    session.must_not_preview()?;
+    drill::check_watchdog(session, node)?;
+    ensure!(is_agreed || is_confirmed(session, node, "its watchdog")?, "nothing was changed");
+
+    let json = session.json;
+    let consent = session.consent(Duration::ZERO);
+    let passed =
+        drill::expire_watchdog(session, node, max_wait, consent, |text| progress!(json, "{text}"))?;
+    print_passed(json, node, "reset by its watchdog", passed);
+    Ok(())
+}
+
+fn print_passed(json: bool, node: &str, how: &str, passed: drill::DrillTimings) {
     let (fenced, back) = (passed.fenced.as_secs_f64(), passed.back.as_secs_f64());
     if json {
         let result = serde_json::json!({
@@ -75,16 +98,15 @@ pub(crate) fn confirmed(
         outln!("{result}");
     } else {
         outln!(
-            "The drill passed: {node} was fenced after {fenced:.1} s and rejoined {back:.1} s later"
+            "The drill passed: {node} was {how} after {fenced:.1} s and rejoined {back:.1} s later"
         );
     }
-    Ok(())
 }
 
-fn is_confirmed(session: &Session, node: &str) -> anyhow::Result<bool> {
+fn is_confirmed(session: &Session, node: &str, means: &str) -> anyhow::Result<bool> {
     ensure!(
         !session.json && std::io::stdin().is_terminal(),
         "not a terminal: use --yes to fence {node} without confirmation"
     );
-    prompt_yes_no(&format!("Move all resources off {node} and restart it by fencing?"))
+    prompt_yes_no(&format!("Move all resources off {node} and restart it by {means}?"))
 }

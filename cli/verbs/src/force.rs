@@ -4,7 +4,7 @@ use clap::{Arg, ArgAction, Command};
 
 /// Nouns and verbs, at any level, on which the option has no effect.
 const UNUSED: &str = "agents audit check cleanup compare completion daemon demo describe diff doctor explain failcount \
-    fence keygen list man membership readiness rekey relations reload remote replay sbd schemas secret \
+    fence keygen list man membership readiness rekey relations reload remote replay schemas secret \
     show status support-bundle verify watch witness";
 
 /// Replaces the general help where it does not apply.
@@ -32,7 +32,8 @@ pub(crate) fn described(parent: Command) -> Command {
             ("cluster", "stop") => force.help("Skip the checks of whether this node may leave"),
             ("volume", "create") => force.help("Do without fencing, and override holds and limits"),
             ("quorum", "expect") => force.help("Accept the loss of quorum"),
-            ("ticket" | "quorum", _)
+            ("sbd", "create" | "enable") => force.help("Overwrite other data on the disks"),
+            ("ticket" | "quorum" | "sbd", _)
             | ("volume", "resize")
             | ("procedure", "follow")
             | ("stonith", "history" | "confirm") => force.hide(true),

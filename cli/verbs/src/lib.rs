@@ -76,6 +76,7 @@ mod quorum;
 mod readiness;
 mod reboot;
 mod report;
+mod reservations;
 mod resource;
 mod sbd;
 mod secret;
@@ -472,7 +473,7 @@ pub fn run(
         Noun::Web(args) => web::run(args),
         Noun::Sbd(args) => match args.watches() {
             Some((disks, node)) => return Err(BinaryCommand::WatchDisks(disks, node)),
-            None => sbd::run(args, cli.json).map(|()| 0),
+            None => sbd::run(args, cli.json, cli.force).map(|()| 0),
         },
         Noun::Node(node::Verb::Reboot(args)) => reboot::run(&args, &options),
         Noun::Cluster(cluster::Verb::Restore(args)) => backup::restore(&args, &options),

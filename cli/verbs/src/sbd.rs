@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use clap::Subcommand;
 use fence_agents_sbd::{
-    DISKS_MAX, Delivery, Disk, Header, Message, Settings, Timeouts, configured_disks, on_each, send,
+    Contents, DISKS_MAX, Delivery, Disk, Header, Message, Settings, Timeouts, configured_disks,
+    on_each, send,
 };
 use serde::Serialize;
 
@@ -106,7 +107,7 @@ impl Args {
     }
 }
 
-pub(crate) fn run(args: Args, json: bool) -> anyhow::Result<()> {
+pub(crate) fn run(args: Args, json: bool, force: bool) -> anyhow::Result<()> {
     let disks = match args.devices.is_empty() {
         true => configured_disks()?,
         false => args.devices,
@@ -120,7 +121,10 @@ pub(crate) fn run(args: Args, json: bool) -> anyhow::Result<()> {
     let host = || nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned());
     let local = args.local.map_or_else(host, Ok)?;
     match args.verb {
-        Verb::Create => create(&disks, &args.times, json),
+        Verb::Create => {
+            contents_to_replace(&disks, force)?;
+            create(&disks, &args.times, json)
+        }
         Verb::List { .. } => list(&disks, json),
         Verb::Dump { .. } => dump(&disks, json),
         Verb::Allocate { node } => {
@@ -155,7 +159,7 @@ pub(crate) fn run(args: Args, json: bool) -> anyhow::Result<()> {
 }
 
 /// The results of all disks, or an error that names each disk that has failed.
-fn all<T>(disks: &[PathBuf], results: Vec<Result<T, String>>) -> anyhow::Result<Vec<T>> {
+pub(crate) fn all<T>(disks: &[PathBuf], results: Vec<Result<T, String>>) -> anyhow::Result<Vec<T>> {
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     for (path, result) in disks.iter().zip(results) {
         match result {
@@ -164,6 +168,25 @@ fn all<T>(disks: &[PathBuf], results: Vec<Result<T, String>>) -> anyhow::Result<
         }
     }
     if failed.is_empty() { Ok(done) } else { bail!("{}", failed.join("; ")) }
+}
+
+/// Refuses disks that are in use. Without `force`, it also refuses those with other data.
+pub(crate) fn contents_to_replace(disks: &[PathBuf], force: bool) -> anyhow::Result<Vec<Contents>> {
+    let found = all(disks, on_each(disks, Contents::of))?;
+    for (disk, contents) in disks.iter().zip(&found) {
+        let problem = match contents {
+            Contents::InUse => {
+                "is in use: it is mounted, or part of another device. SBD needs a disk of its own"
+            }
+            Contents::OtherData if !force => {
+                "holds other data. If no host needs that, use --force to overwrite it"
+            }
+            _ => continue,
+        };
+        return Err(admin_ops::ErrorKind::Refused
+            .error(format!("nothing was changed: {} {problem}", disk.display())));
+    }
+    Ok(found)
 }
 
 fn create(disks: &[PathBuf], times: &TimeoutArgs, json: bool) -> anyhow::Result<()> {
@@ -217,12 +240,10 @@ fn dump(disks: &[PathBuf], json: bool) -> anyhow::Result<()> {
 
 impl HeaderOutput {
     fn new(device: &Path, header: &Header) -> HeaderOutput {
-        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        let parts = [0..4, 4..6, 6..8, 8..10, 10..16].map(|range| hex(&header.uuid[range]));
         HeaderOutput {
             device: device.to_owned(),
             version: format!("2.{}", header.minor),
-            uuid: (header.minor > 0).then(|| parts.join("-")),
+            uuid: header.id(),
             slots: header.slots,
             sector_bytes: header.sector_bytes,
             watchdog_timeout: header.timeouts.watchdog_s,

@@ -1,5 +1,7 @@
 //! `systole stonith`: fence devices and fencing.
 
+pub(crate) mod sbd;
+
 use std::io::IsTerminal;
 
 use admin_ops::agents::named;
@@ -53,6 +55,9 @@ pub(crate) enum Verb {
     /// Manage watchdogs, which recover a node that has lost power together with its BMC
     #[command(subcommand)]
     Watchdog(watchdog::Verb),
+    /// Manage fencing by messages on shared disks (SBD) for the whole cluster
+    #[command(subcommand)]
+    Sbd(sbd::Verb),
     /// List fence devices, or those that can fence a given node
     List {
         /// The node
@@ -153,6 +158,7 @@ impl Verb {
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Create { id, agent, words } => {
+            let words = crate::reservations::with_defaults(&session.cib()?, &agent, words);
             session.change(edit::create("resources", &device(&id, &agent, words)?))
         }
         Verb::Update { id, words } => crate::resource::update(session, &id, &words),
@@ -165,6 +171,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         }),
         Verb::Describe { agent } => agents::describe(&named_device(&agent), session.json),
         Verb::Level(verb) => level(session, verb),
+        Verb::Sbd(verb) => sbd::run(session, &verb),
         Verb::Watchdog(verb) => watchdog::run(session, &verb),
         Verb::List { node } => {
             let ids = session.fence_devices(node)?;

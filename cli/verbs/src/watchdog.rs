@@ -28,6 +28,17 @@ pub(crate) enum Verb {
     Disable,
     /// Show the watchdog of each node
     Status,
+    /// Move a node's resources away, and let its watchdog expire; this restarts the host
+    Drill {
+        /// The node
+        node: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+        /// Timeout in seconds for the node to hand over its resources, and to rejoin
+        #[arg(long, value_name = "SECONDS", default_value_t = admin_ops::drill::DEFAULT_TIMEOUT.as_secs())]
+        wait: u64,
+    },
 }
 
 #[derive(Serialize)]
@@ -61,6 +72,9 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
             Ok(())
         }
         Verb::Status => status(session),
+        Verb::Drill { node, yes, wait } => {
+            crate::drill::of_watchdog(session, node, *yes, Duration::from_secs(*wait))
+        }
     }
 }
 
@@ -88,7 +102,10 @@ pub(crate) fn enable(session: &mut Session, device: &str) -> anyhow::Result<Opti
     if !options.flag("fencing-enabled") {
         session.warn("no node is fenced, not even by its watchdog, while fencing-enabled is false");
     }
-    Ok(Some(text(survey, options.watchdog_timeout())))
+    let state = text(survey, options.watchdog_timeout());
+    Ok(Some(format!(
+        "{state}\nTo test that a node's watchdog really fires: systole stonith watchdog drill NODE"
+    )))
 }
 
 fn status(session: &mut Session) -> anyhow::Result<()> {

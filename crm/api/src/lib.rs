@@ -21,7 +21,7 @@ use membership_base::{NodeId, Versions};
 use serde::{Deserialize, Serialize};
 
 /// Supported protocol versions. See `CONTRIBUTING.md` for how to change a message and when to raise them.
-pub const PROTOCOL: Versions = Versions::new(3, 6);
+pub const PROTOCOL: Versions = Versions::new(3, 7);
 
 /// Error returned when a remote node of a Pacemaker cluster rejects a transaction. Tools match on this text.
 pub const ONLY_ON_CLUSTER_NODES: &str = "this change of the CIB can only be made on a cluster node";
@@ -194,6 +194,11 @@ pub enum Request {
     /// Checks a change that the user may make for disruptions, also of what ACLs hide. Changes nothing. Requires
     /// protocol version [`ChangeVerdict::SINCE`].
     CheckChange(Operation),
+    /// What the members have announced. Requires protocol version [`watchdog::DRILLS_SINCE`], and fails with
+    /// [`exit::PROTOCOL`] while a member runs an earlier release.
+    SharedDisks,
+    /// Asks a member without resources to let its watchdog expire. It has the same requirements.
+    ExpireWatchdog { target: String },
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -300,6 +305,8 @@ pub enum Response {
     Watchdogs(Vec<(String, watchdog::State)>),
     /// Answer to [`Request::CheckChange`].
     ChangeVerdict(ChangeVerdict),
+    /// By node name; `None` for a node that is no member.
+    SharedDisks(Vec<(String, Option<common_disks::SharedDisks>)>),
 }
 
 /// Whether a change respects the holds, the disruption limits and the copies of replicated services.

@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 
 /// The first version of the protocol that has [`crate::Request::Watchdogs`].
 pub const SINCE: u8 = 6;
+/// The first one with [`crate::Request::ExpireWatchdog`] and [`crate::Request::SharedDisks`].
+pub const DRILLS_SINCE: u8 = 7;
 
 /// A watchdog that has accepted its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

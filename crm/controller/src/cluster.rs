@@ -10,10 +10,10 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::timers;
 use membership_base::{Incarnation, Instant, NodeId, View};
 
+use crate::announcements::Announcements;
 use crate::fate::{Fate, Grace, InCib};
 use crate::precedence::Precedence;
 use crate::remotes::Remotes;
-use crate::watchdogs::Watchdogs;
 use crate::{Fenced, Hello, IncarnationState, Load, Options, Seen, Setup, WatchdogOf};
 
 /// A member's view of the cluster. The DC machine only reads it.
@@ -40,7 +40,7 @@ pub(crate) struct Cluster {
     pub(crate) removed: BTreeSet<NodeId>,
     /// The last known load of each node.
     pub(crate) loads: BTreeMap<NodeId, Load>,
-    pub(crate) watchdogs: Watchdogs,
+    pub(crate) announcements: Announcements,
     /// Time at which a vote-only node or the witness's vote went missing, if this partition has had no quorum since.
     voter_missing: Option<Instant>,
     /// The last time at which this partition lost quorum.
@@ -93,7 +93,7 @@ impl Cluster {
             fates: BTreeMap::new(),
             removed: BTreeSet::new(),
             loads: BTreeMap::new(),
-            watchdogs: Watchdogs::default(),
+            announcements: Announcements::default(),
             voter_missing: None,
             quorum_lost_at: None,
             quorum_gained_at: None,
@@ -204,7 +204,7 @@ impl Cluster {
 
     /// Whether each node had an armed watchdog when it was last a member.
     pub(crate) fn all_have_watchdogs(&self) -> bool {
-        self.setup.nodes.keys().all(|node| match self.watchdogs.of(*node) {
+        self.setup.nodes.keys().all(|node| match self.announcements.watchdog_of(*node) {
             WatchdogOf::Armed(_) => true,
             WatchdogOf::None => false,
             WatchdogOf::Unknown => self.options.have_watchdog,
@@ -232,12 +232,9 @@ impl Cluster {
     /// the extension, unless another timer relies on the shorter time:
     ///
     /// * Without fencing, the node's stops only have a head start on the majority's starts.
-    /// * A watchdog resets the node if its resources do not stop in time.
+    /// * In release 0.3.0, a watchdog resets the node if its resources do not stop in time.
     pub(crate) fn grace_period(&self) -> Duration {
-        // Any watchdog counts, so that both sides of a fence race wait equally long.
-        let is_armed = |node: &NodeId| matches!(self.watchdogs.of(*node), WatchdogOf::Armed(_));
-        let has_watchdog = self.setup.watchdog.is_some() || self.setup.nodes.keys().any(is_armed);
-        if !self.is_protected_by_fencing() || has_watchdog {
+        if !self.is_protected_by_fencing() || self.announcements.has_short_lease() {
             return self.setup.grace_period;
         }
         self.setup.grace_period + self.grace_extension

@@ -19,6 +19,7 @@
 
 #![forbid(unsafe_code)]
 
+mod announcements;
 mod barrier;
 mod cluster;
 mod connecting;
@@ -43,7 +44,6 @@ mod remotes;
 mod retries;
 mod role;
 mod transition;
-mod watchdogs;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,12 +57,12 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Guarantee, Incarnation, Instant, NodeId, View};
 use serde::{Deserialize, Serialize};
 
+pub use announcements::{Announcement, DiskAnnouncement};
 pub use crm_graph::Proof;
 pub use in_flight::InFlightOperation;
 pub use load::Load;
 pub use machine::Controller;
 pub use missing_nodes::MINORITY_QUERIES_MAX;
-pub use watchdogs::Announcement;
 
 /// A controller's startup parameters.
 #[derive(Clone, Debug)]
@@ -307,13 +307,16 @@ pub enum Message {
     Precedence { view: u64, yielding: Option<(NodeId, Yielding)> },
     /// Acknowledges the view's [`Message::Precedence`] with this number.
     PrecedenceSeen { view: u64, number: u32 },
+    /// The disks of the sender and of absent nodes.
+    Disks(Vec<DiskAnnouncement>),
 }
 
 impl Message {
     /// The delivery guarantee. A migration affects a node other than the one that executes it, so it starts
     /// only once all members have the message. Otherwise, members that lose contact with both nodes would
     /// fence the source without probing the target. Likewise, a resource started on a remote node keeps
-    /// running if its connection host is fenced. A watchdog is disarmed only once all members know of that.
+    /// running if its connection host is fenced. A watchdog is disarmed, or a key registered again, only once all
+    /// members know of that.
     pub fn guarantee(&self) -> Guarantee {
         match self {
             Message::Execute { operation, .. }
@@ -325,7 +328,7 @@ impl Message {
             Message::Execute { operation, remote: Some(_), .. } if operation.may_activate() => {
                 Guarantee::Safe
             }
-            Message::Watchdogs(_) => Guarantee::Safe,
+            Message::Watchdogs(_) | Message::Disks(_) => Guarantee::Safe,
             _ => Guarantee::Agreed,
         }
     }
@@ -497,6 +500,10 @@ pub enum Input {
     Unprotected(bool),
     /// The new value of [`Setup::watchdog`].
     Watchdog(Option<Duration>),
+    /// What this node has to announce.
+    Disks(common_disks::SharedDisks),
+    /// This node has found that another partition has fenced it, for this reason.
+    FencedUnawares(String),
     /// A vote-only member has left. The view without it follows.
     VoterLost,
     /// The current view has no quorum after all, because its CIB may be stale. Precedes [`Input::Synced`].
@@ -670,8 +677,8 @@ pub enum Effect {
     WithdrawFence {
         ticket: u64,
     },
-    /// [`Controller::watchdog`] has changed for some node.
-    WatchdogsChanged,
+    /// [`Controller::watchdog`] or [`Controller::disks`] has changed for some node.
+    Announced,
     /// All members of a quorate view have learned that this node has no watchdog.
     WatchdogWithdrawn,
     /// Whether a witness should prefer the other node in a split.

@@ -1,5 +1,6 @@
 //! The duties of every member: join, elect the DC, execute its requests, maintain the history, and leave.
 
+mod announcing;
 mod records;
 mod remote;
 
@@ -106,9 +107,11 @@ impl Controller {
             Input::Unprotected(has_any) => self.cluster.has_unprotected = has_any,
             Input::Watchdog(within) => {
                 self.cluster.setup.watchdog = within;
-                self.cluster.watchdogs.are_used = true;
-                self.announce_watchdogs();
+                self.cluster.announcements.are_used = true;
+                self.announce();
             }
+            Input::Disks(disks) => self.set_own_disks(disks),
+            Input::FencedUnawares(reason) => self.react_to_own_fence(reason),
             Input::VoterLost => self.cluster.lose_voter(now),
             Input::Configured { nodes, grace_period } => {
                 self.cluster.configure(nodes, grace_period);
@@ -124,7 +127,7 @@ impl Controller {
                     // The join timeout starts now, because members cannot join before the CIB is in sync.
                     self.joining = Some(Joining::new(now));
                 }
-                self.announce_watchdogs();
+                self.announce();
                 self.send_hello(now);
                 self.try_elect(now);
             }
@@ -299,7 +302,7 @@ impl Controller {
 
     /// The watchdog of a node.
     pub fn watchdog(&self, node: NodeId) -> WatchdogOf {
-        self.cluster.watchdogs.of(node)
+        self.cluster.announcements.watchdog_of(node)
     }
 
     fn local(&self) -> NodeId {
@@ -470,44 +473,6 @@ impl Controller {
         }
     }
 
-    /// Broadcasts this node's watchdog and those of the absent nodes. It precedes the join message, so the DC
-    /// knows all of them before it fences a node.
-    fn announce_watchdogs(&mut self) {
-        let cluster = &self.cluster;
-        if !cluster.watchdogs.are_used {
-            return;
-        }
-        let within = cluster.setup.watchdog;
-        let own = Announcement { node: self.local(), view: cluster.view.id, within };
-        let absent = cluster.watchdogs.all().filter(|known| !cluster.is_member(known.node));
-        self.broadcast(Message::Watchdogs(absent.chain([own]).collect()));
-    }
-
-    fn watchdogs_announced(&mut self, now: Instant, sender: NodeId, all: Vec<Announcement>) {
-        let cluster = &mut self.cluster;
-        let mut has_changed = false;
-        for announcement in all {
-            if announcement.node == sender {
-                let view = cluster.view.id;
-                has_changed |= cluster.watchdogs.announced(Announcement { view, ..announcement });
-            } else if !cluster.is_member(announcement.node) {
-                has_changed |= cluster.watchdogs.passed_on(announcement);
-            }
-        }
-
-        let is_withdrawn = cluster.watchdogs.of(sender) == WatchdogOf::None;
-        if sender == cluster.setup.local && is_withdrawn && cluster.view.quorate {
-            self.effects.push_back(Effect::WatchdogWithdrawn);
-        }
-        if has_changed {
-            self.effects.push_back(Effect::WatchdogsChanged);
-            // A DC that is elected later records `have-watchdog` anyway.
-            if !self.role.is_joining() {
-                self.notify_dc(now, dc::Input::RecordNodes);
-            }
-        }
-    }
-
     /// Sends the join message once the CIB is in sync. This node's writes in this view precede the join
     /// message and thus the election, so they cannot undo the new DC's writes.
     fn send_hello(&mut self, now: Instant) {
@@ -603,6 +568,7 @@ impl Controller {
                 }
             }
             Message::Watchdogs(all) => self.watchdogs_announced(now, sender, all),
+            Message::Disks(all) => self.disks_announced(sender, all),
             Message::Precedence { view, yielding } => {
                 if view == self.cluster.view.id {
                     let number = self.cluster.precedence.proposed(local, yielding);
@@ -696,8 +662,9 @@ impl Controller {
         }
         self.note_time(sender, hello.latest_s);
         let watchdog = Announcement { node: sender, view: hello.view, within: hello.watchdog };
-        if self.cluster.watchdogs.announced(watchdog) {
-            self.effects.push_back(Effect::WatchdogsChanged);
+        let has_other_disks = self.cluster.announcements.joined(sender, &self.cluster.view);
+        if self.cluster.announcements.announced(watchdog) || has_other_disks {
+            self.effects.push_back(Effect::Announced);
         }
         self.cluster.remotes.greeted(sender, &hello);
         if sender != self.local() {
@@ -842,6 +809,14 @@ impl Controller {
         self.notify_dc(now, dc::Input::Elected { restarted });
     }
 
+    fn react_to_own_fence(&mut self, reason: String) {
+        self.effects.push_back(if self.cluster.options.panics {
+            Effect::Panic(format!("{reason} (fencing-reaction=panic)"))
+        } else {
+            Effect::Fail(reason)
+        });
+    }
+
     /// Handles the end of a fencing operation, regardless of its requester.
     fn fenced(&mut self, now: Instant, fenced: Fenced) {
         let own = fenced.target == self.cluster.local_name()
@@ -850,11 +825,7 @@ impl Controller {
             let client = &fenced.client;
             let reason =
                 format!("this node was fenced on behalf of {client}, but is still running");
-            self.effects.push_back(match self.cluster.options.panics {
-                true => Effect::Panic(format!("{reason} (fencing-reaction=panic)")),
-                false => Effect::Fail(reason),
-            });
-            return;
+            return self.react_to_own_fence(reason);
         }
         let is_remote = self.cluster.node_id(&fenced.target).is_none();
         if is_remote && self.cluster.remotes.fence_ended(&fenced) {

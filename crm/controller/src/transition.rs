@@ -592,7 +592,7 @@ pub(crate) mod tests {
         assert_eq!(take(&mut execution), [3]);
         assert_eq!(execution.connected(false), None, "it is being connected");
         execution.complete(3);
-        assert_eq!(take(&mut execution), [], "nothing else is started");
+        assert!(take(&mut execution).is_empty(), "nothing else is started");
         assert!(!execution.is_over(false), "a new plan is still to be wanted");
         assert_eq!(execution.connected(false).as_deref(), Some("far is connected"));
     }
@@ -611,7 +611,7 @@ pub(crate) mod tests {
         );
         assert_eq!(take(&mut execution), [2, 1]);
         execution.complete(1);
-        assert_eq!(take(&mut execution), []);
+        assert!(take(&mut execution).is_empty());
         execution.complete(2);
         assert_eq!(take(&mut execution), [4]);
         assert!(!execution.is_over(false));
@@ -691,7 +691,7 @@ pub(crate) mod tests {
         let transition = Transition { synapses, outside, ..Transition::default() };
         let mut execution = Execution::new(transition, None);
         assert!(execution.abandon(|_| false).is_empty(), "the node is in reach");
-        assert_eq!(take(&mut execution), [], "everything waits for it");
+        assert!(take(&mut execution).is_empty(), "everything waits for it");
 
         let released = execution.abandon(|action| action.on_node.as_deref() == Some("n3"));
         assert_eq!(released, ["r9_start_0 on n3"]);
@@ -699,7 +699,7 @@ pub(crate) mod tests {
         execution.complete(1);
         assert_eq!(take(&mut execution), [3]);
         execution.complete(3);
-        assert_eq!(take(&mut execution), [], "starts wait, and so does what waits for others");
+        assert!(take(&mut execution).is_empty(), "starts wait, and so does what waits for others");
         assert_eq!(execution.left(), 4);
     }
 
@@ -710,7 +710,7 @@ pub(crate) mod tests {
             execution(0, vec![synapse(1, Resource, 0, &[]), synapse(2, Resource, 0, &[1])]);
         take(&mut execution);
         execution.fail(1, "it broke");
-        assert_eq!(take(&mut execution), []);
+        assert!(take(&mut execution).is_empty());
         assert!(execution.is_over(false));
         assert_eq!(execution.left(), 1);
         assert_eq!(execution.aborted.as_deref(), Some("it broke"));

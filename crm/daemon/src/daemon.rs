@@ -1,5 +1,6 @@
 //! The main loop.
 
+mod cluster_disks;
 mod effects;
 mod feeding;
 mod full_disk;
@@ -122,6 +123,9 @@ struct Daemon {
     /// See [`crm_node::SelfFencing::confirmation_lag`].
     confirmation_lag: Duration,
     disks: Option<Disks>,
+    cluster_disks: cluster_disks::ClusterDisks,
+    /// The watchdog is left to expire in a drill.
+    is_starving: bool,
     /// Number of views that the node has processed.
     views: u64,
     load: LoadMeter,
@@ -193,8 +197,12 @@ impl Daemon {
 
     /// The work of every iteration. Returns how long the loop may sleep.
     fn check_host(&mut self) -> Duration {
+        self.follow_sbd_order();
         self.poll_disks();
         self.feed_watchdog();
+        self.execute();
+        self.handle_internal_events();
+
         if self.clock.wall_moved() {
             let (wall_ms, zone_s) = (self.clock.wall_ms(), self.clock.zone_s());
             self.input(Input::Clock { wall_ms, zone_s });

@@ -7,4 +7,5 @@ pub(crate) mod host;
 pub(crate) mod sbd;
 pub(crate) mod sbd_watch;
 pub(crate) mod watchdog;
+pub(crate) mod watchdog_drivers;
 pub(crate) mod watchdog_search;

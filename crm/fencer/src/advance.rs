@@ -76,7 +76,7 @@ impl Fencer {
                     self.note_attempt(&device, action, &target);
                     if executor == self.local {
                         self.end_power_checks_of(&device);
-                        self.run(id, attempt, &device, action, &target, timeout_ms);
+                        self.run(now, (id, attempt), &device, action, &target, timeout_ms);
                     } else {
                         let message = Message::Run {
                             id,

@@ -19,6 +19,12 @@ pub const BUILT_IN: [&str; 12] = [
     "fence_watchdog",
 ];
 
+/// Agents that preempt a reservation. The disk lets only one of two nodes succeed, and has acted when it replies.
+pub(crate) const RESERVATIONS: [&str; 3] = ["fence_mpath", "fence_scsi", "fence_systole_scsi"];
+
+/// Agents that write to an SBD slot. Their `status` reports the last message rather than the node's state.
+pub const SBD: [&str; 3] = ["external/sbd", "fence_sbd", "fence_systole_sbd"];
+
 /// Further agents for BMCs of a single host, which ignore the plug.
 const OTHER_BMCS: [&str; 12] = [
     "fence_alom",

@@ -10,6 +10,7 @@ use cib_model::FenceAgent;
 use membership_base::Rng;
 use serde::Serialize;
 
+use crate::agent::SBD;
 use crate::device::{Configuration, Device};
 use crate::failure_domains::{Cause, address, network_of, single_failures};
 use crate::targets::SharedTarget;
@@ -71,6 +72,8 @@ pub struct Site {
     pub race_margin: Duration,
     /// By node, the time until the fence of its last passed drill was confirmed.
     pub drilled: BTreeMap<String, Duration>,
+    /// The nodes whose watchdog the cluster relies on, although no drill has let it expire.
+    pub untested_watchdogs: Vec<String>,
     /// Addresses provided by cluster resources, as (resource, address).
     pub served: Vec<(String, String)>,
 }
@@ -100,6 +103,7 @@ pub fn audit(
     audit.circles();
     audit.delays();
     audit.two_nodes();
+    audit.untested_watchdogs();
     audit.single_failures();
     audit.found.sort_by_key(|finding| finding.severity);
     audit.found
@@ -129,9 +133,11 @@ fn power_loss_of(nodes: &str, config: &Configuration, site: &Site) -> Finding {
 
 /// How this cluster gets a second way to fence its nodes.
 fn fallback_remedy(config: &Configuration, site: &Site) -> &'static str {
-    if site.two_node {
+    if config.devices.values().any(|device| SBD.contains(&device.agent.as_str())) {
+        "use three SBD disks on separate arrays, or add a fencing level with BMCs or a switched PDU"
+    } else if site.two_node {
         "add a second fencing level with a switched PDU; or add a third node or a witness ('systole quorum \
-         device add'), and then run 'systole stonith watchdog enable'"
+         device setup HOST'), and then run 'systole stonith watchdog enable'"
     } else if !config.without_watchdog.is_empty() {
         "repair the watchdogs: see 'systole stonith watchdog status'"
     } else {
@@ -339,6 +345,18 @@ impl<'a> Audit<'a> {
                      keeps the other one behind it",
                 );
             }
+        }
+    }
+
+    fn untested_watchdogs(&mut self) {
+        let nodes = &self.site.untested_watchdogs;
+        if let Some(first) = nodes.first() {
+            self.add(
+                Severity::Warning,
+                format!("the watchdog has never been tested on {}", nodes.join(", ")),
+                "some watchdogs accept every command and never fire, and a hung node would then run its resources twice".to_owned(),
+                &format!("run 'systole stonith watchdog drill {first}' on another node, and likewise for each; it restarts that host"),
+            );
         }
     }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use cib_model::WATCHDOG_AGENT;
 
-use crate::agent::is_bmc_agent;
+use crate::agent::{SBD, is_bmc_agent};
 use crate::device::{Agents, Configuration, Device};
 
 /// A failure domain.
@@ -47,6 +47,10 @@ fn needs(device: &Device) -> Vec<Cause> {
         return Vec::new();
     }
     if let Some(disks) = device.params.get("devices").filter(|disks| !disks.trim().is_empty()) {
+        let count = disks.split([',', ';']).filter(|disk| !disk.trim().is_empty()).count();
+        if count >= 3 && SBD.contains(&device.agent.as_str()) {
+            return Vec::new();
+        }
         return vec![Cause::Device(format!("the storage {disks}"))];
     }
 

@@ -1,7 +1,9 @@
 //! Inputs, effects and peer messages of the fencer.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use common_disks::SharedDisks;
 use crm_graph::FenceAction;
 use membership_base::{Feature, Incarnation};
 use serde::{Deserialize, Serialize};
@@ -139,9 +141,15 @@ pub enum Input {
     Newcomers(Vec<String>),
     /// A member has connected to a remote node (in total order). Operations already in flight do not cover
     /// anything that runs there from now on.
-    Returned { target: String },
+    Returned {
+        target: String,
+    },
     /// A member has sent its join message. Without `has_rebooted`, it has the resources of an earlier daemon.
-    Joined { node: String, incarnation: Incarnation, has_rebooted: bool },
+    Joined {
+        node: String,
+        incarnation: Incarnation,
+        has_rebooted: bool,
+    },
     /// A message in the total order, with its sender's name.
     Delivered(String, Message),
     /// Fence this node. The result comes as [`Effect::Ended`] with the same `ticket`.
@@ -166,7 +174,9 @@ pub enum Input {
     },
     /// Withdraw a request. The operation is cancelled if no agent has run and it has no other requester.
     /// Either way, the request is answered when the operation ends.
-    Withdraw { ticket: u64 },
+    Withdraw {
+        ticket: u64,
+    },
     /// An operator confirms that the node is down.
     Confirm {
         target: String,
@@ -197,6 +207,21 @@ pub enum Input {
     },
     /// Sets the device verification interval; `None` disables verification.
     VerifyEvery(Option<Duration>),
+    /// What each node has last announced.
+    Disks(BTreeMap<String, SharedDisks>),
+    Standing(Standing),
+}
+
+/// This node's position in the cluster, as far as its disks depend on it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// All members announce their disks.
+    pub announces: bool,
+    /// This partition has quorum, and no other one can fence this node.
+    pub is_unrivalled: bool,
+    pub is_unfenced: bool,
+    /// `fencing-timeout`.
+    pub timeout_ms: u64,
 }
 
 /// A failed fence agent run.
@@ -235,6 +260,10 @@ pub enum Effect {
     PoweredOff { target: String },
     /// Fencing may have revoked this node's storage access, so the node no longer counts as unfenced.
     LockedOut { target: String },
+    /// Another partition has removed this node's key, so it counts as fenced there.
+    Preempted { disk: String },
+    /// Store this in the node's attribute [`crate::KEY_ATTRIBUTE`].
+    RecordKey(u64),
     /// An operation has ended, regardless of which node requested it.
     Ended {
         /// Tickets of the local requests that this operation answers.

@@ -39,6 +39,7 @@ mod readiness;
 mod recall;
 mod record;
 mod steps;
+mod storage;
 mod targets;
 mod trust;
 mod verify;
@@ -50,7 +51,7 @@ use std::time::Duration;
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Incarnation, Instant, Rng};
 
-pub use agent::{AGENT_DIRS, BUILT_IN, is_agent_name, is_bmc_agent, lacks_sbd_disks};
+pub use agent::{AGENT_DIRS, BUILT_IN, SBD, is_agent_name, is_bmc_agent, lacks_sbd_disks};
 pub use audit::{Finding, Host, Severity, Site, audit, measured_margin, power_loss};
 pub use bmc_addresses::BmcAddresses;
 pub use cib_model::FenceLevel as Level;
@@ -59,12 +60,13 @@ pub use crm_graph::{FenceAction, Proof};
 use device::Agents;
 pub use device::{Configuration, Device, HostCheck, complaint, listens_for_dumps};
 pub use fault::{Contradiction, Fault};
-pub use interface::{AgentFailure, Effect, Input, Message, RunId};
+pub use interface::{AgentFailure, Effect, Input, Message, RunId, Standing};
 use operation::{Operation, Target};
 pub use race::Race;
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};
 use record::MANUAL;
 pub use record::{Cause, OperationId, Record, State, proof_by};
+pub use storage::KEY_ATTRIBUTE;
 pub use targets::SharedTarget;
 use trust::Trust;
 use verify::Verifier;
@@ -127,6 +129,7 @@ pub struct Fencer {
     accepts_pending: bool,
     verifier: Verifier,
     trust: Trust,
+    storage: storage::Storage,
     effects: VecDeque<Effect>,
 }
 
@@ -138,6 +141,8 @@ enum RunFor {
     Watchdog(OperationId),
     /// A query whether a device can fence a node.
     Query(Query),
+    /// An inspection of a device's disks.
+    Inspection(String),
     /// The metadata of an agent.
     Metadata(String),
     /// A query whether a missing node is off.
@@ -207,6 +212,7 @@ impl Fencer {
             accepts_pending: false,
             verifier: Verifier::default(),
             trust: Trust::default(),
+            storage: storage::Storage::default(),
             effects: VecDeque::new(),
         }
     }
@@ -225,6 +231,7 @@ impl Fencer {
                 let before = std::mem::replace(&mut self.config, config);
                 self.read_agents();
                 self.devices_changed(now, &before);
+                self.storage_configured(&before);
             }
             Input::View(names) => self.view(now, names),
             Input::Newcomers(names) => self.newcomers(now, &names),
@@ -283,14 +290,16 @@ impl Fencer {
             }
             Input::Finished { run, result } => self.finished(now, run, result),
             Input::VerifyEvery(every) => self.verify_every(now, every),
+            Input::Disks(announced) => self.disks_announced(now, announced),
+            Input::Standing(standing) => self.set_standing(standing),
         }
-        self.advance(now);
-        self.verify(now);
+        self.handle_timeout(now);
     }
 
     /// Call when the deadline from [`Fencer::poll_timeout`] expires.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.advance(now);
+        self.tend_storage(now);
         self.verify(now);
     }
 
@@ -302,7 +311,11 @@ impl Fencer {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let active = self.owned.iter().filter(|(id, _)| self.may_advance(id));
         let deadlines = active.filter_map(|(_, operation)| operation.deadline());
-        deadlines.chain(self.verification_due()).chain(self.next_power_on()).min()
+        deadlines
+            .chain(self.verification_due())
+            .chain(self.next_power_on())
+            .chain(self.storage_due())
+            .min()
     }
 
     /// Finished operations, oldest first, followed by pending ones.
@@ -477,7 +490,7 @@ impl Fencer {
                 self.note_attempt(&device, action, &target);
                 self.end_power_checks_of(&device);
                 if executor == self.local {
-                    self.run(id, attempt, &device, action, &target, timeout_ms);
+                    self.run(now, (id, attempt), &device, action, &target, timeout_ms);
                 }
             }
             Message::Ran { id, attempt, error } => {
@@ -671,8 +684,8 @@ impl Fencer {
 
     fn run(
         &mut self,
-        id: OperationId,
-        attempt: u64,
+        now: Instant,
+        (id, attempt): (OperationId, u64),
         device: &str,
         action: FenceAction,
         target: &str,
@@ -685,12 +698,25 @@ impl Fencer {
             self.effects.push_back(Effect::Broadcast(Message::Ran { id, attempt, error }));
             return;
         };
-        let device = device.clone();
-        let what = format!("Operation '{action}' targeting {target} using {}", device.id);
-        let purpose = RunFor::Attempt { id, attempt, what };
-        // The owner may lack the agent's metadata.
-        let action = device.possible(action, self.agents.get(&device.agent));
-        self.start_run(purpose, &device, action.name(), Some(target), timeout_ms);
+
+        let until = now + Duration::from_millis(timeout_ms);
+        let attempt = storage::Attempt {
+            id,
+            number: attempt,
+            device: device.clone(),
+            action,
+            target: target.to_owned(),
+            until,
+        };
+        self.admit(now, attempt);
+    }
+
+    fn attempt_ended(&mut self, id: OperationId, attempt: u64, error: Option<AgentFailure>) {
+        if let Some(operation) = self.owned.get_mut(&id) {
+            operation.ran(attempt, error);
+        } else {
+            self.effects.push_back(Effect::Broadcast(Message::Ran { id, attempt, error }));
+        }
     }
 
     fn new_run(&mut self, purpose: RunFor) -> RunId {
@@ -749,12 +775,9 @@ impl Fencer {
                 self.effects.push_back(Effect::Log(text));
 
                 let error = if mutant(Mutant::FailedFence) { None } else { error };
-                if let Some(operation) = self.owned.get_mut(&id) {
-                    operation.ran(attempt, error);
-                } else {
-                    self.effects.push_back(Effect::Broadcast(Message::Ran { id, attempt, error }));
-                }
+                self.attempt_ended(id, attempt, error);
             }
+            Some(RunFor::Inspection(device)) => self.inspected(now, &device, run, result),
             Some(RunFor::Watchdog(id)) => {
                 if let Some(operation) = self.owned.get_mut(&id) {
                     operation.watchdog_ended(result.err());
@@ -780,6 +803,7 @@ impl Fencer {
         self.shared.remove(&record.id);
         self.owned.remove(&record.id);
         self.end_late_attempts(&record);
+        self.drop_held_attempts(&record.id);
 
         // If this node joined after the operation began, it may have missed a return of the target.
         let outdated = has_target_returned || (!was_pending && record.is_by_device());

@@ -12,14 +12,10 @@ use std::time::Duration;
 use membership_base::Instant;
 use membership_base::mutant::{Mutant, mutant};
 
-use crate::agent::built_in_for_bmc;
+use crate::agent::{SBD, built_in_for_bmc};
 use crate::device::Device;
 use crate::verify::TIMEOUT_MS;
 use crate::{Effect, Fencer, RunFor, RunId};
-
-/// Agents whose `status` reports the last command sent to the node rather than its actual state.
-pub(crate) const STATUS_ECHOES_COMMAND: [&str; 3] =
-    ["external/sbd", "fence_sbd", "fence_systole_sbd"];
 
 /// The wait that an "off" reading would end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +66,7 @@ impl Fencer {
         // For a storage device, "off" only means that the node has no access to the storage.
         let reports_power = !device.must_unfence(agent)
             && agent.is_none_or(|agent| agent.has("status"))
-            && !STATUS_ECHOES_COMMAND.contains(&device.agent.as_str());
+            && !SBD.contains(&device.agent.as_str());
 
         // A BMC may have begun to read "off" wrongly since its last check. A stock agent would then confirm the
         // fence of a running node, which it does under Pacemaker too, but only after the token timeout.

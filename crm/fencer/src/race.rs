@@ -25,15 +25,13 @@ use membership_base::{Instant, Rng};
 pub(crate) use self::contact::Gate;
 use self::contact::{Contact, Lead};
 use crate::Fencer;
-use crate::agent::is_bmc_agent;
+use crate::agent::{RESERVATIONS, is_bmc_agent};
 use crate::device::{Agents, Configuration, Device};
 
 /// How long `fence_kdump` listens, unless its `timeout` is set.
 const LISTENS_FOR: Duration = Duration::from_secs(60);
 
-/// Agents that preempt a reservation. The disk lets only one of two nodes succeed, and has acted when it replies.
-const RESERVATIONS: [&str; 3] = ["fence_mpath", "fence_scsi", "fence_systole_scsi"];
-/// The margin for those agents: it only has to let the expected node win.
+/// The margin for reservations: it only has to let the expected node win.
 const RESERVATION_MARGIN: Duration = Duration::from_secs(5);
 
 /// A missing node that may have quorum too, and may be fencing this one.

@@ -182,6 +182,20 @@ enum DeviceHealth {
     Yes,
 }
 
+/// What the shared disks show about one member's use of a device.
+pub(crate) struct DiskVerdict {
+    pub(crate) state: Ready,
+    /// Each with the member that has it, if it is not general.
+    pub(crate) problems: Vec<(Option<String>, String)>,
+}
+
+impl DiskVerdict {
+    pub(crate) fn fails(&mut self, member: Option<String>, reason: String) {
+        self.state = Ready::No;
+        self.problems.push((member, reason));
+    }
+}
+
 /// The inputs from which readiness is derived.
 pub(crate) struct Evidence<'a> {
     pub(crate) config: &'a Configuration,
@@ -190,6 +204,8 @@ pub(crate) struct Evidence<'a> {
     pub(crate) checks: &'a Checks,
     pub(crate) shared: &'a [SharedTarget],
     pub(crate) refusals: &'a Refusals,
+    /// For a device, the member that uses it, and the target.
+    pub(crate) disks: &'a dyn Fn(&Device, &str, &str) -> DiskVerdict,
 }
 
 impl Evidence<'_> {
@@ -317,8 +333,19 @@ impl Evidence<'_> {
         }
         let mut best = DeviceHealth::No;
         for member in users {
+            let disks = (self.disks)(device, member, node);
+            for (member, reason) in &disks.problems {
+                out.note(Some(&device.id), member.as_ref(), reason);
+            }
+            if disks.state == Ready::No {
+                continue;
+            }
+
             let check = self.latest(member, device, node);
             match check.map(|check| &check.problem) {
+                Some(None) if disks.state == Ready::Unknown => {
+                    best = best.max(DeviceHealth::Unknown)
+                }
                 None => best = best.max(DeviceHealth::Unknown),
                 Some(None) => {
                     best = DeviceHealth::Yes;

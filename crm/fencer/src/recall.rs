@@ -50,6 +50,7 @@ impl Fencer {
 
     /// Ends the operation's agent, if that runs on this node.
     pub(crate) fn end_attempts(&mut self, operation: &OperationId) {
+        self.drop_held_attempts(operation);
         for (run, purpose) in &self.running {
             if matches!(purpose, RunFor::Attempt { id, .. } if id == operation) {
                 self.effects.push_back(Effect::EndRun { run: *run });

@@ -247,7 +247,10 @@ impl Bench {
             Effect::Readiness(changed) if ix == 0 => {
                 self.said.extend(Verdict::all(&changed).iter().map(ToString::to_string));
             }
-            Effect::Readiness(_) | Effect::EndRun { .. } => {}
+            Effect::Preempted { .. }
+            | Effect::RecordKey(_)
+            | Effect::Readiness(_)
+            | Effect::EndRun { .. } => {}
             Effect::Ended { tickets, record, .. } => {
                 if ix == 0 {
                     self.ended.push((tickets, record));

@@ -168,6 +168,7 @@ impl Fencer {
             members: &self.members,
             checks: &self.verifier.checks,
             refusals: &self.refusals(&members),
+            disks: &|device, member, node| self.disk_verdict(device, member, node),
         };
         self.members.iter().map(|node| evidence.readiness(node)).collect()
     }
@@ -724,7 +725,7 @@ impl Fencer {
 
     /// Reports nodes whose readiness has changed. A partial result is delayed, because other members may be
     /// about to reach the same one.
-    fn report(&mut self, now: Instant) {
+    pub(crate) fn report(&mut self, now: Instant) {
         let all = self.readiness();
         let Verifier { reported, unreported, .. } = &mut self.verifier;
         let has_changed = |readiness: &Readiness| {

@@ -65,6 +65,7 @@ pub(crate) fn authorize(
         Request::Log { .. } => unfiltered("log"),
         Request::ResourceLog(_) => unfiltered("log of a resource"),
         Request::CibProblems => unfiltered("state of the CIB's copies"),
+        Request::SharedDisks => unfiltered("shared disks"),
         Request::Watchdogs { test: None } => unfiltered("watchdogs"),
         Request::Watchdogs { test: Some(_) } => {
             require(is_root, "test watchdogs: root is required")
@@ -75,6 +76,7 @@ pub(crate) fn authorize(
         | Request::ClearAttributes { .. }
         | Request::RefreshAttributes
         | Request::Fence { .. }
+        | Request::ExpireWatchdog { .. }
         | Request::ConfirmFenced { .. }
         | Request::ClearFencingHistory { .. }
         | Request::ForgetResource { .. }
@@ -137,9 +139,9 @@ pub(crate) fn check_acls(
         }
         Request::ForgetResource { node, resource: None } => may(node.as_deref(), StatePart::All),
         Request::FailResource { node, resource } => may(Some(node), StatePart::Resource(resource)),
-        Request::Fence { target, .. } | Request::ConfirmFenced { target } => {
-            may(Some(target), StatePart::All)
-        }
+        Request::Fence { target, .. }
+        | Request::ConfirmFenced { target }
+        | Request::ExpireWatchdog { target } => may(Some(target), StatePart::All),
         Request::ClearFencingHistory { target } => may(target.as_deref(), StatePart::All),
         _ => false,
     };

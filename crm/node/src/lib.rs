@@ -47,7 +47,7 @@ pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
 pub use driver::{Driver, Exit, RESERVED_RECORDS, execute, unrecorded_start};
-pub use node::{DiskTimeouts, LastStanding, Node, Restart, SelfFencing};
+pub use node::{DiskTimeouts, LastStanding, Node, Restart, SbdOrder, SbdTerms, SelfFencing};
 pub use query::{Answer, Query};
 pub use secret_job::{SecretFiles, SecretJob, fill_in_secrets};
 pub use watchdog::lease::{Feeder, WatchdogOrder};
@@ -125,6 +125,10 @@ enum Message {
     Readiness(crm_readiness::Message),
     Incident(crm_history::incident::Message),
     Survey(node::SurveyMessage),
+    /// See [`crm_api::Request::ExpireWatchdog`].
+    ExpireWatchdog {
+        target: String,
+    },
 }
 
 /// The largest message that a node sends, encoded, in bytes. A larger one is refused before it is

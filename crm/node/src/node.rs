@@ -25,13 +25,16 @@ mod remote;
 mod removal;
 mod restarts;
 mod saved_attributes;
+mod sbd;
 mod self_fence;
+mod shared_disks;
 mod tasks;
 mod timeouts;
 mod unconfirmed;
 mod update;
 mod vote_wait;
 mod voting;
+mod watchdog_drill;
 mod watchdog_survey;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -64,6 +67,7 @@ pub(crate) use self::barrier::BarrierMessage;
 pub use self::last_standing::{LastStanding, Restart};
 pub(crate) use self::log::LogMessage;
 pub(crate) use self::ping::PingMessage;
+pub use self::sbd::{SbdOrder, SbdTerms};
 pub use self::self_fence::{DiskTimeouts, SelfFencing};
 pub(crate) use self::watchdog_survey::SurveyMessage;
 
@@ -279,6 +283,7 @@ impl Node {
                 self.controller.handle(now, crm_controller::Input::Joining(nodes));
             }
             Input::GraceExtension(time) => {
+                self.self_fence.grace_extension = time;
                 self.controller.handle(now, crm_controller::Input::GraceExtension(time));
             }
             Input::WatchdogTested { asker, client, state } => {
@@ -626,6 +631,9 @@ impl Node {
     #[must_use]
     pub fn with_grace_extension(mut self, time: Duration) -> Node {
         self.controller.handle(Instant(0), crm_controller::Input::GraceExtension(time));
+        self.self_fence.grace_extension = time;
+        self.self_fence.lease.start_with_extension(time);
+        self.announce_watchdog(Instant(0));
         self
     }
 
@@ -676,6 +684,7 @@ impl Node {
         self.attributes.handle(now, attributes);
         self.report_failed_disks(&newcomers);
         self.pass_on_bmc_addresses();
+        self.update_standing(now);
         // Order matters: `View` sends the new members the operations that remain valid after `Newcomers`.
         self.fencer.handle(now, crm_fencer::Input::Newcomers(newcomers));
         self.fencer.handle(now, crm_fencer::Input::View(members));
@@ -788,6 +797,7 @@ impl Node {
                 );
             }
             Ok(Message::Survey(message)) => self.survey_delivered(now, sender, message),
+            Ok(Message::ExpireWatchdog { target }) => self.begin_watchdog_drill(now, &target),
             Ok(Message::Ping(message)) => self.ping_delivered(sender, message),
             Ok(Message::Barrier(message)) => self.barrier_delivered(sender, message),
             Err(error) => {
@@ -835,7 +845,10 @@ impl Node {
                 self.restart_effect(now, place, effect);
             } else if let Some(effect) = self.controller.poll_effect() {
                 self.controller_effect(now, effect);
-            } else if !self.with_watchdogs(now, Watchdogs::check) && !self.alerts_effect() {
+            } else if !self.with_watchdogs(now, Watchdogs::check)
+                && !self.alerts_effect()
+                && !self.exchange_disk_facts(now)
+            {
                 break;
             }
         }
@@ -885,11 +898,14 @@ impl Node {
             self.fencer.handle(now, crm_fencer::Input::Configure(devices));
         }
         let root = self.store.doc().root();
+        self.self_fence.lease.failed_drill =
+            watchdog_drill::failed_device(self.store.doc(), self.name());
         self.alerts.configure(cib_model::alerts(root, at));
         let options = cib_model::cluster_options(root, at);
         // The devices already reflect these options.
         self.watchdogs.options_changed(&options);
         self.set_options(now, &options);
+        self.note_used_disks();
     }
 
     /// Tells the fencer if watchdog fencing has become possible or impossible for a node.
@@ -906,6 +922,10 @@ impl Node {
     fn reconfigure(&mut self, now: Instant, patch: &cib_xml::Doc) {
         self.monitor_timeouts = None;
         self.monitor_retries = None;
+        self.note_used_disks();
+        self.self_fence.lease.failed_drill =
+            watchdog_drill::failed_device(self.store.doc(), self.name());
+
         let root = self.store.doc().root();
         if cib_model::preserves_devices_and_alerts(patch.root(), root) {
             if cib_model::preserves_options(patch.root(), root) {
@@ -929,6 +949,8 @@ impl Node {
         let until = self.configured_until.unwrap_or(now + RULES_EVERY);
         self.configured_until = is_timed.then_some(until);
         self.self_fence.device = options.watchdog_device().map(str::to_owned);
+        self.self_fence.sbd.wanted = SbdTerms::of(options);
+        self.self_fence.fence_timeout_ms = options.duration_ms("fencing-timeout").into();
         let of_controller = cib::controller_options(options);
         self.controller.handle(now, crm_controller::Input::Options(of_controller));
         let every = cib::verification_interval(options);

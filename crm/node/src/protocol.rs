@@ -26,6 +26,8 @@ impl Message {
                 crm_controller::Message::Precedence { .. }
                 | crm_controller::Message::PrecedenceSeen { .. },
             ) => Feature::PRECEDENCE.since,
+            Message::Controller(crm_controller::Message::Disks(_))
+            | Message::ExpireWatchdog { .. } => Feature::SHARED_DISKS.since,
             _ => 10,
         }
     }

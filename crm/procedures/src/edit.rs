@@ -111,6 +111,15 @@ pub fn set_in_node(cib: &Doc, node: &str, name: &str, value: &str) -> Operation 
     set_pair("nodes", element, ("instance_attributes", &new_block), name, value)
 }
 
+/// A permanent attribute that [`set_in_node`] has set.
+pub fn node_attribute<'a>(cib: &'a Doc, node: &str, name: &str) -> Option<&'a str> {
+    let element = cib_model::section(cib.root(), "nodes")?
+        .children()
+        .find(|element| element.attr("uname") == Some(node))?;
+    let blocks = element.children_named("instance_attributes").filter(is_plain);
+    blocks.flat_map(Node::children).find(|pair| pair.attr("name") == Some(name))?.attr("value")
+}
+
 pub fn standby(cib: &Doc, node: &str, is_on: bool) -> Operation {
     set_in_node(cib, node, "standby", if is_on { "on" } else { "" })
 }

@@ -9,11 +9,12 @@ use std::process::{Command, Stdio};
 use std::thread::{self, sleep};
 use std::time::Duration;
 
+use common_disks::{Condition, Inspection, Report};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::Signal;
 
 use crate::disk::Disk;
-use crate::each::{configured_disks, disks_named, on_each};
+use crate::each::{configured_disks, disks_named, on_each, on_majority};
 use crate::layout::{Mail, Message, same_node};
 use crate::send::{Delivery, send};
 use crate::watcher::is_delivered;
@@ -215,6 +216,10 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
         "reboot" => Message::Reset,
         "off" => Message::Off,
         "on" => Message::Clear,
+        Inspection::ACTION => {
+            print(&inspect(&disks).encode());
+            return Ok(SUCCESS);
+        }
         "validate-all" => return Ok(SUCCESS),
         "monitor" | "status" | "list" | "list-status" => return run_query(action, options, &disks),
         _ => return Err(format!("unknown action '{action}'")),
@@ -238,9 +243,21 @@ fn is_true(value: &str) -> bool {
     ["1", "on", "true", "y", "yes"].iter().any(|word| word.eq_ignore_ascii_case(value))
 }
 
+fn inspect(disks: &[PathBuf]) -> Report {
+    let mut report = Report::default();
+    for (path, id) in disks.iter().zip(on_each(disks, |path| Ok(Disk::open(path)?.header().id()))) {
+        let (id, condition) = match id {
+            Ok(id) => (id, Condition::Sound),
+            Err(reason) => (None, Condition::Unreachable(reason)),
+        };
+        report.disks.push(common_disks::Disk { name: path.display().to_string(), id, condition });
+    }
+    report
+}
+
 /// Executes the read-only actions.
 fn run_query(action: &str, options: &Options, disks: &[PathBuf]) -> Result<i32, String> {
-    let found = on_each(disks, |path| Disk::open(path)?.slots());
+    let found = on_majority(disks, |path| Disk::open(path)?.slots());
     let (mut slots, mut reasons) = (Vec::<(String, Mail)>::new(), Vec::new());
     for (path, result) in disks.iter().zip(found) {
         match result {

@@ -123,6 +123,17 @@ impl Disk {
         Ok(disk)
     }
 
+    /// Gives these nodes the first slots of a new disk, so that they need not race for them.
+    ///
+    /// # Errors
+    /// If the disk cannot be written.
+    pub fn assign(&mut self, nodes: &[String]) -> Result<(), Error> {
+        for (slot, node) in (0..self.header.slots).zip(nodes) {
+            self.write(1 + 2 * u64::from(slot), &slot_of(node))?;
+        }
+        Ok(())
+    }
+
     /// The header as it was when the disk was opened.
     pub fn header(&self) -> &Header {
         &self.header
@@ -148,8 +159,14 @@ impl Disk {
     /// # Errors
     /// If the node has no slot or the disk cannot be read.
     pub fn find(&mut self, node: &str) -> Result<u8, Error> {
-        let slot = self.slots()?.into_iter().find(|slot| same_node(&slot.1, node));
-        slot.map(|slot| slot.0).ok_or_else(|| Error::NoSlot(node.to_owned()))
+        self.page_at = None;
+        for slot in 0..self.header.slots {
+            let owner = name_in_slot(self.read(1 + 2 * u64::from(slot))?);
+            if owner.is_some_and(|owner| same_node(&owner, node)) {
+                return Ok(slot);
+            }
+        }
+        Err(Error::NoSlot(node.to_owned()))
     }
 
     /// Finds or allocates a node's slot. Allocation takes `allocate_s`, to detect a race with another node

@@ -48,6 +48,23 @@ pub fn on_enough<T: Send + 'static>(
     disks: &[PathBuf],
     work: impl Fn(&Path) -> Result<T, Error> + Send + Sync + 'static,
 ) -> Vec<Result<T, String>> {
+    run(enough, Duration::ZERO, disks, work)
+}
+
+/// Like [`on_each`], but hardly waits for the rest once a majority has succeeded.
+pub(crate) fn on_majority<T: Send + 'static>(
+    disks: &[PathBuf],
+    work: impl Fn(&Path) -> Result<T, Error> + Send + Sync + 'static,
+) -> Vec<Result<T, String>> {
+    run(disks.len() / 2 + 1, Duration::from_millis(500), disks, work)
+}
+
+fn run<T: Send + 'static>(
+    enough: usize,
+    time_for_rest: Duration,
+    disks: &[PathBuf],
+    work: impl Fn(&Path) -> Result<T, Error> + Send + Sync + 'static,
+) -> Vec<Result<T, String>> {
     let work = Arc::new(work);
     let (done, results) = channel();
     for (at, path) in disks.iter().cloned().enumerate() {
@@ -61,14 +78,17 @@ pub fn on_enough<T: Send + 'static>(
         let _ = thread::Builder::new().name("sbd-disk".to_owned()).spawn(call);
     }
     drop(done);
-    let until = Instant::now() + WORK_MAX;
+
+    let mut until = Instant::now() + WORK_MAX;
     let mut found: Vec<Result<T, String>> =
         disks.iter().map(|_| Err("the disk is not responding".to_owned())).collect();
-    while found.iter().filter(|result| result.is_ok()).count() < enough
-        && let Ok((at, result)) =
-            results.recv_timeout(until.saturating_duration_since(Instant::now()))
+    while let Ok((at, result)) =
+        results.recv_timeout(until.saturating_duration_since(Instant::now()))
     {
         found[at] = result;
+        if found.iter().filter(|result| result.is_ok()).count() >= enough {
+            until = until.min(Instant::now() + time_for_rest);
+        }
     }
     found
 }

@@ -16,6 +16,7 @@
 #![forbid(unsafe_code)]
 
 mod agent;
+mod contents;
 mod disk;
 mod each;
 mod layout;
@@ -23,6 +24,7 @@ mod send;
 mod watcher;
 
 pub use agent::{NAMES, OLD_NAME, run, run_in_worker};
+pub use contents::Contents;
 pub use disk::{Disk, Error};
 pub use each::{DISKS_MAX, configured_disks, disks_named, on_each, on_enough};
 pub use layout::{Header, Invalid, Mail, Message, Timeouts, name_in_slot, same_node};

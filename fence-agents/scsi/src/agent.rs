@@ -7,6 +7,7 @@
 //! - multipath devices, partitions and NVMe namespaces are also supported.
 
 mod disks;
+mod inspect;
 mod keys;
 mod options;
 
@@ -17,7 +18,8 @@ use fence_agents_options::{RawOptions, metadata, usage};
 use crate::request::Key;
 use crate::reserve::Access;
 use disks::SharedDisk;
-use options::{AGENT, Action, Options};
+pub use inspect::can_persist;
+use options::{AGENT, Action, Options, SPECS};
 
 /// The names of the agent.
 pub const NAMES: &[&str] = &["fence_scsi", "fence_systole_scsi"];
@@ -30,7 +32,7 @@ const STATUS_OFF: i32 = 2;
 /// options are read from standard input. Returns the exit code: 0 success, 1 failure, and for the
 /// action status 0 on, 2 off.
 pub fn run(name: &str, args: &[String]) -> i32 {
-    let result = RawOptions::read(AGENT.specs, args).and_then(|given| {
+    let result = RawOptions::read(SPECS, args).and_then(|given| {
         for warning in given.warnings() {
             eprintln!("{name}: {warning}");
         }
@@ -49,6 +51,7 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
         Action::Metadata => print(&metadata(name, &AGENT)),
         // One node's disks do not show which other nodes can be fenced.
         Action::List => print("N/A"),
+        Action::Inspect => print(&inspect::run(options)?.encode()),
         Action::ValidateAll => options.check()?,
         Action::Monitor => {
             on_each(&disks::all(options)?, SharedDisk::check_responding)?;
@@ -70,7 +73,7 @@ fn act(name: &str, options: &Options) -> Result<i32, String> {
             let (victim, disks) = (keys::all_of_target(options)?, disks::all(options)?);
             let own = keys::own(options)?;
             std::thread::sleep(options.delay);
-            on_each(&disks, |disk| victim.iter().try_for_each(|key| disk.cut_off(own, *key)))?;
+            fence(&disks, own, &victim)?;
             print("Success: Powered OFF");
         }
     }
@@ -102,8 +105,22 @@ fn unfence(options: &Options) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs an operation on each disk, continuing after failures so that the target loses as much access as
-/// possible.
+/// Continues after a failure, so that the victim loses as much access as possible. But the loser of a race on one disk
+/// must not take the next one from the winner.
+fn fence(disks: &[SharedDisk], own: Key, victim: &[Key]) -> Result<(), String> {
+    let mut failures = Vec::new();
+    for disk in disks {
+        if let Err(reason) = victim.iter().try_for_each(|key| disk.cut_off(own, *key)) {
+            failures.push(format!("{}: {reason}", disk.name()));
+            if disk.access(own) != Ok(Access::Writes) {
+                break;
+            }
+        }
+    }
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
+}
+
+/// Runs an operation on each disk, and continues after failures.
 fn on_each<T>(
     disks: &[SharedDisk],
     act: impl Fn(&SharedDisk) -> Result<T, String>,

@@ -37,7 +37,7 @@ pub(crate) fn paths(device: &Path) -> Result<Vec<PathBuf>, String> {
 }
 
 /// A device's sysfs directory.
-fn known(device: &Metadata) -> PathBuf {
+pub(crate) fn known(device: &Metadata) -> PathBuf {
     let (major, minor) = (libc::major(device.rdev()), libc::minor(device.rdev()));
     PathBuf::from(format!("/sys/dev/block/{major}:{minor}"))
 }

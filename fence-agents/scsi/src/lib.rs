@@ -9,8 +9,8 @@
 //!
 //! Invariants:
 //! - success is verified by reading back the keys and the reservation;
-//! - a node registers itself only when it is unfenced. It cannot regain a lost registration by fencing
-//!   others, so a fence race has one winner;
+//! - a node registers itself on a reserved disk that lacks its key only when it is unfenced. It cannot do so by
+//!   fencing others, so a fence race has one winner;
 //! - an unreserved disk protects nothing, so no node counts as fenced on it.
 //!
 //! Reference: SCSI Primary Commands 4, §5.13 (persistent reservations), §6.15 and §6.16 (PERSISTENT RESERVE
@@ -18,13 +18,14 @@
 
 mod agent;
 mod device;
+mod identity;
 mod kernel;
 mod nvme;
 mod request;
 mod reserve;
 mod scsi;
 
-pub use agent::{NAMES, run};
+pub use agent::{NAMES, can_persist, run};
 pub use request::{Key, Kind, Reply, Request, Reservation};
 pub use reserve::{Access, Disk, Error, access, admit, cut_off};
 pub use scsi::Response;

@@ -43,7 +43,7 @@ pub(crate) fn encode(request: &Request, is_extended: bool) -> Command {
         data: [own.to_le_bytes(), other.to_le_bytes()].concat(),
     };
     match *request {
-        Request::ReadKeys | Request::ReadReservation => Command {
+        Request::ReadKeys | Request::ReadReservation | Request::ReadPersistence => Command {
             opcode: REPORT,
             words_10_and_11: [u32::from(REPORT_BYTES) / 4 - 1, is_extended.into()],
             data: vec![0; REPORT_BYTES.into()],
@@ -53,6 +53,9 @@ pub(crate) fn encode(request: &Request, is_extended: bool) -> Command {
             // Without `persistent`, the disk's current setting is kept.
             let persistence = if persistent { 3 << 30 } else { 0 };
             change(REGISTER, persistence | action, former.map_or(0, |former| former.0), key.0)
+        }
+        Request::Renew { own, stays, .. } => {
+            change(REGISTER, if stays { 2 } else { 1 }, own.0, own.0)
         }
         Request::Reserve { own } => change(ACQUIRE, number(Kind::REGISTRANTS_WRITE) << 8, own.0, 0),
         Request::Preempt { own, victim, kind, abort } => {
@@ -69,6 +72,8 @@ pub(crate) fn reply(status: u16, report: &[u8], to: &Request) -> Reply {
     const CONFLICT: u16 = 0x83;
     match (status, to) {
         (0, Request::ReadKeys | Request::ReadReservation) => answer(report, to),
+        // A registration keeps the current setting anyway.
+        (_, Request::ReadPersistence) => Reply::Unsupported,
         (0, _) => Reply::Done,
         (CONFLICT, Request::Register { .. }) => Reply::OtherKey,
         (CONFLICT, _) => Reply::Conflict,

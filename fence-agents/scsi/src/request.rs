@@ -73,6 +73,13 @@ pub struct Reservation {
 pub enum Request {
     ReadKeys,
     ReadReservation,
+    ReadPersistence,
+    /// Keep or remove the registration of this command's path. It is a conflict if that has not this key.
+    Renew {
+        own: Key,
+        stays: bool,
+        persistent: bool,
+    },
     /// Register a key: for the path of this command with SCSI, for this host with NVMe.
     Register {
         /// The new key.
@@ -108,6 +115,11 @@ pub enum Reply {
     Keys(Vec<Key>),
     /// The reservation, if there is one.
     Reservation(Option<Reservation>),
+    /// Whether the disk can keep registrations through a loss of power, and whether it does.
+    Persistence {
+        is_supported: bool,
+        is_active: bool,
+    },
     /// Unit attention: the disk or its reservations changed since the last request, so the request must be
     /// repeated.
     News,

@@ -1,6 +1,7 @@
 //! Reserves disks and revokes nodes' access to them.
 
 pub(crate) mod multipath;
+pub(crate) mod upkeep;
 
 use thiserror::Error;
 

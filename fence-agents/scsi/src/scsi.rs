@@ -25,6 +25,10 @@ pub(crate) fn encode(request: &Request) -> ([u8; 10], Vec<u8>) {
     match *request {
         Request::ReadKeys => inward(0),
         Request::ReadReservation => inward(1),
+        Request::ReadPersistence => inward(2),
+        Request::Renew { own, stays, persistent } => {
+            outward(0, Kind(0), own.0, if stays { own.0 } else { 0 }, u8::from(persistent))
+        }
         Request::Register { key, persistent, .. } => {
             outward(6, Kind(0), 0, key.0, u8::from(persistent))
         }
@@ -64,6 +68,14 @@ impl Response {
                 Request::ReadReservation => {
                     self.reservation().map_or(Reply::Damaged, Reply::Reservation)
                 }
+                // PTPL_C and PTPL_A of REPORT CAPABILITIES (SPC-4 §6.15.4).
+                Request::ReadPersistence => match self.data[..] {
+                    [_, _, capable, active, ..] => Reply::Persistence {
+                        is_supported: capable & 1 == 1,
+                        is_active: active & 1 == 1,
+                    },
+                    _ => Reply::Damaged,
+                },
                 _ => Reply::Done,
             },
             BUSY | TASK_SET_FULL => Reply::Busy,

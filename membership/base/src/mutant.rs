@@ -49,6 +49,10 @@ mutants! {
     NoRaceMargin = "no-race-margin",
     /// The margin passes although the devices cannot be reached.
     MarginWithoutContact = "margin-orders-agents",
+    /// A node is fenced while it is registering its key again.
+    FenceDuringRepair = "fence-during-repair",
+    /// A node registers its key again although its peer may have fenced it.
+    RepairInSplit = "repair-in-split",
     /// A BMC's "off" reading ends the whole wait for a node that fences first.
     ReadingEndsRace = "reading-ends-race",
     /// A check of a BMC is killed before a fence, although its agent does not log out.

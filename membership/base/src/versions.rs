@@ -39,6 +39,9 @@ features! {
     RECALL since 15;
     /// Lower expected votes do not end `wait_for_all`; `quorum unblock` does.
     VOTES_END_WAIT since 15;
+    /// Nodes announce no disks: keys are derived, SBD slots are trusted, and no registration is repaired. Watchdogs
+    /// cannot be drilled, and halve the grace period.
+    SHARED_DISKS since 15;
 }
 
 /// An inclusive range of supported protocol versions.

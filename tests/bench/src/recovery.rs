@@ -156,7 +156,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 fn measure(site: &Site, fault: Fault, wait: Duration) -> anyhow::Result<Outcome> {
-    let cluster = site.cluster();
+    let cluster = &*site.testbed;
     let watch = cluster.watch(VIP);
     let owner = cluster.wait_owner(&watch, None);
     ensure!(owner == site.owner, "the address is on {owner}, not on {}", site.owner);

@@ -8,7 +8,7 @@ use std::ops::Deref;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use tests_lab::{Cluster, LabBuilder};
+use tests_lab::{Cluster, Guests, Kernel, LabBuilder};
 
 use crate::config;
 use crate::pacemaker::{self, Installation};
@@ -24,9 +24,17 @@ const IDLE_MIN: Duration = Duration::from_millis(500);
 const POLL_DIVISOR: u32 = 50;
 const POLL_MIN: Duration = Duration::from_millis(10);
 
+/// Sets a guest up with a watchdog driver and an address in the BMCs' network.
+const GUEST_WITH_WATCHDOG: &str = include_str!("../../lab/guests/fallback.sh");
+
+enum Hosts {
+    Plain(Cluster),
+    Guests(Guests),
+}
+
 pub(crate) struct Testbed {
     pub(crate) stack: Stack,
-    cluster: Cluster,
+    hosts: Hosts,
     /// Dropped after the hosts, which use it.
     installation: Option<Installation>,
 }
@@ -35,7 +43,10 @@ impl Deref for Testbed {
     type Target = Cluster;
 
     fn deref(&self) -> &Cluster {
-        &self.cluster
+        match &self.hosts {
+            Hosts::Plain(cluster) => cluster,
+            Hosts::Guests(guests) => &guests.cluster,
+        }
     }
 }
 
@@ -48,7 +59,8 @@ impl Testbed {
             pacemaker::check_daemons()?;
             lab = installation.insert(Installation::new()?).add_to(lab);
         }
-        let testbed = Testbed { stack, cluster: Cluster::of(lab.build()?), installation };
+        let testbed =
+            Testbed { stack, hosts: Hosts::Plain(Cluster::of(lab.build()?)), installation };
         testbed.boot_nodes()?;
         Ok(testbed)
     }
@@ -73,6 +85,43 @@ impl Testbed {
             testbed.run(&testbed.nodes()[0], &["cibadmin", "--delete", "--xml-text", &options])?;
         }
         Ok(testbed)
+    }
+
+    /// Like `start`, for [`Testbed::enable_watchdogs`]. Systole uses no watchdog in a container, so its nodes are
+    /// guests, in which programs start far more slowly.
+    pub(crate) fn with_watchdogs(stack: Stack, lab: LabBuilder) -> anyhow::Result<Testbed> {
+        if stack == Stack::Pacemaker {
+            return Testbed::start(stack, pacemaker::with_diskless_sbd(lab)?);
+        }
+
+        let prepare =
+            format!("{GUEST_WITH_WATCHDOG}\n[ ! -e /var/lib/lab/alive.1 ] || daemon=true");
+        let guests = Guests::build(lab.guest_kernel(Kernel::Fast), &prepare, "")?;
+        guests.cluster.power_on_nodes()?;
+        guests.wait_complete();
+        Ok(Testbed { stack, hosts: Hosts::Guests(guests), installation: None })
+    }
+
+    pub(crate) fn enable_watchdogs(&self) -> anyhow::Result<()> {
+        let command: &[&str] = match self.stack {
+            Stack::Systole => &["systole", "stonith", "watchdog", "enable"],
+            Stack::Pacemaker => &[
+                "crm_attribute",
+                "-n",
+                "stonith-watchdog-timeout",
+                "-v",
+                pacemaker::SBD_FENCING_TIMEOUT,
+            ],
+        };
+        self.run(&self.nodes()[0], command).map(drop)
+    }
+
+    /// Whether the node has reset itself, or its daemons have given up.
+    pub(crate) fn has_ended(&self, node: &str) -> bool {
+        match &self.hosts {
+            Hosts::Plain(_) => self.daemons(node).is_err(),
+            Hosts::Guests(guests) => guests.lives(node).is_ok_and(|lives| lives.len() > 1),
+        }
     }
 
     /// Boots all nodes, which must be off.
@@ -118,6 +167,13 @@ impl Testbed {
 
     /// Runs a command on a node and returns its output; an error if it fails.
     pub(crate) fn run(&self, node: &str, command: &[&str]) -> anyhow::Result<String> {
+        if let Hosts::Guests(guests) = &self.hosts {
+            let quoted = Vec::from_iter(
+                command.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))),
+            );
+            return guests.ask_within(node, &quoted.join(" "), TIMEOUT);
+        }
+
         let output = self.exec(node, command, TIMEOUT)?;
         ensure!(output.success(), "{command:?} on {node}: {:?} {}", output.code(), output.stderr);
         Ok(output.stdout)

@@ -92,6 +92,8 @@ pub fn fence_list(data: &[u8]) {
             | Effect::Log(_)
             | Effect::Readiness(_)
             | Effect::LockedOut { .. }
+            | Effect::Preempted { .. }
+            | Effect::RecordKey(_)
             | Effect::EndRun { .. } => {}
             Effect::Ended { .. } => return,
         }

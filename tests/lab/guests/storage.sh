@@ -66,12 +66,14 @@ boot alpha "8 0" "8 16"
 boot beta "$first_of_beta" "8 48"
 wait_until "the cluster has quorum" logged beta "with quorum"
 on beta cibadmin --replace --xml-file "$directory/cib.xml"
-on beta systole stonith create scsi fence_scsi devices=/dev/shared/first "pcmk_host_list=alpha beta"
+on beta systole stonith create scsi fence_scsi devices=/dev/shared/first key_value=id "pcmk_host_list=alpha beta"
 wait_until "alpha has mounted the disk" has_mounted alpha
 echo "registered at that time:" $(cat /tmp/keys-alpha)
 echo "written by alpha" | on alpha dd of=/srv/data/file conv=fsync status=none
 
 [ "$(argument paths)" != 2 ] || echo offline >/sys/block/sdc/device/state
+# A running daemon would notice its fence, and unmount the disk.
+pkill -STOP -P "$(cat /tmp/alpha.pid)"
 ip link set alpha nomaster
 wait_until "beta has mounted the disk" has_mounted beta
 echo "registered now:" $(keys $path_of_beta)
@@ -94,8 +96,9 @@ for host in alpha beta; do
     echo "fence_scsi_check on $host: $?"
 done
 
-ip link set alpha master switch
+pkill -CONT -P "$(cat /tmp/alpha.pid)"
 wait_until "alpha has left" logged alpha "the daemon has ended with 100"
+ip link set alpha master switch
 has_mounted alpha || say "alpha has let go of the disk"
 on alpha systole daemon >>"$directory/alpha.log" 2>&1 &
 wait_until "alpha has mounted the disk again" has_mounted alpha

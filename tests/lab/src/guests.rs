@@ -4,9 +4,9 @@
 //! Each guest shares its host's files, address and power state. Programs on the host cannot reach programs in
 //! the guest, so tests exchange scripts and results through files.
 
-use std::cell::Cell;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -42,7 +42,7 @@ impl LabBuilder {
 pub struct Guests {
     /// The guests' hosts.
     pub cluster: Cluster,
-    asked: Cell<u32>,
+    asked: AtomicU32,
 }
 
 impl Guests {
@@ -64,7 +64,7 @@ impl Guests {
             .persistent(DIRECTORY)
             .content(format!("{DIRECTORY}/init"), GUEST)
             .content(format!("{DIRECTORY}/prepare"), prepare);
-        Ok(Guests { cluster: Cluster::of(lab.build()?), asked: Cell::new(0) })
+        Ok(Guests { cluster: Cluster::of(lab.build()?), asked: AtomicU32::new(0) })
     }
 
     /// One file per boot of a guest, in order.
@@ -97,7 +97,7 @@ impl Guests {
         script: &str,
         timeout: Duration,
     ) -> anyhow::Result<String> {
-        let number = self.asked.replace(self.asked.get() + 1);
+        let number = self.asked.fetch_add(1, Ordering::Relaxed);
         let directory = self.cluster.disk(node, Path::new(DIRECTORY))?;
         let lives = self.lives(node)?.len();
         fs::write(directory.join("new"), script)?;

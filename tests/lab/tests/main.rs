@@ -66,6 +66,7 @@ mod remote_nodes;
 mod remote_of_pacemaker;
 mod routed_ip;
 mod running;
+mod san;
 mod sbd;
 mod settings;
 mod smoke;

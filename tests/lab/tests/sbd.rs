@@ -240,3 +240,34 @@ fn a_node_with_a_watchdog_announces_its_reset_so_the_sender_need_not_wait() {
     assert!(answer.contains("alpha acted on the message"), "{answer}{told}");
     assert!(told.contains("the host was reset"), "{told}");
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn one_command_enables_sbd_and_only_watched_disks_fence() {
+    let disks = [SharedDisk::new().unwrap(), SharedDisk::new().unwrap()];
+    let [disk, other] = disks.each_ref().map(SharedDisk::path);
+    let cluster = Cluster::start("sbd-enable", 3);
+    let enable = format!("stonith sbd enable {disk} --watchdog none");
+
+    fs::write(disk, "data").unwrap();
+    for command in [&enable, &format!("sbd -d {disk} create")] {
+        assert!(cluster.must_fail("node1", command).contains("holds other data"));
+    }
+    cluster.sh("node3", &format!("mount --bind {other} {disk}")).unwrap();
+    let said = cluster.must_fail("node1", &format!("{enable} --force"));
+    assert!(said.contains("node3: ") && said.contains("not enabled"), "{said}");
+    cluster.sh("node3", &format!("umount {disk}")).unwrap();
+
+    cluster.must("node1", &enable);
+    cluster.must("node1", "property set fencing-verify-interval=5s");
+    cluster.sh("node3", "touch /run/before").unwrap();
+    cluster.must("node1", "stonith fence node3");
+    cluster.wait_formed();
+    cluster.sh("node3", "test ! -e /run/before").unwrap();
+    cluster.wait_says("node1", "stonith readiness", "node3 can be fenced");
+
+    // The slots stay on the disk.
+    cluster.must("node1", "property set fencing-sbd-disks=");
+    cluster.wait_says("node1", "stonith readiness", "node3 watches no SBD disk");
+    assert!(cluster.must_fail("node1", "stonith fence node3").contains("watches no SBD disk"));
+}

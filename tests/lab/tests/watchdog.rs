@@ -114,7 +114,7 @@ fn the_quick_start_survives_a_pulled_power_cord() {
     must(&guests, "node1", "systole stonith level add node3 1 fence-node3");
     must(&guests, "node3", LOAD_SOFTDOG);
     let said = must(&guests, "node1", &commands(QUICK_START, 4));
-    assert_eq!(said.matches("counts as fenced 12.1 s after its loss").count(), 3, "{said}");
+    assert_eq!(said.matches("counts as fenced 15.7 s after its loss").count(), 3, "{said}");
     assert!(!must(&guests, "node1", "systole readiness || true").contains(warning));
 
     let watch = cluster.watch("10.77.0.100".parse().unwrap());
@@ -147,9 +147,47 @@ fn the_quick_start_survives_a_pulled_power_cord() {
     let said = must(&guests, "node1", &format!("{setup} </dev/null; {disarmed}"));
     assert!(said.contains(warning), "{said}");
     let said = must(&guests, "node1", &format!("{setup} --watchdog </dev/null"));
-    assert_eq!(said.matches("counts as fenced 12.1 s after its loss").count(), 3, "{said}");
+    assert_eq!(said.matches("counts as fenced 15.7 s after its loss").count(), 3, "{said}");
     assert!(!said.contains(warning), "{said}");
 
     let boots = ["node1", "node2", "node3"].map(|node| guests.lives(node).unwrap().len());
     assert_eq!(boots, [1, 1, 2]);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_drill_finds_the_watchdog_that_never_fires() {
+    let guests = with_bmcs("watchdog-drill");
+    must(&guests, "node3", &format!("{LOAD_SOFTDOG} soft_noboot=1"));
+    must(&guests, "node1", "systole stonith watchdog enable");
+    wait_for(&guests, "node1", "systole check; true", "never been tested on node1, node2, node3");
+
+    // node1 is the DC.
+    let said = must(&guests, "node2", "systole stonith watchdog drill node1 --yes");
+    assert!(said.contains("node1 was reset by its watchdog after"), "{said}");
+    let said = must(&guests, "node1", "! systole stonith watchdog drill node3 --yes");
+    assert!(said.contains("has not restarted the host"), "{said}");
+    wait_for(&guests, "node1", "systole stonith watchdog status", "has failed its drill");
+    wait_for(&guests, "node1", "systole check; true", "never been tested on node2");
+
+    // With SBD, it is not relied on either. The guests share this machine's files.
+    let disk = tempfile::NamedTempFile::new().unwrap();
+    disk.as_file().set_len(1 << 20).unwrap();
+    let attach = format!(
+        "insmod $(find /usr/lib/uml/modules -name loop.ko) || true; losetup /dev/loop0 {}",
+        disk.path().display()
+    );
+    must(
+        &guests,
+        "node1",
+        &format!(
+            "{attach}; systole stonith watchdog disable; systole sbd -d /dev/loop0 create; sync"
+        ),
+    );
+    for node in ["node2", "node3"] {
+        must(&guests, node, &attach);
+    }
+    let said = must(&guests, "node1", "! systole stonith sbd enable /dev/loop0");
+    assert!(said.contains("node3: ") && said.contains("has failed its drill"), "{said}");
+    assert_eq!(guests.lives("node3").unwrap().len(), 1);
 }

@@ -213,6 +213,7 @@ fn hunts(options: &Options, mutant: Mutant) -> Vec<Job> {
     // Other runs have no procedures, and rarely the right quirk at the right time.
     let own_script = match mutant {
         Mutant::NoClaims | Mutant::NoUndo => Some("procedures"),
+        Mutant::FenceDuringRepair | Mutant::RepairInSplit => Some("bad-storage"),
         Mutant::TrustedCopy => Some("volumes"),
         Mutant::BlindGuard
         | Mutant::HiddenOutage

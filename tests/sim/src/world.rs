@@ -2,7 +2,9 @@
 
 mod agents;
 mod alerts;
+mod array;
 mod bad_devices;
+mod bad_storage;
 mod bmc;
 mod corosync;
 mod deployments;
@@ -60,6 +62,7 @@ use crate::check::{Checker, Mark};
 
 pub(crate) use agents::Run;
 pub use bad_devices::{bad_devices, switch_outage};
+pub use bad_storage::bad_storage;
 pub use bmc::Quirk;
 pub use deployments::deployment;
 pub use disturbances::short_disturbances;
@@ -212,6 +215,7 @@ struct World {
     calm: bool,
     /// Hosts whose fence device has failed to respond at some point.
     once_dead_bmcs: BTreeSet<NodeId>,
+    array: array::Array,
     /// Whether the current event follows from a message delivered now.
     delivering: bool,
     /// Fixed durations of agents, by resource and action.
@@ -384,6 +388,7 @@ impl World {
             left: None,
             calm: false,
             once_dead_bmcs: BTreeSet::new(),
+            array: array::Array::default(),
             delivering: false,
             durations: BTreeMap::new(),
             answers: BTreeMap::new(),
@@ -534,6 +539,7 @@ impl World {
                     Surroundings::of(self, host).finish(exit);
                 }
             }
+            What::Array(call) => self.array_step(call),
             What::Bmc(step) => self.bmc_step(step),
             What::Witness(step) => self.witness_step(step),
             What::Far(step) => self.far_step(step),

@@ -125,7 +125,7 @@ const GROUPS: &[Group] = &[
     Group {
         name: "storage",
         contents: "SBD, SCSI reservations, DLM and cluster file systems",
-        tests: Tests::Modules(&["locks", "sbd", "storage"]),
+        tests: Tests::Modules(&["locks", "san", "sbd", "storage"]),
     },
     Group {
         name: "packages",

@@ -7,12 +7,13 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Crates without clock, socket, file, environment or randomness of their own.
-const PURE: [&str; 34] = [
+const PURE: [&str; 35] = [
     "application-workload",
     "cib-model",
     "cib-schema",
     "cib-store",
     "cib-xml",
+    "common-disks",
     "common-text",
     "crm-alerts",
     "crm-api",

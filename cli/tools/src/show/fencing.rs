@@ -21,8 +21,7 @@ impl Fencing {
     pub(crate) fn new(events: Vec<(Record, u64)>, full: bool) -> Fencing {
         let mut shown: Vec<(Record, u64)> = Vec::new();
         for (record, at) in events.into_iter().rev() {
-            let kind =
-                |r: &Record| (r.target.clone(), r.action, status(r), r.executor.clone());
+            let kind = |r: &Record| (r.target.clone(), r.action, status(r), r.executor.clone());
             let pending = record.state == State::Pending;
             if full || pending || !shown.iter().any(|(later, _)| kind(later) == kind(&record)) {
                 shown.push((record, at));

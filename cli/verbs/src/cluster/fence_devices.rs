@@ -21,6 +21,7 @@ use crm_api::{Request, Response};
 use crm_fencer::{BmcAddresses, Configuration};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 
+use super::shared_disks::Method;
 use crate::session::Session;
 use crate::stonith;
 
@@ -179,11 +180,21 @@ pub(super) fn ask(
     errln!("\nHow can the other nodes power off {node}?");
     keep_shared(answers);
     loop {
-        let about = format!("Fence agent, such as fence_ipmilan; '{NONE}' to configure it later");
+        let about = format!(
+            "Fence agent, such as fence_ipmilan; 'sbd' or 'reservations' for shared disks; '{NONE}' to configure it later"
+        );
         let agent = question(&about, "agent", answers)?;
         if agent.is_empty() || agent == NONE {
             return Ok(());
         }
+        if let Some(method) = Method::named(&agent) {
+            match method.set_up(session, &question(method.question(), "disks", answers)?) {
+                Ok(()) => return Ok(()),
+                Err(error) => errln!("{error:#}. Please correct that."),
+            }
+            continue;
+        }
+
         let parameters = match metadata(&agent).and_then(|text| needed(&text)) {
             Ok(parameters) => parameters,
             Err(error) => {

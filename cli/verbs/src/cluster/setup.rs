@@ -28,6 +28,7 @@ use super::conf::print_copy_advice;
 use super::fence_devices::{self, Device, Source};
 use super::join::ensure_unused;
 use super::service::check_and_start;
+use super::shared_disks::Method;
 use super::{invitation, witness};
 use crate::apply::prompt_yes_no;
 use crate::session::Session;
@@ -50,6 +51,12 @@ pub(crate) struct Setup {
     /// per line, which hides passwords from other users (default: prompt)
     #[arg(long, value_name = "DEVICE")]
     fence: Vec<Source>,
+    /// Fence through messages on one to three small, empty shared disks, separated by commas
+    #[arg(long, value_name = "DISKS", conflicts_with_all = ["watchdog", "no_watchdog"])]
+    sbd: Option<String>,
+    /// Fence by taking away the access to these shared SCSI or NVMe disks, separated by commas
+    #[arg(long, value_name = "DISKS")]
+    reservations: Option<String>,
     /// Arm the nodes' watchdogs as the fallback behind the fence devices; needs three nodes, or two and a
     /// witness (default: prompt)
     #[arg(long)]
@@ -74,7 +81,7 @@ pub(crate) struct Setup {
     #[arg(long)]
     force: bool,
     /// Only write this file, and print the next steps
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["fence", "ssh", "watchdog", "witness"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["fence", "ssh", "watchdog", "witness", "sbd", "reservations"])]
     config: Option<PathBuf>,
 }
 
@@ -132,8 +139,15 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
         let Setup { ssh, no_watchdog, wait: expires, port, .. } = *verb;
         witness::add(&mut session, &witness::Setup { host, ssh, no_watchdog, expires, port })?;
     }
+    for (method, disks) in [(Method::Sbd, &verb.sbd), (Method::Reservations, &verb.reservations)] {
+        if let Some(disks) = disks {
+            method.set_up(&mut session, disks)?;
+        }
+    }
     create_devices(&mut session, &devices, own)?;
-    if obstacle.is_none() && !verb.no_watchdog {
+
+    let has_sbd = admin_ops::watchdog::options(&session.cib()?).sbd().is_some();
+    if obstacle.is_none() && !has_sbd && !verb.no_watchdog {
         if witness.is_some() && !verb.watchdog {
             witness::try_watchdogs(&mut session)?;
         } else {
@@ -146,6 +160,7 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     pair::state_recovery_time(&mut session);
     report_health(&mut session, &verb.name, own)?;
     offer_drills(&mut session, own)?;
+    offer_watchdog_drills(&mut session, own)?;
     pair::offer_margin(&mut session, can_ask(json))
 }
 
@@ -513,6 +528,29 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
         drill::confirmed(session, node, admin_ops::drill::DEFAULT_TIMEOUT)?;
     }
     outln!("To test this node, run on another node:\n  systole stonith drill {own}");
+    Ok(())
+}
+
+fn offer_watchdog_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
+    let cib = session.cib()?;
+    let nodes = session.info()?.nodes.into_iter().map(|(_, name, _)| name);
+    let due =
+        Vec::from_iter(nodes.filter(|node| {
+            node != own && admin_ops::drill::has_watchdog_fired(&cib, node).is_none()
+        }));
+    if !can_ask(session.json) || due.is_empty() || !admin_ops::watchdog::are_relied_on(&cib) {
+        return Ok(());
+    }
+
+    if prompt_yes_no(&format!(
+        "\nSome watchdogs never fire. Test them now? This restarts {}, one at a time.",
+        due.join(", ")
+    ))? {
+        for node in &due {
+            drill::of_watchdog(session, node, true, admin_ops::drill::DEFAULT_TIMEOUT)?;
+        }
+        outln!("To test this node, run on another node:\n  systole stonith watchdog drill {own}");
+    }
     Ok(())
 }
 

@@ -80,7 +80,7 @@ pub(crate) fn join(json: bool) -> anyhow::Result<()> {
 
 /// The witness is useful without watchdogs, so their failure is a warning.
 pub(super) fn try_watchdogs(session: &mut Session) -> anyhow::Result<()> {
-    if admin_ops::watchdog::options(&session.cib()?).watchdog_timeout().is_some() {
+    if admin_ops::watchdog::are_relied_on(&session.cib()?) {
         return Ok(());
     }
     match watchdog::enable(session, watchdog::AUTO) {

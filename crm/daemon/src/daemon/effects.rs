@@ -341,10 +341,7 @@ impl Driver for Daemon {
         device: &str,
         timeout: Duration,
     ) -> Result<crm_api::watchdog::Device, String> {
-        let mut watchdog = self.watchdog_search.arm(device, timeout)?;
-        let description = watchdog.describe();
-        watchdog.disarm();
-        Ok(description)
+        self.watchdog_search.test(device, timeout)
     }
 
     fn restart_host(&mut self) {

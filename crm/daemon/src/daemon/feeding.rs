@@ -28,14 +28,40 @@ impl Daemon {
             self.node.confirm_view(Instant(now.0.saturating_sub((Instant(0) + age).0)));
         }
         self.watchdog_search.feed_stuck();
+        if self.follow_drill(now) {
+            return;
+        }
 
         let Some(disks) = &mut self.disks else { return self.follow_watchdog_order() };
+        let armed = match &self.watchdog {
+            Some(Watchdog::Armed(armed)) => Some(armed.description()),
+            _ => None,
+        };
+        self.node.observe_sbd(now, disks.state(), armed);
+
         let may_live = disks.may_live(self.node.is_vouched_for(now));
         if let Some(watchdog) = &mut self.watchdog
             && let Err(error) = watchdog.feed(may_live)
         {
             self.fail_without_watchdog(&error);
         }
+    }
+
+    /// Returns whether the watchdog is left to expire.
+    fn follow_drill(&mut self, now: Instant) -> bool {
+        let starves = self.node.lets_watchdog_expire(now);
+        let has_changed = std::mem::replace(&mut self.is_starving, starves) != starves;
+
+        if has_changed && let Some(Watchdog::Armed(armed)) = &mut self.watchdog {
+            if starves {
+                armed.starve();
+            } else if self.disks.is_none()
+                && let Err(error) = armed.lease(&self.clock)
+            {
+                self.fail_without_watchdog(&error);
+            }
+        }
+        starves
     }
 
     fn follow_watchdog_order(&mut self) {
@@ -48,8 +74,6 @@ impl Daemon {
             let order = self.node.watchdog_order(self.clock.now());
             self.carry_out_watchdog_order(order);
         }
-        self.execute();
-        self.handle_internal_events();
     }
 
     fn carry_out_watchdog_order(&mut self, order: WatchdogOrder) {

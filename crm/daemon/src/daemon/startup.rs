@@ -200,6 +200,8 @@ impl Daemon {
             watchdog_search: WatchdogSearch::default(),
             confirmation_lag: self_fencing.confirmation_lag,
             disks,
+            cluster_disks: super::cluster_disks::ClusterDisks::new(continues),
+            is_starving: false,
             views: 0,
             load,
             requests,

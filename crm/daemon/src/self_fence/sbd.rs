@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use common_disks::{Condition, Sbd};
 use crm_node::DiskTimeouts;
 use crm_settings::environment::Environment;
 use fence_agents_sbd::{
@@ -38,6 +39,7 @@ struct Report {
     began: Duration,
     disk: usize,
     seen: Seen,
+    id: Option<String>,
 }
 
 /// Replaces a message, unless it has changed in the meantime.
@@ -71,6 +73,8 @@ pub(crate) struct Disks {
     began: Instant,
     reports: Receiver<Report>,
     threads: Vec<Sender<Change>>,
+    /// From the header of each disk that has been read.
+    ids: Vec<Option<String>>,
 }
 
 /// Returns the configured watchdog and disks, with the disks already being watched. `continues` is true if
@@ -89,23 +93,8 @@ pub(crate) fn configured(
     if paths.is_empty() {
         return Ok((Device::configured(environment, None, grace_period)?, None));
     }
-    ensure!(
-        paths.len() <= DISKS_MAX,
-        "SBD_DEVICE lists {} disks, but at most {DISKS_MAX} are supported",
-        paths.len()
-    );
     let until = Instant::now() + START_MAX;
-    let timeouts = first_timeouts(&paths, until)?;
-    let names = paths.iter().map(|path| path.display().to_string()).collect();
-    let mut settings = Settings::new(names, &timeouts).map_err(anyhow::Error::msg)?;
-    settings.continues = continues;
-    settings.survives_on_cluster =
-        environment.get("SBD_PACEMAKER").is_none_or(|value| cib_model::is_true(Some(value)));
-    settings.starts_after_fence = match environment.get("SBD_STARTMODE").unwrap_or("always") {
-        "always" => true,
-        "clean" => false,
-        mode => bail!("SBD_STARTMODE is '{mode}': expected always or clean"),
-    };
+    let (timeouts, settings) = settings(environment, &paths, continues, until)?;
     let if_starved = TimeoutAction::configured(environment)?.fence;
     let device = Device::configured(environment, Some(settings.watchdog), grace_period)?;
     if device.is_none() {
@@ -116,6 +105,45 @@ pub(crate) fn configured(
     }
     let disks = Disks::start(&paths, node, timeouts, settings, if_starved, until, wake)?;
     Ok((device, Some(disks)))
+}
+
+/// Like [`configured`], for the disks in `fencing-sbd-disks`. It may block for seconds.
+pub(crate) fn of_cluster(
+    environment: &Environment,
+    list: &str,
+    node: &str,
+    continues: bool,
+    wake: impl Fn() + Clone + Send + 'static,
+) -> anyhow::Result<Disks> {
+    let paths = disks_named(list);
+    let (timeouts, settings) = settings(environment, &paths, continues, Instant::now())?;
+    let if_starved = TimeoutAction::configured(environment)?.fence;
+    Disks::start(&paths, node, timeouts, settings, if_starved, Instant::now() + START_MAX / 2, wake)
+}
+
+fn settings(
+    environment: &Environment,
+    paths: &[PathBuf],
+    continues: bool,
+    until: Instant,
+) -> anyhow::Result<(Timeouts, Settings)> {
+    ensure!(
+        paths.len() <= DISKS_MAX,
+        "there are {} SBD disks, but at most {DISKS_MAX} are supported",
+        paths.len()
+    );
+    let timeouts = first_timeouts(paths, until)?;
+    let names = paths.iter().map(|path| path.display().to_string()).collect();
+    let mut settings = Settings::new(names, &timeouts).map_err(anyhow::Error::msg)?;
+    settings.continues = continues;
+    settings.survives_on_cluster =
+        environment.get("SBD_PACEMAKER").is_none_or(|value| cib_model::is_true(Some(value)));
+    settings.starts_after_fence = match environment.get("SBD_STARTMODE").unwrap_or("always") {
+        "always" => true,
+        "clean" => false,
+        mode => bail!("SBD_STARTMODE is '{mode}': expected always or clean"),
+    };
+    Ok((timeouts, settings))
 }
 
 /// Reads the timeouts from the first readable disk.
@@ -131,7 +159,7 @@ fn first_timeouts(paths: &[PathBuf], until: Instant) -> anyhow::Result<Timeouts>
             let why =
                 named.filter_map(|(path, e)| Some(format!("{}: {}", path.display(), e.err()?)));
             let why: Vec<String> = why.collect();
-            bail!("no disk in SBD_DEVICE is usable: {}", why.join("; "));
+            bail!("no SBD disk is usable: {}", why.join("; "));
         }
         thread::sleep(PAUSE);
     }
@@ -173,14 +201,22 @@ impl Disks {
             threads.push(change);
         }
         let watcher = Watcher::new(settings);
-        let mut disks = Disks { watcher, if_starved, timeouts, began, reports, threads };
+        let mut disks = Disks {
+            watcher,
+            if_starved,
+            timeouts,
+            began,
+            reports,
+            threads,
+            ids: vec![None; paths.len()],
+        };
         while !disks.watcher.start(began.elapsed()) {
             if Instant::now() >= until {
                 let why = disks.watcher.errors(began.elapsed()).join("; ");
-                bail!("a majority of the disks in SBD_DEVICE is unusable: {why}");
+                bail!("a majority of the SBD disks is unusable: {why}");
             }
-            if let Ok(Report { began, disk, seen }) = disks.reports.recv_timeout(POLL_INTERVAL) {
-                disks.watcher.handle(began, disk, seen);
+            if let Ok(report) = disks.reports.recv_timeout(POLL_INTERVAL) {
+                disks.take(report);
             }
             while let Some(effect) = disks.watcher.poll_effect() {
                 if let Effect::Refuse(reason) = effect {
@@ -198,10 +234,31 @@ impl Disks {
         Ok(disks)
     }
 
+    fn take(&mut self, Report { began, disk, seen, id }: Report) {
+        if id.is_some() {
+            self.ids[disk] = id;
+        }
+        self.watcher.handle(began, disk, seen);
+    }
+
+    /// What the node has to announce.
+    pub(crate) fn state(&self) -> Sbd {
+        let mut disks = Vec::new();
+        for ((name, is_read), id) in self.watcher.disks(self.began.elapsed()).zip(&self.ids) {
+            let condition = if is_read {
+                Condition::Sound
+            } else {
+                Condition::Unreachable("reading it fails or hangs".to_owned())
+            };
+            disks.push(common_disks::Disk { name: name.to_owned(), id: id.clone(), condition });
+        }
+        Sbd::Watching { disks, msgwait_s: self.timeouts.msgwait_s }
+    }
+
     /// Returns the next command from another node.
     pub(crate) fn next(&mut self) -> Option<Order> {
-        while let Ok(Report { began, disk, seen }) = self.reports.try_recv() {
-            self.watcher.handle(began, disk, seen);
+        while let Ok(report) = self.reports.try_recv() {
+            self.take(report);
         }
         while let Some(effect) = self.watcher.poll_effect() {
             if let Some(order) = self.execute(effect) {
@@ -308,7 +365,7 @@ impl<W: Fn()> Thread<W> {
                 Ok(Ended) => return,
                 Err(error) => error.to_string(),
             };
-            if self.report(began, Seen::Failed(reason)).is_err() {
+            if self.report(began, Seen::Failed(reason), None).is_err() {
                 return;
             }
             thread::sleep(PAUSE);
@@ -333,7 +390,7 @@ impl<W: Fn()> Thread<W> {
                 disk.mail(slot)?
             };
             let is_message = mail.message != Message::Clear;
-            if self.report(began, Seen::Mail(mail)).is_err() {
+            if self.report(began, Seen::Mail(mail), disk.header().id()).is_err() {
                 return Ok(Ended);
             }
             if is_message {
@@ -354,8 +411,8 @@ impl<W: Fn()> Thread<W> {
     }
 
     /// Drops the report if the queue is full; the next one repeats the information.
-    fn report(&self, began: Duration, seen: Seen) -> Result<(), Ended> {
-        match self.reports.try_send(Report { began, disk: self.disk, seen }) {
+    fn report(&self, began: Duration, seen: Seen, id: Option<String>) -> Result<(), Ended> {
+        match self.reports.try_send(Report { began, disk: self.disk, seen, id }) {
             Err(TrySendError::Disconnected(_)) => Err(Ended),
             Ok(()) | Err(TrySendError::Full(_)) => Ok(()),
         }

@@ -20,12 +20,12 @@ use fence_agents_sbd::{Fence, Timeouts};
 use membership_base::timers;
 use membership_transport::SilenceLimit;
 use nix::errno::Errno;
-use nix::sys::stat;
 use tracing::{error, info, warn};
 
 use crate::clock::Clock;
 use crate::self_fence::feed_thread::FeedThread;
 use crate::self_fence::host::{self, TimeoutAction};
+use crate::self_fence::watchdog_drivers::{IPMI_IDENTITY, Sysfs};
 
 /// The shortest timeout: a busy daemon may not feed the device for a second or two.
 pub(crate) const TIMEOUT_MIN: Duration = Duration::from_secs(3);
@@ -72,13 +72,7 @@ mod ioctl {
     nix::ioctl_read!(get_support, b'W', 0, Info);
     nix::ioctl_read!(set_options, b'W', 4, libc::c_int);
     nix::ioctl_readwrite!(set_timeout, b'W', 6, libc::c_int);
-}
-
-/// Whether the kernel reports that this watchdog cannot be disarmed.
-pub(crate) fn is_nowayout(meta: &fs::Metadata) -> bool {
-    let (major, minor) = (stat::major(meta.rdev()), stat::minor(meta.rdev()));
-    let setting = fs::read_to_string(format!("/sys/dev/char/{major}:{minor}/nowayout"));
-    setting.is_ok_and(|text| text.trim() == "1")
+    nix::ioctl_readwrite!(set_pretimeout, b'W', 8, libc::c_int);
 }
 
 /// Whether SBD is in use.
@@ -267,7 +261,11 @@ impl Device {
         }
 
         info!("{name} restarts this host if it is not fed for {seconds} s");
-        if watchdog.device.metadata().is_ok_and(|meta| is_nowayout(&meta)) {
+        if watchdog
+            .device
+            .metadata()
+            .is_ok_and(|meta| Sysfs::of_host().can_disarm(meta.rdev()) == Some(false))
+        {
             warn!(
                 "{} cannot be disarmed, so stopping this daemon restarts the host: load its driver \
                  with nowayout=0",
@@ -390,7 +388,9 @@ impl Armed {
 
     /// Whether the watchdog stays armed if the device is closed without the magic character.
     pub(crate) fn survives_crash(&self) -> bool {
+        // `ipmi_watchdog` does, but advertises no options at all.
         self.support().is_some_and(|info| info.options & ioctl::MAGIC_CLOSE != 0)
+            || self.description().identity == IPMI_IDENTITY
     }
 
     /// Stops and restarts the watchdog, and returns whether the kernel has refused that (`nowayout`).
@@ -411,6 +411,11 @@ impl Armed {
 
     /// Makes the driver's choice for this timeout the regular one.
     pub(crate) fn adopt_timeout(&mut self, timeout: Duration) -> nix::Result<()> {
+        // `hpwdt` would panic 9 s before the timeout. Most drivers have no such setting.
+        let mut none = 0;
+        // SAFETY: the descriptor is open, and the kernel reads one integer.
+        let _ = unsafe { ioctl::set_pretimeout(self.device.as_raw_fd(), &raw mut none) };
+
         self.timeout = self.request_timeout(timeout)?;
         Ok(())
     }
@@ -425,14 +430,26 @@ impl Armed {
         self.is_shortened = true;
         self.renew(regular);
 
+        let short_timeout_s = short.and_then(|timeout| u32::try_from(timeout.as_secs()).ok());
+        Description { short_timeout_s, ..self.description() }
+    }
+
+    /// Feeds the watchdog for the last time, and writes files to disk.
+    pub(crate) fn starve(&mut self) {
+        self.thread = None;
+        self.ping();
+        host::flush();
+    }
+
+    /// Like `describe`, without feeding it.
+    pub(crate) fn description(&self) -> Description {
         let identity = self.support().map(|info| info.identity).unwrap_or_default();
         let identity = identity.split(|byte| *byte == 0).next().unwrap_or_default();
-        let seconds = |time: Duration| u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
         Description {
             path: self.name.clone(),
             identity: String::from_utf8_lossy(identity).into_owned(),
-            timeout_s: seconds(regular),
-            short_timeout_s: short.map(seconds),
+            timeout_s: u32::try_from(self.timeout.as_secs()).unwrap_or(u32::MAX),
+            short_timeout_s: None,
         }
     }
 

@@ -5,15 +5,13 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crm_api::watchdog::Device;
 use nix::errno::Errno;
 use nix::sys::stat::{major, minor};
 
 use crate::self_fence::host;
-use crate::self_fence::watchdog::{Armed, TIMEOUT_MIN, is_nowayout};
-
-/// The kernel's list of watchdogs. Old drivers are not in it, and only provide [`FIRST_DEVICE`].
-const CLASS: &str = "/sys/class/watchdog";
-const FIRST_DEVICE: &str = "/dev/watchdog";
+use crate::self_fence::watchdog::{Armed, TIMEOUT_MIN};
+use crate::self_fence::watchdog_drivers::{FIRST_NUMBER, Sysfs};
 
 /// The longest timeout to try if a driver refuses the preferred one.
 const TIMEOUT_MAX_S: u64 = 60;
@@ -22,6 +20,8 @@ const LOAD_DRIVER: &str = "load the driver of the host's watchdog, or else run '
     it loaded at boot: 'echo softdog >/etc/modules-load.d/softdog.conf'";
 const NOWAYOUT: &str = "cannot be disarmed, so stopping the daemon would reset the host: load its driver with \
     nowayout=0";
+const STUCK: &str = "is armed now and cannot be disarmed, so the next stop of the daemon resets the host: load its \
+    driver with nowayout=0, and reboot";
 
 /// Opens watchdogs on the cluster's request.
 #[derive(Default)]
@@ -42,13 +42,41 @@ impl WatchdogSearch {
     /// # Errors
     /// If there is none: the problem of each candidate, with its remedy.
     pub(crate) fn arm(&mut self, selection: &str, timeout: Duration) -> Result<Armed, String> {
+        self.first_usable(selection, |search, path| search.arm_device(path, timeout))
+    }
+
+    /// Like `arm`, but leaves no watchdog armed. So it opens only one that sysfs shows can be disarmed.
+    pub(crate) fn test(&mut self, selection: &str, timeout: Duration) -> Result<Device, String> {
+        self.first_usable(selection, |search, path| {
+            if Sysfs::of_host().can_disarm(search.examine(path)?).is_none() {
+                let timeout_s = u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX);
+                return Ok(Device {
+                    path: path.display().to_string(),
+                    identity: String::new(),
+                    timeout_s,
+                    short_timeout_s: None,
+                });
+            }
+
+            let mut watchdog = search.arm_device(path, timeout)?;
+            let description = watchdog.describe();
+            watchdog.disarm();
+            Ok(description)
+        })
+    }
+
+    fn first_usable<T>(
+        &mut self,
+        selection: &str,
+        attempt: impl Fn(&mut Self, &Path) -> Result<T, String>,
+    ) -> Result<T, String> {
         if host::is_container() {
             let reason =
                 "the daemon runs in a container, where a watchdog would reset the whole machine";
             return Err(reason.to_owned());
         }
         let paths = match selection {
-            "auto" => candidates(Path::new(CLASS), Path::new(FIRST_DEVICE)),
+            "auto" => Sysfs::of_host().candidates(),
             path => vec![PathBuf::from(path)],
         };
         if paths.is_empty() {
@@ -57,7 +85,7 @@ impl WatchdogSearch {
 
         let mut problems = Vec::new();
         for path in paths {
-            match self.arm_device(&path, timeout) {
+            match attempt(self, &path) {
                 Ok(watchdog) => return Ok(watchdog),
                 Err(problem) => problems.push(format!("{} {problem}", path.display())),
             }
@@ -65,17 +93,30 @@ impl WatchdogSearch {
         Err(problems.join("; "))
     }
 
-    fn arm_device(&mut self, path: &Path, timeout: Duration) -> Result<Armed, String> {
+    /// The checks that need not open the device. Returns its number.
+    fn examine(&self, path: &Path) -> Result<u64, String> {
         let Ok(meta) = fs::metadata(path) else {
             return Err(format!("does not exist: {LOAD_DRIVER}"));
         };
         if !is_watchdog(&meta) {
             return Err("is not a watchdog device".to_owned());
         }
-        if is_nowayout(&meta) || self.stuck.iter().any(|stuck| Path::new(stuck.name()) == path) {
+        if Sysfs::of_host().can_disarm(meta.rdev()) == Some(false) {
             return Err(NOWAYOUT.to_owned());
         }
+        if Sysfs::of_host().has_no_action(meta.rdev()) {
+            return Err(
+                "does nothing when it expires: load ipmi_watchdog with action=reset".to_owned()
+            );
+        }
+        if self.stuck.iter().any(|stuck| Path::new(stuck.name()) == path) {
+            return Err(STUCK.to_owned());
+        }
+        Ok(meta.rdev())
+    }
 
+    fn arm_device(&mut self, path: &Path, timeout: Duration) -> Result<Armed, String> {
+        self.examine(path)?;
         let mut watchdog = Armed::open(path, true).map_err(|error| {
             if error.raw_os_error() == Some(Errno::EBUSY as i32) {
                 return "is in use: stop the program that holds it; for systemd, set RuntimeWatchdogSec=0 in \
@@ -87,7 +128,7 @@ impl WatchdogSearch {
         // Without CONFIG_WATCHDOG_SYSFS, only an attempt shows this.
         if watchdog.refuses_to_stop() {
             self.stuck.push(watchdog);
-            return Err(NOWAYOUT.to_owned());
+            return Err(STUCK.to_owned());
         }
 
         let problem = if !watchdog.survives_crash() {
@@ -103,32 +144,12 @@ impl WatchdogSearch {
     }
 }
 
-/// The watchdog devices, those with hardware first: `softdog` cannot reset a kernel that hangs with its
-/// interrupts off.
-fn candidates(class: &Path, first_device: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(class).into_iter().flatten().flatten();
-    let mut found: Vec<(bool, PathBuf)> = Vec::new();
-    for entry in entries {
-        let is_software = !entry.path().join("device").exists();
-        found.push((is_software, first_device.with_file_name(entry.file_name())));
-    }
-    found.sort();
-
-    if found.is_empty() && first_device.exists() {
-        return vec![first_device.to_owned()];
-    }
-    found.into_iter().map(|(_, path)| path).collect()
-}
-
 /// Whether the kernel lists this device as a watchdog. Other devices must not be opened, let alone written to.
 fn is_watchdog(meta: &fs::Metadata) -> bool {
-    /// The number of [`FIRST_DEVICE`].
-    const FIRST: (u64, u64) = (10, 130);
-
     let (major, minor) = (major(meta.rdev()), minor(meta.rdev()));
     let class = fs::read_link(format!("/sys/dev/char/{major}:{minor}/subsystem"));
     let is_listed = class.is_ok_and(|class| class.ends_with("watchdog"));
-    meta.file_type().is_char_device() && (is_listed || (major, minor) == FIRST)
+    meta.file_type().is_char_device() && (is_listed || (major, minor) == FIRST_NUMBER)
 }
 
 /// Longer timeouts come first: they only delay a recovery, while a shorter one may reset a paused host.
@@ -142,22 +163,6 @@ fn timeouts_to_try(preferred: Duration) -> impl Iterator<Item = Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn hardware_is_preferred_and_an_old_driver_is_the_last_resort() {
-        let directory = tempfile::tempdir().unwrap();
-        let class = directory.path().join("class");
-        let first = directory.path().join("watchdog");
-        assert!(candidates(&class, &first).is_empty());
-
-        fs::write(&first, "").unwrap();
-        assert_eq!(candidates(&class, &first), std::slice::from_ref(&first));
-
-        fs::create_dir_all(class.join("watchdog0")).unwrap();
-        fs::create_dir_all(class.join("watchdog1/device")).unwrap();
-        let expected = ["watchdog1", "watchdog0"].map(|name| directory.path().join(name));
-        assert_eq!(candidates(&class, &first), expected);
-    }
 
     #[test]
     fn other_files_are_not_opened() {

@@ -70,6 +70,8 @@ impl StandaloneFencer {
                 // Only a cluster has missing nodes, and nodes that fence each other.
                 Effect::PoweredOff { .. }
                 | Effect::LockedOut { .. }
+                | Effect::Preempted { .. }
+                | Effect::RecordKey(_)
                 | Effect::Readiness(_)
                 | Effect::EndRun { .. } => {}
             }

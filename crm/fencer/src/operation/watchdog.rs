@@ -8,7 +8,7 @@ use crm_graph::FenceAction;
 use membership_base::mutant::{Mutant, mutant};
 
 use super::{Operation, Phase, Step};
-use crate::power::STATUS_ECHOES_COMMAND;
+use crate::agent::SBD;
 use crate::{AgentFailure, State};
 
 /// The state of the wait for the watchdog.
@@ -98,7 +98,7 @@ impl Operation {
             !self.is_watchdog(id)
                 && !device.listens_for_dumps()
                 && !device.must_unfence(agent)
-                && !STATUS_ECHOES_COMMAND.contains(&device.agent.as_str())
+                && !SBD.contains(&device.agent.as_str())
                 && device.stays_off(agent).is_none()
         };
         devices.iter().filter(can_power_on).cloned().collect()

@@ -109,6 +109,8 @@ fn a_missing_node_that_returns_during_an_attempt_is_not_fenced_by_another_one() 
                 | Effect::Readiness(_)
                 | Effect::EndRun { .. }
                 | Effect::LockedOut { .. }
+                | Effect::Preempted { .. }
+                | Effect::RecordKey(_)
                 | Effect::Log(_) => {}
             }
         }

@@ -238,6 +238,13 @@ impl Node {
                 self.tell_witness_of_power_loss(&target);
                 self.controller.handle(now, crm_controller::Input::PoweredOff { target });
             }
+            E::Preempted { disk } => {
+                let reason = format!("this node was fenced: its key was removed from {disk}");
+                self.controller.handle(now, crm_controller::Input::FencedUnawares(reason));
+            }
+            E::RecordKey(key) => {
+                self.record_in_own_node(now, &[(crm_fencer::KEY_ATTRIBUTE, format!("{key:x}"))])
+            }
             E::LockedOut { target } => {
                 let delete = crm_attributes::Change::Delete;
                 let update = crm_attributes::Update::new(&target, crm_graph::NODE_UNFENCED, delete);
@@ -434,7 +441,10 @@ impl Node {
                 self.attributes.handle(now, crm_attributes::Input::Stored(stored));
             }
             E::YieldsVote(yields) => self.effects.push_back(Effect::YieldVote(yields)),
-            E::WatchdogsChanged => self.review_watchdogs(now),
+            E::Announced => {
+                self.review_watchdogs(now);
+                self.pass_on_disks(now);
+            }
             E::WatchdogWithdrawn => self.self_fence.lease.withdrawn(),
             E::Note(note) => self.send(Message::History(note)),
             E::Absence(absence) => {

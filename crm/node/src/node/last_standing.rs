@@ -78,7 +78,7 @@ impl Node {
         }
     }
 
-    fn other_full_nodes(&self) -> impl Iterator<Item = NodeId> {
+    pub(super) fn other_full_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.setup
             .nodes
             .keys()

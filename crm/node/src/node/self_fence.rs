@@ -8,13 +8,10 @@ use crm_controller::{Level, WatchdogOf};
 use crm_fencer::{Configuration, Record};
 use membership_base::{Incarnation, Instant, NodeId, timers};
 
-use super::Node;
+use super::sbd::SbdWatch;
+use super::{Node, watchdog_drill};
 use crate::watchdog::lease::{Lease, Terms, WatchdogOrder};
 use crate::{Effect, Setup};
-
-/// The fence agents that leave a node without resources running, and still report success.
-const SELF_FENCING_AGENTS: [&str; 4] =
-    [cib_model::WATCHDOG_AGENT, "fence_sbd", "fence_systole_sbd", "external/sbd"];
 
 /// The properties of the host that its self-fencing depends on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,6 +53,12 @@ impl DiskTimeouts {
 pub(super) struct SelfFence {
     pub(super) lease: Lease,
     pub(super) disks: Option<DiskTimeouts>,
+    pub(super) sbd: SbdWatch,
+    pub(super) drill: Option<watchdog_drill::Drill>,
+    /// See [`crate::Input::GraceExtension`].
+    pub(super) grace_extension: Duration,
+    /// `fencing-timeout`.
+    pub(super) fence_timeout_ms: u64,
     /// `fencing-watchdog-device`.
     pub(super) device: Option<String>,
     /// The promise that the controller announces.
@@ -73,11 +76,17 @@ impl SelfFence {
     pub(super) fn new(setup: &Setup) -> SelfFence {
         let now = cib_model::Time::from_epoch(i64::try_from(setup.wall_ms / 1000).unwrap_or(0));
         let options = cib_model::cluster_options(setup.cib.root(), now);
-        let lease = Lease::new(setup.watchdog, setup.grace_period);
+        let mut lease = Lease::new(setup.watchdog, setup.grace_period);
+        lease.failed_drill = watchdog_drill::failed_device(&setup.cib, &setup.nodes[&setup.local]);
+
         SelfFence {
             announced: lease.promise(),
             lease,
             disks: None,
+            sbd: SbdWatch::new(&options),
+            drill: None,
+            grace_extension: Duration::ZERO,
+            fence_timeout_ms: 0,
             device: options.watchdog_device().map(str::to_owned),
             confirmed_at: None,
             vouched_at: None,
@@ -134,10 +143,14 @@ impl Node {
         }
 
         let grace_period = self.setup.grace_period;
+        let extension = self.self_fence.grace_extension;
+        let has_disks = self.self_fence.disks.is_some() || self.self_fence.sbd.claims_watchdog();
         let wanted = match &self.self_fence.device {
-            _ if self.setup.watchdog.is_some() => Some(Terms { device: None, grace_period }),
-            Some(_) if self.self_fence.disks.is_some() || self.only_votes() => None,
-            Some(device) => Some(Terms { device: Some(device.clone()), grace_period }),
+            _ if self.setup.watchdog.is_some() => {
+                Some(Terms { device: None, grace_period, extension })
+            }
+            Some(_) if has_disks || self.only_votes() => None,
+            Some(device) => Some(Terms { device: Some(device.clone()), grace_period, extension }),
             None => None,
         };
         let order = self.self_fence.lease.order(now, wanted);
@@ -157,7 +170,7 @@ impl Node {
         self.announce_watchdog(now);
     }
 
-    fn announce_watchdog(&mut self, now: Instant) {
+    pub(super) fn announce_watchdog(&mut self, now: Instant) {
         let promise = self.self_fence.lease.promise();
         if self.emergency || std::mem::replace(&mut self.self_fence.announced, promise) == promise {
             return;
@@ -178,7 +191,7 @@ impl Node {
         for (node, name) in &self.setup.nodes {
             let own_votes = self.setup.votes.get(node).copied().unwrap_or(0);
             let reason = if self.controller.watchdog(*node) == WatchdogOf::None {
-                "the node has no armed watchdog; see 'systole stonith watchdog status'"
+                "the node has no armed watchdog, or it has failed its drill; see 'systole stonith watchdog status'"
             } else if 2 * own_votes >= self.setup.expected_votes {
                 "the other nodes have no majority without this one; add a node or a witness"
             } else {
@@ -197,14 +210,17 @@ impl Node {
         let is_recent = vouched_at.is_some_and(|at| now <= at + time.unwrap_or_default());
         let is_in_charge = is_recent && !self.emergency;
         let is_idle = !self.view.quorate && self.is_idle();
+        (is_in_charge || is_idle) && !self.is_being_fenced()
+    }
 
+    pub(super) fn is_being_fenced(&self) -> bool {
         let name = self.name();
         let fences_it = |record: &Record| {
             record.state == crm_fencer::State::Pending
                 && record.action.cuts_off()
                 && record.target.eq_ignore_ascii_case(name)
         };
-        (is_in_charge || is_idle) && !self.fencer.history().any(fences_it)
+        self.fencer.history().any(fences_it)
     }
 
     /// Notes whether a fence has rightly left this daemon running: a node without resources keeps feeding its
@@ -220,7 +236,10 @@ impl Node {
         let Some(id) = &record.device else { return };
 
         let is_self_fencing = match self.fencer.configuration().devices.get(id) {
-            Some(device) => SELF_FENCING_AGENTS.contains(&device.agent.as_str()),
+            Some(device) => {
+                device.agent == cib_model::WATCHDOG_AGENT
+                    || crm_fencer::SBD.contains(&device.agent.as_str())
+            }
             // The device was added or removed while this node was away.
             None => id == cib_model::WATCHDOG_DEVICE,
         };

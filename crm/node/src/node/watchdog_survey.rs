@@ -79,7 +79,9 @@ impl Node {
 
         // A test ends by disarming the device, so it must not touch one that is or may be armed.
         match (self.self_fence.lease.state(), test) {
-            (State::Off | State::Unusable(_), Some(device)) => {
+            (State::Off | State::Unusable(_), Some(device))
+                if self.self_fence.lease.device().is_none() =>
+            {
                 let timeout = timers::watchdog_timeout(self.setup.grace_period);
                 self.effects.push_back(Effect::TestWatchdog { asker, client, device, timeout });
             }

@@ -48,6 +48,8 @@ pub(crate) struct Terms {
     /// See [`WatchdogOrder::Arm`].
     pub(crate) device: Option<String>,
     pub(crate) grace_period: Duration,
+    /// Of the grace period. It lengthens the lease, but not the timeout for a host that hangs.
+    pub(crate) extension: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +121,8 @@ pub(crate) struct Lease {
     own_timeout: Option<Duration>,
     /// See [`crate::SelfFencing::confirmation_lag`].
     pub(crate) lag: Duration,
+    /// The identity or path of a device that is fed like any other, but promises nothing.
+    pub(crate) failed_drill: Option<String>,
     terms: Option<Terms>,
     withdrawal: Option<Withdrawal>,
     armed: Option<Armed>,
@@ -128,8 +132,36 @@ pub(crate) struct Lease {
 
 impl Lease {
     pub(crate) fn new(own_timeout: Option<Duration>, grace_period: Duration) -> Lease {
-        let terms = own_timeout.map(|_| Terms { device: None, grace_period });
+        let terms =
+            own_timeout.map(|_| Terms { device: None, grace_period, extension: Duration::ZERO });
         Lease { own_timeout, terms, ..Lease::default() }
+    }
+
+    /// Call before anything was promised.
+    pub(crate) fn start_with_extension(&mut self, extension: Duration) {
+        if let Some(terms) = &mut self.terms {
+            terms.extension = extension;
+        }
+    }
+
+    pub(crate) fn device(&self) -> Option<&Device> {
+        self.armed.as_ref().map(|armed| &armed.device)
+    }
+
+    /// Why the device is not relied on, with the remedy.
+    pub(crate) fn distrust_of(&self, device: &Device) -> Option<String> {
+        let Device { path, identity, .. } = device;
+        let failed = self.failed_drill.as_ref()?;
+        (failed == identity || failed == path).then(|| {
+            format!("{path} ({identity}) has failed its drill: repair it or use another watchdog, and repeat 'systole stonith watchdog drill'")
+        })
+    }
+
+    fn is_distrusted(&self) -> bool {
+        match self.device() {
+            Some(device) => self.distrust_of(device).is_some(),
+            None => self.failed_drill.is_some(),
+        }
     }
 
     pub(crate) fn renew(&mut self, at: Instant) {
@@ -143,12 +175,13 @@ impl Lease {
 
     /// The time after a renewal by which the host is reset, on its own clock.
     fn reset_within(&self) -> Option<Duration> {
-        Some(timers::reset_within(self.terms.as_ref()?.grace_period, self.timeout()?))
+        let terms = self.terms.as_ref()?;
+        Some(timers::reset_within(terms.grace_period + terms.extension, self.timeout()?))
     }
 
     /// How long the peers must wait after they have lost this node.
     pub(crate) fn promise(&self) -> Option<Duration> {
-        if self.withdrawal.is_some() {
+        if self.withdrawal.is_some() || self.is_distrusted() {
             return None;
         }
         Some(timers::with_drift(self.reset_within()? + self.lag))
@@ -169,6 +202,9 @@ impl Lease {
         if self.withdrawal.is_some() {
             return State::Unknown;
         }
+        if let Some(reason) = self.device().and_then(|device| self.distrust_of(device)) {
+            return State::Unusable(reason);
+        }
         if let Some(Armed { device, .. }) = &self.armed {
             let within = timers::with_drift(self.reset_within().unwrap_or_default() + self.lag);
             let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
@@ -184,7 +220,7 @@ impl Lease {
     /// The next step, for the settings that are `wanted` now.
     pub(crate) fn order(&mut self, now: Instant, wanted: Option<Terms>) -> WatchdogOrder {
         if self.terms != wanted || self.withdrawal.is_some() {
-            let is_promised = self.reset_within().is_some();
+            let is_promised = self.reset_within().is_some() && !self.is_distrusted();
             if is_promised && self.withdrawal != Some(Withdrawal::Delivered) {
                 self.withdrawal = Some(Withdrawal::Announced);
             } else {
@@ -209,7 +245,7 @@ impl Lease {
         let is_current = self.renewed_at.is_some_and(|at| now <= at + timers::CONFIRMATION_AGE);
         let is_due = self.failure.as_ref().is_none_or(|(_, at)| now >= *at + RETRY);
         match &self.terms {
-            Some(Terms { device, grace_period }) if is_current && is_due => {
+            Some(Terms { device, grace_period, .. }) if is_current && is_due => {
                 let timeout = self.own_timeout.unwrap_or(timers::watchdog_timeout(*grace_period));
                 WatchdogOrder::Arm { device: device.clone(), timeout }
             }
@@ -235,7 +271,10 @@ impl Lease {
 
     fn feed(&mut self, now: Instant) -> WatchdogOrder {
         let within = self.reset_within().unwrap_or_default();
-        let grace_period = self.terms.as_ref().map_or(Duration::ZERO, |terms| terms.grace_period);
+        let grace_period = self
+            .terms
+            .as_ref()
+            .map_or(Duration::ZERO, |terms| terms.grace_period + terms.extension);
         let (Some(armed), Some(renewed_at)) = (&mut self.armed, self.renewed_at) else {
             return WatchdogOrder::Wait;
         };
@@ -260,7 +299,7 @@ mod tests {
     const GRACE: Duration = Duration::from_millis(3650);
 
     fn terms(grace_period: Duration) -> Option<Terms> {
-        Some(Terms { device: Some("auto".to_owned()), grace_period })
+        Some(Terms { device: Some("auto".to_owned()), grace_period, extension: Duration::ZERO })
     }
 
     fn device(timeout_s: u32, short_timeout_s: Option<u32>) -> Device {

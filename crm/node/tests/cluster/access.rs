@@ -160,6 +160,8 @@ fn all_requests() -> Vec<(Request, &'static str)> {
         (Request::History { id: None, limit: 1 }, "+++-"),
         (Request::Log { from_ms: 0, to_ms: 1 }, "+++-"),
         (Request::Incidents, "+++-"),
+        (Request::SharedDisks, "+++-"),
+        (Request::ExpireWatchdog { target: node() }, "+++?"),
         (Request::Watchdogs { test: None }, "+++-"),
         (Request::Watchdogs { test: Some("auto".into()) }, "+---"),
         (Request::ResourceLog(crm_api::LogSelection { resources: Vec::new(), lines: 1 }), "+++-"),

@@ -1,6 +1,7 @@
-//! A fence drill: drains a node, fences it, and waits until it is back.
+//! A fence drill: drains a node, fences it or lets its watchdog expire, and waits until it is back.
 
 mod result;
+mod watchdog;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,6 +23,10 @@ use crate::step::{Action, Age, Cause, Failure, Kind, Step};
 
 /// The permanent node attribute with the last result: date and time in UTC, `passed` or `failed`, and details.
 pub const ATTRIBUTE: &str = "fence-drill";
+/// The same for the node's watchdog.
+pub const WATCHDOG_ATTRIBUTE: &str = "watchdog-drill";
+/// The permanent node attribute that names a watchdog which has not fired in time.
+pub const FAILED_WATCHDOG: &str = "watchdog-failed";
 /// The figures: the time until the fence was confirmed, and from then until the node rejoined.
 pub const FENCED_MS: &str = "fenced_ms";
 pub const BACK_MS: &str = "back_ms";
@@ -51,6 +56,9 @@ pub struct Drill {
     since_ms: u64,
     fenced_ms: u64,
     back_ms: u64,
+    /// Set if the watchdog is tested, instead of the fence devices.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    watchdog: Option<watchdog::Expiry>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +87,9 @@ impl Drill {
     }
 
     fn fence_request(&self) -> Request {
+        if self.watchdog.is_some() {
+            return Request::ExpireWatchdog { target: self.node.clone() };
+        }
         Request::Fence {
             target: self.node.clone(),
             action: "reboot".to_owned(),
@@ -98,6 +109,11 @@ impl Drill {
     }
 
     fn ensure_fenceable(&self, seen: &Observation<'_>) -> Result<(), Failure> {
+        // A watchdog that has failed may be the only device.
+        if self.watchdog.is_some() {
+            return Ok(());
+        }
+
         let mut all = seen.facts.fence_readiness.iter();
         match all.find(|readiness| readiness.node == self.node && readiness.state == Ready::No) {
             Some(readiness) => {
@@ -148,7 +164,9 @@ impl Drill {
         self.ring = seen.facts.ring;
         self.since_ms = seen.facts.now_ms;
         self.phase = Phase::Fencing;
-        let action = Action::new(format!("Fencing {node}")).request(self.fence_request());
+
+        let note = self.begin_expiry(seen).unwrap_or_else(|| format!("Fencing {node}"));
+        let action = Action::new(note).request(self.fence_request());
         Ok(action.disrupts(Disruption::TakeDown { node }).into())
     }
 
@@ -213,7 +231,9 @@ impl Drill {
     /// Ends the standby, and records the result if fencing was tested.
     fn release(&mut self, seen: &Observation<'_>, result: Option<&DrillResult>) -> Step {
         let mut edits = vec![self.standby(seen, false)];
-        if let Some(result) = result {
+        if self.watchdog.is_some() {
+            edits.push(self.watchdog_record(seen, result));
+        } else if let Some(result) = result {
             let value = format!("{} {result}", seen.facts.now.text());
             edits.push(edit::set_in_node(&seen.facts.cib, &self.node, ATTRIBUTE, &value));
         }
@@ -235,7 +255,8 @@ impl Kind for Drill {
     }
 
     fn title(&self) -> String {
-        format!("fence drill of {}", self.node)
+        let subject = if self.watchdog.is_some() { "watchdog" } else { "fence" };
+        format!("{subject} drill of {}", self.node)
     }
 
     fn claims(&self) -> Claims {
@@ -255,6 +276,7 @@ impl Kind for Drill {
         match self.phase {
             Phase::New => self.drain(seen),
             Phase::Draining => self.fence_when_drained(seen),
+            Phase::Fencing if self.watchdog.is_some() => self.await_expiry(seen),
             Phase::Fencing => self.await_fence(seen, age),
             Phase::Rejoining => self.await_return(seen),
             Phase::Released { .. } if is_settling(seen, age) => Ok(Step::wait(SETTLE_S, UNSETTLED)),
@@ -273,6 +295,7 @@ impl Kind for Drill {
         let Phase::Released { was_fenced } = self.phase else {
             // A fence cannot be withdrawn, and resources must not return just before it.
             let limit_s = match self.fences(seen).last().map(|fence| &fence.state) {
+                _ if self.may_yet_expire(seen) => watchdog::EXPIRY_S,
                 Some(State::Pending) => FENCE_S,
                 // The next procedure must see that the node is down.
                 Some(State::Done) if seen.facts.ring == self.ring => LOSS_NOTICED_S,

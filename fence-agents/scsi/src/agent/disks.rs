@@ -11,11 +11,14 @@ use crate::reserve::multipath::{self, Admission};
 use crate::reserve::{self, Access, Disk, Error};
 
 /// Marker created when an NVMe disk knows this host under another key; lasts until reboot.
-const MISTAKEN_FILE: &str = "/var/run/cluster.mistaken";
+pub(super) const MISTAKEN_FILE: &str = "/var/run/cluster.mistaken";
 
 /// Admits this host unless a disk has confused it with another host. That host may since have been fenced and
 /// its key removed, but with the same host identifier it would regain write access too.
-fn unless_mistaken(file: &Path, admit: impl FnOnce() -> Result<(), Error>) -> Result<(), Error> {
+pub(super) fn unless_mistaken(
+    file: &Path,
+    admit: impl FnOnce() -> Result<(), Error>,
+) -> Result<(), Error> {
     if file.exists() {
         return Err(Error::OtherKey);
     }
@@ -35,16 +38,20 @@ pub(super) struct SharedDisk {
 }
 
 /// The configured disks, or else those of LVM's shared volume groups.
+pub(super) fn names(options: &Options) -> Result<Vec<String>, String> {
+    if options.devices.is_empty() {
+        shared_volumes(&options.vgs_path)
+    } else {
+        Ok(options.devices.clone())
+    }
+}
+
 pub(super) fn all(options: &Options) -> Result<Vec<SharedDisk>, String> {
-    let names = match options.devices.is_empty() {
-        true => shared_volumes(&options.vgs_path)?,
-        false => options.devices.clone(),
-    };
     let disk = |name: String| {
         let paths = device::paths(name.as_ref()).map_err(|reason| format!("{name}: {reason}"))?;
         Ok(SharedDisk { name, paths, timeout: options.timeout })
     };
-    names.into_iter().map(disk).collect()
+    names(options)?.into_iter().map(disk).collect()
 }
 
 /// The physical volumes of shared or clustered volume groups.
@@ -127,8 +134,7 @@ impl SharedDisk {
     pub(super) fn warn_of_skipped(&self, admission: &Admission) {
         for (at, reason) in &admission.skipped {
             eprintln!(
-                "{}: the path {} is not registered: {reason}. Unfence this node again when the path \
-                 works",
+                "{}: the path {} is not registered: {reason}. Systole registers it when it returns",
                 self.name,
                 self.paths[*at].display()
             );

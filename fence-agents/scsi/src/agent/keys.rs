@@ -1,7 +1,9 @@
 //! Maps nodes to reservation keys.
 
+use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 
+use common_disks::DerivedKeys;
 use md5::{Digest, Md5};
 
 use super::Key;
@@ -12,6 +14,8 @@ use super::options::Options;
 /// script use the same files.
 const KEY_FILE: &str = "/var/run/cluster.key";
 const DISKS_FILE: &str = "/var/run/cluster.dev";
+/// Where other builds of `fence_scsi` than Debian 12's keep the key.
+const UPSTREAM_KEY_FILE: &str = "/var/run/cluster/fence_scsi.key";
 
 /// The inputs for key derivation.
 #[derive(Debug, PartialEq, Eq)]
@@ -143,7 +147,22 @@ pub(super) fn all_of_target(options: &Options) -> Result<Vec<Key>, String> {
 
 /// The key with which this node was last unfenced since boot, if any.
 pub(super) fn last() -> Option<Key> {
-    std::fs::read_to_string(KEY_FILE).ok().as_deref().and_then(Key::parse)
+    let written_at = |file: &&str| std::fs::metadata(file).and_then(|found| found.modified()).ok();
+    let newest = [UPSTREAM_KEY_FILE, KEY_FILE].into_iter().max_by_key(written_at)?;
+    Key::parse(&std::fs::read_to_string(newest).ok()?)
+}
+
+pub(super) fn derived(options: &Options) -> Result<BTreeMap<String, DerivedKeys>, String> {
+    let cluster = cluster(options)?;
+    let mut all = BTreeMap::new();
+    for name in cluster.nodes.iter().filter_map(|names| names.first()) {
+        if let (Ok(Key(by_position)), Ok(Key(by_name))) =
+            (cluster.key(name, false), cluster.key(name, true))
+        {
+            all.insert(name.clone(), DerivedKeys { by_position, by_name });
+        }
+    }
+    Ok(all)
 }
 
 /// The key with which this node is registered.

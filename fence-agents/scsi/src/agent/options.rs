@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use common_disks::Inspection;
 use fence_agents_options::{Agent, RawOptions, Spec};
 
 use super::Key;
@@ -12,7 +13,7 @@ pub(super) const AGENT: Agent = Agent {
         (on), and only registered nodes can write to them. To fence a node, another node removes its key \
         (off). The fenced node keeps running, but can no longer write. NVMe disks identify nodes by \
         /etc/nvme/hostid, which must be unique to each node.",
-    specs: SPECS,
+    specs: SPECS.split_at(SPECS.len() - 1).0,
     actions: &[
         "name=\"on\" on_target=\"1\" automatic=\"1\"",
         "name=\"off\"",
@@ -24,8 +25,8 @@ pub(super) const AGENT: Agent = Agent {
     ],
 };
 
-/// All options, in the order of the metadata.
-const SPECS: &[Spec] = &[
+/// All options, in the order of the metadata. That omits the last one, which is no parameter of a device.
+pub(super) const SPECS: &[Spec] = &[
     Spec::text("action", "action", "Fencing action").short('o').by_default("off").required(),
     Spec::switch("aptpl", "Preserve registrations and reservations across a power loss. Not all disks support this").short('a'),
     Spec::text("devices", "devices", "Comma-separated list of shared disks, such as /dev/disk/by-id/…. Defaults to the disks of LVM's \
@@ -61,6 +62,7 @@ const SPECS: &[Spec] = &[
     Spec::text("sg_persist_path", "path", "Ignored").long("sg_persist-path"),
     Spec::text("sg_turs_path", "path", "Ignored").long("sg_turs-path"),
     Spec::text("vgs_path", "path", "Path of LVM's vgs program").by_default("/sbin/vgs"),
+    Spec::text(Inspection::OPTION, "json", "Set by the daemon").by_default("{}"),
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,6 +71,7 @@ pub(super) enum Action {
     Off,
     Status,
     Monitor,
+    Inspect,
     List,
     Metadata,
     ValidateAll,
@@ -94,6 +97,7 @@ pub(super) struct Options {
     pub(super) timeout: Duration,
     pub(super) cmap_path: Option<String>,
     pub(super) vgs_path: String,
+    pub(super) inspection: String,
 }
 
 impl Options {
@@ -107,6 +111,7 @@ impl Options {
             "status" => Action::Status,
             "monitor" => Action::Monitor,
             "list" | "list-status" => Action::List,
+            Inspection::ACTION => Action::Inspect,
             "metadata" => Action::Metadata,
             "validate-all" => Action::ValidateAll,
             "manpage" => Action::Help,
@@ -139,6 +144,7 @@ impl Options {
             delay: given.seconds("delay")?,
             timeout: given.seconds("power_timeout")?,
             cmap_path: given.text("corosync_cmap_path").map(str::to_owned),
+            inspection: text(Inspection::OPTION).to_owned(),
             vgs_path: text("vgs_path").to_owned(),
         })
     }

@@ -7,6 +7,7 @@ use crate::scsi::{Response, encode};
 
 mod multipath;
 mod nvme;
+mod upkeep;
 
 const GOOD: u8 = 0;
 const CHECK_CONDITION: u8 = 2;
@@ -39,6 +40,8 @@ impl Simulated {
         match command[1] {
             6 => _ = self.keys.insert(path, other),
             _ if self.keys.get(&path) != Some(&own) => return CONFLICT,
+            0 if other == 0 => _ = self.keys.remove(&path),
+            0 => {}
             1 if self.holder.is_some_and(|holder| holder != (path, kind)) => return CONFLICT,
             1 => self.holder = Some((path, kind)),
             5 if self.cannot_abort => return CHECK_CONDITION,

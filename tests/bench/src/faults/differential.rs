@@ -36,6 +36,9 @@ pub(crate) struct Args {
     /// Keep the daemons' logs in this directory
     #[arg(long)]
     logs: Option<PathBuf>,
+    /// Give both stacks watchdogs; leaves out the disturbances of two nodes, and of a second link
+    #[arg(long)]
+    watchdogs: bool,
     /// Only print the disturbances
     #[arg(long)]
     list: bool,
@@ -46,7 +49,10 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     if seeds.is_empty() {
         seeds.extend(args.from..args.from.saturating_add(args.count));
     }
-    let disturbances: Vec<Disturbance> = seeds.into_iter().map(Disturbance::draw).collect();
+    let mut disturbances: Vec<Disturbance> = seeds.into_iter().map(Disturbance::draw).collect();
+    if args.watchdogs {
+        disturbances.retain(|drawn| drawn.nodes > 2 && drawn.kind != disturbance::Kind::OneLink);
+    }
     if args.list {
         for disturbance in &disturbances {
             println!("{}: {disturbance}", disturbance.seed);
@@ -104,7 +110,7 @@ fn compare(args: &Args, batch: &[&Disturbance]) -> Vec<anyhow::Result<Comparison
     }
     let outcomes = measure_together(
         &cases,
-        |(stack, disturbance)| trial::start(*stack, disturbance),
+        |(stack, disturbance)| trial::start(*stack, disturbance, args.watchdogs),
         |_, (_, disturbance), testbed| trial::measure(testbed, disturbance, args.logs.as_deref()),
     );
 

@@ -10,14 +10,14 @@
 //! Systole uses no watchdog in a container, so for the fault that needs one its nodes are guests. Programs start far
 //! more slowly there. With the other faults, the BMC confirms the fence before a watchdog could.
 
-use std::time::Duration;
+use std::time::Instant;
 
 use anyhow::Context;
-use tests_lab::{Cluster, Guests, Lab, UNPACKED};
+use tests_lab::{Lab, UNPACKED};
 
 use super::Fault;
 use crate::config::{self, IPMI_AGENT};
-use crate::pacemaker::{self, DEBIAN_IPMI_AGENT, SBD_FENCING_TIMEOUT};
+use crate::pacemaker::DEBIAN_IPMI_AGENT;
 use crate::stack::Stack;
 use crate::testbed::Testbed;
 use crate::two_nodes;
@@ -27,10 +27,6 @@ const PREFERRED: &str = "node1";
 /// Pacemaker has no default. This is long enough for the BMCs here, and shorter than Systole's margin.
 const PACEMAKER_RACE_DELAY: &str = "15s";
 const DEFAULT_MARGIN: &str = "25s";
-/// Sets a guest up with a watchdog driver and an address in the BMCs' network.
-const GUEST_WITH_WATCHDOG: &str = include_str!("../../../lab/guests/fallback.sh");
-/// Programs start slowly in a guest.
-const GUEST_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Layout {
@@ -69,51 +65,35 @@ impl Layout {
     }
 }
 
-enum Hosts {
-    Plain(Testbed),
-    Guests(Guests),
-}
-
 /// An idle cluster with fencing and an address.
 pub(super) struct Site {
-    hosts: Hosts,
+    pub(super) testbed: Testbed,
     /// The node with the address.
     pub(super) owner: String,
 }
 
 impl Site {
     pub(super) fn start(stack: Stack, layout: Layout, fault: Fault) -> anyhow::Result<Site> {
-        match (stack, layout, fault) {
-            (Stack::Systole, Layout::Three | Layout::Witness, Fault::NoPower) => {
-                Site::in_guests(layout)
-            }
-            _ => Site::on_plain_hosts(stack, layout),
-        }
-    }
-
-    pub(super) fn cluster(&self) -> &Cluster {
-        match &self.hosts {
-            Hosts::Plain(testbed) => testbed,
-            Hosts::Guests(guests) => &guests.cluster,
-        }
-    }
-
-    fn on_plain_hosts(stack: Stack, layout: Layout) -> anyhow::Result<Site> {
-        let has_sbd = stack == Stack::Pacemaker && layout.has_third_vote();
+        let has_watchdogs =
+            layout.has_third_vote() && (stack == Stack::Pacemaker || fault == Fault::NoPower);
         let mut lab = Lab::cluster("recovery", layout.nodes());
         if (stack, layout) == (Stack::Pacemaker, Layout::Witness) {
             lab = two_nodes::with_witness(lab);
         }
-        if has_sbd {
-            lab = pacemaker::with_diskless_sbd(lab)?;
-        }
         let lab = lab.env("PYTHONPATH", format!("{UNPACKED}/fence-agents/usr/share/fence"));
-        let testbed = Testbed::start(stack, lab)?;
+        let testbed = if has_watchdogs {
+            Testbed::with_watchdogs(stack, lab)?
+        } else {
+            Testbed::start(stack, lab)?
+        };
 
         let dc = testbed.wait_ready()?;
         match (stack, layout) {
             (Stack::Pacemaker, Layout::Witness) => two_nodes::start_witness(&testbed, stack)?,
-            (Stack::Systole, Layout::Witness) => _ = testbed.set_up_witness()?,
+            (Stack::Systole, Layout::Witness) => {
+                _ = testbed
+                    .set_up_witness_by(|script| testbed.run(PREFERRED, &["sh", "-c", script]))?
+            }
             _ => {}
         }
 
@@ -126,10 +106,8 @@ impl Site {
         let owner = owner.to_owned();
 
         testbed.configure(&sections(stack, layout, &testbed, &owner)?)?;
-        if has_sbd {
-            let set =
-                ["crm_attribute", "-n", "stonith-watchdog-timeout", "-v", SBD_FENCING_TIMEOUT];
-            testbed.run(&dc, &set)?;
+        if has_watchdogs {
+            testbed.enable_watchdogs()?;
         }
         testbed
             .poll("the address has started", || testbed.status(&dc).started.contains_key("vip"))?;
@@ -137,35 +115,21 @@ impl Site {
             accept_offered_margin(&testbed)?;
         }
         testbed.wait_idle()?;
-        Ok(Site { hosts: Hosts::Plain(testbed), owner })
-    }
-
-    fn in_guests(layout: Layout) -> anyhow::Result<Site> {
-        let guests =
-            Guests::build(Lab::cluster("recovery", layout.nodes()), GUEST_WITH_WATCHDOG, "")?;
-        guests.cluster.power_on_nodes()?;
-        guests.wait_complete();
-        let ask = |script: &str| guests.ask_within(PREFERRED, script, GUEST_TIMEOUT);
-
-        let dc = ask("until crmadmin --dc_lookup --quiet; do sleep 1; done 2>&1 | tail -1")?;
-        let owner = guests.cluster.another(&[dc.trim()]).to_owned();
-        let sections = sections(Stack::Systole, layout, &guests.cluster, &owner)?;
-        if layout == Layout::Witness {
-            guests.cluster.set_up_witness_by(ask)?;
-        }
-        ask(&format!(
-            "set -e
-            cibadmin --modify --scope configuration --xml-text \"<configuration>{sections}</configuration>\"
-            systole stonith watchdog enable
-            crm_resource --wait"
-        ))?;
-        Ok(Site { hosts: Hosts::Guests(guests), owner })
+        Ok(Site { testbed, owner })
     }
 }
 
 fn accept_offered_margin(testbed: &Testbed) -> anyhow::Result<()> {
     let drill = ["systole", "stonith", "drill", testbed.another(&[PREFERRED]), "--yes"];
-    let said = testbed.exec(PREFERRED, &drill, GUEST_TIMEOUT)?.stdout;
+    let said = std::thread::scope(|scope| {
+        let since = Instant::now();
+        let said = scope.spawn(|| testbed.run(PREFERRED, &drill));
+        testbed.poll("the node is fenced", || {
+            said.is_finished() || !testbed.fenced(since).is_empty()
+        })?;
+        testbed.rejoin(testbed.another(&[PREFERRED]))?;
+        said.join().expect("a command does not panic")
+    })?;
 
     let offer = said.lines().find(|line| line.contains("property set fencing-race-margin"));
     let offer = offer.with_context(|| format!("the drill has offered no margin: {said}"))?;

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use nix::sys::signal::Signal;
-use tests_lab::{CLIENT, commands, corosync_conf, section, systole};
+use tests_lab::{CLIENT, SharedDisk, commands, corosync_conf, section, systole};
 
 use super::hosts::Hosts;
 use crate::takeover::{AGENT, cib};
@@ -33,7 +33,11 @@ struct Site {
 
 impl Site {
     fn start(name: &str, count: usize) -> Site {
-        let hosts = Hosts::boot(name, count);
+        Site::start_on(Hosts::boot(name, count), "systemctl disable sbd")
+    }
+
+    fn start_on(hosts: Hosts, set_up_sbd: &str) -> Site {
+        hosts.on_all(set_up_sbd);
         // A probe does not set the promotion score, so the takeover has to carry it over.
         let agent = AGENT.replace("exit 7\n    score", "exit 7");
         hosts.write("ledger", &agent.replace("\nstart)\n", START_WITH_DAEMON));
@@ -56,7 +60,6 @@ impl Site {
              cp site /etc/systemd/system/site.service
              cp -p corosync.conf authkey /etc/corosync
              install -o hacluster -g haclient -m 600 cib.xml /var/lib/pacemaker/cib
-             systemctl disable sbd
              systemctl start pacemaker",
         );
         hosts.run("node1", "systemctl enable corosync pacemaker");
@@ -203,4 +206,39 @@ fn a_switch_node_by_node_is_interrupted_reversed_and_resumed() {
     site.assert_managed_by("systole");
     site.assert_no_loss();
     assert!(hosts.run("node1", RESUME).contains("The cluster runs Systole"));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn sbd_fences_after_a_takeover() {
+    let disk = SharedDisk::new().unwrap();
+    let disk = disk.path();
+    let hosts = Hosts::boot("takeover-sbd", 2);
+    hosts.write(
+        "sbd-unit",
+        &std::fs::read_to_string("/usr/lib/systemd/system/sbd.service").unwrap(),
+    );
+    hosts.run("node1", &format!("sbd -d {disk} -1 10 -4 20 create"));
+
+    // With SysRq, `sbd` would reset this machine instead of its host.
+    let set_up_sbd = format!(
+        "for file in /proc/sysrq-trigger /proc/sys/kernel/sysrq; do [ ! -e $file ] || mount --bind /dev/null $file; done
+         printf '%s\\n' SBD_DEVICE={disk} SBD_WATCHDOG_DEV=/dev/null SBD_MOVE_TO_ROOT_CGROUP=no \
+             SBD_TIMEOUT_ACTION=noflush,reboot >>/etc/default/sbd
+         cp sbd-unit /usr/lib/systemd/system/sbd.service
+         systemctl daemon-reload
+         systemctl enable sbd"
+    );
+    let site = Site::start_on(hosts, &set_up_sbd);
+    let hosts = &site.hosts;
+    hosts.on_all("systemctl is-active sbd");
+
+    hosts.run("node1", &commands(section(PAGE, "1. Check"), 0));
+    hosts.run("node1", &format!("{FORWARD} --ssh --yes"));
+    site.assert_managed_by("systole");
+    site.assert_no_loss();
+
+    hosts.run("node2", "touch /run/before");
+    hosts.run("node1", "systole stonith create disk fence_sbd; systole stonith level add node2 1 disk; systole stonith fence node2");
+    hosts.wait("node2 was reset", || hosts.sh("node2", "test ! -e /run/before").is_ok());
 }

@@ -42,7 +42,7 @@ pub fn switch_outage(scenario: &Scenario) -> Report {
     }
     let later_ms = if (round / 2).is_multiple_of(2) { 0 } else { 60_000 };
     world.isolate(NodeId(1), outage_ms, outage_ms + later_ms);
-    world.pass(120_000, 120_000);
+    world.spend(120_000, 120_000);
 
     let has_survivor = world.hosts.values().any(|host| host.outages == 0);
     world.checker.require(has_survivor, || {
@@ -53,7 +53,7 @@ pub fn switch_outage(scenario: &Scenario) -> Report {
 }
 
 /// A started cluster with plain quorum rules, whose devices have been verified.
-fn cluster(scenario: &Scenario, nodes: u32, workload: &[&str]) -> World {
+pub(super) fn cluster(scenario: &Scenario, nodes: u32, workload: &[&str]) -> World {
     let mut world = World::new(Scenario { nodes, ..scenario.clone() });
     world.workload = Workload::with(workload);
     world.on_corosync = false;
@@ -63,7 +63,7 @@ fn cluster(scenario: &Scenario, nodes: u32, workload: &[&str]) -> World {
     world.checker = Checker::new(world.rules.clone());
 
     world.boot_all();
-    world.pass(10_000, 30_000);
+    world.spend(10_000, 30_000);
     world.require_well("at the beginning");
     world
 }
@@ -78,12 +78,12 @@ fn known_false_reading(scenario: &Scenario) -> World {
     let node = world.home("vip");
     world.strike(&Fault::Bmc(node, Quirk::PowersOffAfter(ms(8000))));
     world.strike(&Fault::Bmc(node, Quirk::AlwaysReadsOff));
-    world.pass(90_000, 100_000);
+    world.spend(90_000, 100_000);
 
     world.isolate(node, 500, 15_000);
     world.require_fences(0);
     world.strike(&Fault::LiveDevice(node));
-    world.pass(60_000, 60_000);
+    world.spend(60_000, 60_000);
     world.require_well("after the repair");
     world
 }
@@ -97,7 +97,7 @@ fn new_false_reading(scenario: &Scenario) -> World {
     world.strike(&Fault::Bmc(node, Quirk::ReadsOffUntilCommand));
 
     world.isolate(node, 1500, 2500);
-    world.pass(60_000, 60_000);
+    world.spend(60_000, 60_000);
     world.require_well("after the cut");
     world
 }
@@ -112,7 +112,7 @@ fn split_of_two(scenario: &Scenario) -> World {
         world.strike(&Fault::Bmc(node, Quirk::PowersOffAfter(power_off)));
         world.strike(&Fault::Bmc(node, Quirk::RepliesAfter(reply)));
     }
-    world.pass(5000, 10_000);
+    world.spend(5000, 10_000);
 
     world.require_survivor_of_split();
     world
@@ -144,7 +144,7 @@ fn fence_during_a_check(scenario: &Scenario) -> World {
         if world.hosts[&node].bmc.is_being_read() {
             break;
         }
-        world.pass(100, 100);
+        world.spend(100, 100);
     }
     let is_read = world.hosts[&node].bmc.is_being_read();
     world.checker.require(is_read, || "the BMC is never verified".to_owned());
@@ -156,9 +156,9 @@ fn fence_during_a_check(scenario: &Scenario) -> World {
         delay_ms: Some(0),
         tag: None,
     });
-    world.pass(15_000, 15_000);
+    world.spend(15_000, 15_000);
     world.require_fences(1);
-    world.pass(30_000, 30_000);
+    world.spend(30_000, 30_000);
     world.require_well("after the fence");
     world
 }
@@ -171,29 +171,29 @@ fn pulled_cord(scenario: &Scenario) -> World {
     world.strike(&Fault::PullCord(node));
 
     // The agent's timeout is 60 s.
-    world.pass(25_000, 25_000);
+    world.spend(25_000, 25_000);
     let is_recovered = world.checker.active("vip").len() == 1;
     world.checker.require(is_recovered, || {
         format!("invariant 12: vip waits for the BMC of node {node}, which has no power")
     });
 
-    world.pass(0, 60_000);
+    world.spend(0, 60_000);
     world.strike(&Fault::PowerOn(vec![node]));
-    world.pass(40_000, 40_000);
+    world.spend(40_000, 40_000);
     world.require_well("after the power has returned");
     world
 }
 
 impl World {
     /// Runs for a random time.
-    fn pass(&mut self, low_ms: u64, high_ms: u64) {
+    pub(super) fn spend(&mut self, low_ms: u64, high_ms: u64) {
         let time = self.rng.between(ms(low_ms), ms(high_ms));
         self.until((self.now + time).as_millis());
     }
 
-    fn isolate(&mut self, node: NodeId, low_ms: u64, high_ms: u64) {
+    pub(super) fn isolate(&mut self, node: NodeId, low_ms: u64, high_ms: u64) {
         self.strike(&Fault::Partition(vec![vec![node]]));
-        self.pass(low_ms, high_ms);
+        self.spend(low_ms, high_ms);
         self.strike(&Fault::Heal);
     }
 
@@ -204,11 +204,11 @@ impl World {
             format!("invariant 14: {survivors} of two nodes have survived a split")
         });
 
-        self.pass(30_000, 30_000);
+        self.spend(30_000, 30_000);
         self.require_well("after the split");
     }
 
-    fn operate(&mut self, request: Request) {
+    pub(super) fn operate(&mut self, request: Request) {
         self.writes += 1;
         let id = self.writes;
         self.checker.asked(id, NodeId(1), self.now, None);
@@ -243,7 +243,7 @@ impl World {
             .require(fences == expected, || format!("{fences} fences instead of {expected}"));
     }
 
-    fn require_well(&mut self, when: &str) {
+    pub(super) fn require_well(&mut self, when: &str) {
         let is_well = self.is_well();
         let places = self.places().join(", ");
         self.checker.require(is_well, || format!("not everything runs {when}: {places}"));

@@ -123,6 +123,8 @@ pub(super) enum What {
     },
     /// An event of a BMC or its agent.
     Bmc(bmc::Step),
+    /// An agent sends a command to the disk array.
+    Array(super::array::Call),
     /// An event of the witness or its connections.
     Witness(witness::Step),
     /// An event of the remote host or its connection.
@@ -166,6 +168,7 @@ impl What {
             | What::End { host, .. }
             | What::FenceDone { host, .. } => Some(*host),
             What::Bmc(step) => step.host(),
+            What::Array(call) => Some(call.host),
             What::Witness(_) | What::Far(_) => None,
             What::Boot(_) | What::Watchdog(_) | What::Fault(_) | What::Heal | What::Write => None,
         }

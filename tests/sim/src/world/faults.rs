@@ -87,6 +87,7 @@ impl World {
         host.watchdog = None;
         (host.ring, host.daemon) = (None, None);
         host.unfenced = false;
+        host.key = None;
         host.started.clear();
         host.attributes.clear();
         host.last_standing = None;

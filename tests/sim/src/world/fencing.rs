@@ -161,6 +161,10 @@ impl World {
     /// Checks a fence-readiness report: a device that has always worked must have no problems.
     pub(super) fn check_readiness(&mut self, by: NodeId, event: &EventKind) {
         let EventKind::Readiness(readiness) = event else { return };
+        // Their script compares readiness with the disk.
+        if self.workload.reservations {
+            return;
+        }
         let has_failed = |node: &String| {
             let mut failed = self.once_dead_bmcs.iter();
             failed.any(|id| self.names[id] == *node)

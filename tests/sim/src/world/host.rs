@@ -32,6 +32,8 @@ pub(crate) struct Absences {
     joined: BTreeMap<NodeId, Instant>,
     /// The nodes that joined in the latest view.
     newcomers: Vec<NodeId>,
+    /// The last ring that has waited for a witness. The grace period runs meanwhile.
+    pub(crate) witness_asked_at: Option<Instant>,
 }
 
 impl Absences {
@@ -46,7 +48,7 @@ impl Absences {
         }
         for node in before.iter().filter(|node| !members.contains(node)) {
             if self.joined.get(node).is_none_or(|at| now.since(*at) >= 2 * TIME_LIMIT) {
-                self.missing.insert(*node, now);
+                self.missing.insert(*node, self.witness_asked_at.unwrap_or(now));
             }
         }
     }
@@ -148,6 +150,10 @@ pub(crate) struct Host {
     pub(crate) started: BTreeMap<String, StartedWith>,
     /// How many more records can be forced into `started` while the disk is full.
     pub(crate) reserve: usize,
+    /// With which it has been unfenced since its boot.
+    pub(crate) key: Option<u64>,
+    /// Its watchdog accepts every command, and never fires.
+    pub(crate) has_dead_watchdog: bool,
     /// For the next daemon, with the time of this one's shutdown.
     pub(crate) last_standing: Option<(LastStanding, Option<Instant>)>,
     /// The node's transient attributes, for the next daemon after a crash.
@@ -194,6 +200,8 @@ impl Host {
             reserve: 0,
             attributes: Vec::new(),
             last_standing: None,
+            key: None,
+            has_dead_watchdog: false,
             at: BTreeMap::new(),
             recurring: BTreeMap::new(),
             moved_away: BTreeMap::new(),

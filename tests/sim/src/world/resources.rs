@@ -50,6 +50,8 @@ pub(super) struct Workload {
     watchdogs: bool,
     /// Hosts with watchdogs and SBD fencing.
     disks: bool,
+    /// The fence device is a disk with reservations.
+    pub(super) reservations: bool,
     /// The fence devices are BMCs, with this agent.
     bmc_agent: Option<BmcAgent>,
     /// Nodes may write a crash dump before they are powered off.
@@ -95,6 +97,7 @@ impl Workload {
         };
         Workload {
             bmc_agent,
+            reservations: false,
             shop: is(0),
             net: is(1) || extra == 1,
             pg: is(2) || extra == 2,
@@ -127,6 +130,7 @@ impl Workload {
         };
         Workload {
             bmc_agent,
+            reservations: has("reservations"),
             shop: has("shop"),
             net: has("net"),
             pg: has("pg"),
@@ -486,10 +490,16 @@ pub(super) fn load(workload: Workload, names: &BTreeMap<NodeId, String>) -> Requ
         "<cluster_property_set id=\"o\">{options}<nvpair id=\"o-v\" name=\"fencing-verify-interval\" \
          value=\"20s\"/></cluster_property_set>"
     );
-    let agent = if workload.bmc_agent.is_some() { bmc::AGENT } else { "fence_sim" };
+    let (agent, unfencing) = match workload.bmc_agent {
+        _ if workload.reservations => {
+            (super::array::AGENT, meta("fence", &[("provides", "unfencing")]))
+        }
+        Some(_) => (bmc::AGENT, String::new()),
+        None => ("fence_sim", String::new()),
+    };
     let xml = format!(
         "<configuration><crm_config>{options}</crm_config><nodes>{nodes}</nodes><resources>{resources}<primitive \
-         id=\"fence\" class=\"stonith\" type=\"{agent}\"><instance_attributes id=\"fence-p\">\
+         id=\"fence\" class=\"stonith\" type=\"{agent}\">{unfencing}<instance_attributes id=\"fence-p\">\
          <nvpair id=\"fence-h\" name=\"pcmk_host_list\" value=\"{hosts}\"/>\
          <nvpair id=\"fence-l\" name=\"pcmk_action_limit\" value=\"-1\"/></instance_attributes>\
          </primitive></resources><constraints>{constraints}</constraints>{rest}</configuration>"

@@ -214,6 +214,9 @@ impl Driver for Surroundings<'_> {
         if agent == FABRIC {
             return self.world.run_fabric_agent(self.id, self.incarnation, run, &options);
         }
+        if agent == super::array::AGENT {
+            return self.world.run_array_agent(self.id, self.incarnation, run, options);
+        }
         if agent == LISTENER {
             return self.world.run_listener(self.id, self.incarnation, run, &options);
         }

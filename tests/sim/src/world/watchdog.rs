@@ -60,8 +60,12 @@ impl Host {
     /// reset the host in its place.
     fn reset_at(&self, now: Instant) -> Option<Instant> {
         let Countdown { expires_at, feeder, .. } = self.watchdog?;
-        let is_silent =
-            self.id.0.is_multiple_of(3) && self.daemon.is_some() && now >= self.paused_until;
+        let has_thread = feeder.is_some() && self.daemon.is_some() && now >= self.paused_until;
+        if self.has_dead_watchdog && !has_thread {
+            return None;
+        }
+
+        let is_silent = has_thread && (self.has_dead_watchdog || self.id.0.is_multiple_of(3));
         match feeder {
             Some((feeder, _)) if is_silent && !feeder.is_overdue(self.local(now)) => None,
             _ => Some(expires_at),
@@ -168,6 +172,13 @@ impl World {
         let host = self.host(id);
         let local = host.local(now);
         let Some(daemon) = &mut host.daemon else { return };
+        if daemon.node.lets_watchdog_expire(local) {
+            if let Some(countdown) = &mut host.watchdog {
+                countdown.feeder = None;
+            }
+            return;
+        }
+
         match daemon.node.watchdog_order(local) {
             WatchdogOrder::Arm { timeout, .. } => {
                 daemon.node.watchdog_armed(local, Ok(device(timeout)));
@@ -175,8 +186,9 @@ impl World {
                 host.set_feeder(Feeder::new(local, &device(timeout)), local);
             }
             WatchdogOrder::Feed(reset_by) => {
-                if let Some((feeder, _)) = host.watchdog.and_then(|countdown| countdown.feeder) {
-                    host.set_feeder(feeder, reset_by);
+                if let Some(Countdown { feeder, timeout, .. }) = host.watchdog {
+                    let after_drill = Feeder::new(local, &device(timeout));
+                    host.set_feeder(feeder.map_or(after_drill, |(feeder, _)| feeder), reset_by);
                 }
             }
             WatchdogOrder::Disarm => host.watchdog = None,

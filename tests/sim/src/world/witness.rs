@@ -227,6 +227,7 @@ impl World {
         device.handle(now, client::Input::Ring { ring, members: members.clone() });
         device.handle(now, client::Input::PoweredOff { ring: ring.seq, nodes: left });
         if !on_corosync && let Some(daemon) = &mut host.daemon {
+            daemon.absences.witness_asked_at = Some(now);
             daemon.node.handle(local, Input::WitnessAsked { ring: ring.seq, members });
         }
     }

@@ -1,7 +1,7 @@
 //! The extension of the grace period.
 
 use super::*;
-use crate::watchdogs::Announcement;
+use crate::announcements::Announcement;
 
 const ALL: [(u32, u64); 3] = [(1, 1), (2, 2), (3, 3)];
 const WATCHDOG: Option<Duration> = Some(Duration::from_secs(11));

@@ -147,7 +147,7 @@ fn unplanned_migration_is_probed_when_it_ends() {
     // A probe would find no connection there, and the remote node would be fenced for that.
     operation.agent.provider = Some("pacemaker".into());
     operation.agent.name = "remote".into();
-    assert_eq!(reprobed(&test.hear(3, has_ended("n3", operation))), []);
+    assert!(reprobed(&test.hear(3, has_ended("n3", operation))).is_empty());
 }
 
 /// Node 1 receives a request for node 3 to migrate `db` to node 2.

@@ -27,20 +27,28 @@ const WARM_UP: Duration = Duration::from_secs(5);
 /// The time after a disturbance at which a cluster counts as not recovered.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
-/// The directory on each host in which the agent creates the file `stopped`. It survives a fence.
-const RECORDS: &str = "/var/lib/pacemaker";
+/// The directory on each host in which the agent creates `started` and `stopped`. It survives a fence.
+const RECORDS: &str = "/etc/pacemaker";
 /// The agent of a resource that runs on every node, and records that it was stopped.
 const RECORDER: &str = r#"#!/bin/sh
 case $1 in
-start) touch /run/recorder ;;
-stop) [ ! -e /run/recorder ] || touch /var/lib/pacemaker/stopped; rm -f /run/recorder ;;
+start) touch /run/recorder /etc/pacemaker/started ;;
+stop) [ ! -e /run/recorder ] || touch /etc/pacemaker/stopped; rm -f /run/recorder ;;
 monitor) [ -e /run/recorder ] || exit 7 ;;
 meta-data) echo '<resource-agent name="recorder"><version>1.0</version><parameters/><actions/></resource-agent>' ;;
 *) exit 3 ;;
 esac"#;
 
-pub(super) fn start(stack: Stack, disturbance: &Disturbance) -> anyhow::Result<Testbed> {
-    let testbed = Testbed::start(stack, lab(disturbance))?;
+pub(super) fn start(
+    stack: Stack,
+    disturbance: &Disturbance,
+    has_watchdogs: bool,
+) -> anyhow::Result<Testbed> {
+    let start = if has_watchdogs { Testbed::with_watchdogs } else { Testbed::start };
+    let testbed = start(stack, lab(disturbance))?;
+    if has_watchdogs {
+        testbed.enable_watchdogs()?;
+    }
     configure(&testbed, &name(disturbance.owner))?;
     Ok(testbed)
 }
@@ -134,7 +142,9 @@ fn configure(testbed: &Testbed, owner: &str) -> anyhow::Result<()> {
     resources += &format!("<clone id='recorders'>{recorder}</clone>");
     testbed.configure(&config::vip_with(&resources, "ocf:heartbeat:IPaddr2", owner))?;
 
-    let records = |node: &String| testbed.root(node).is_ok_and(|r| r.join("run/recorder").exists());
+    let records = |node: &String| {
+        testbed.disk(node, Path::new(RECORDS)).is_ok_and(|records| records.join("started").exists())
+    };
     testbed.poll("the recorders have started", || nodes.iter().all(records))?;
     testbed.wait_idle()
 }
@@ -202,7 +212,7 @@ fn actions(testbed: &Testbed, since: Instant) -> anyhow::Result<Outcome> {
         if testbed.disk(node, Path::new(RECORDS))?.join("stopped").exists() {
             stopped.insert(node.clone());
         }
-        if !fenced.contains(node) && testbed.daemons(node).is_err() {
+        if !fenced.contains(node) && testbed.has_ended(node) {
             reset.insert(node.clone());
         }
     }
