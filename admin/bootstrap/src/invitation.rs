@@ -233,7 +233,12 @@ fn write_frame(stream: &mut DeadlineStream, frame: &[u8]) -> anyhow::Result<()> 
 
 fn read_frame(stream: &mut DeadlineStream) -> anyhow::Result<Vec<u8>> {
     let mut length = [0; 2];
-    stream.read_exact(&mut length)?;
+    match stream.read_exact(&mut length) {
+        Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+            anyhow::bail!("the other host has closed the connection")
+        }
+        result => result?,
+    }
     let mut frame = vec![0; u16::from_be_bytes(length).into()];
     stream.read_exact(&mut frame)?;
     Ok(frame)

@@ -58,6 +58,9 @@ pub struct Incident {
     pub logs: Vec<LogExcerpt>,
     /// The nodes that failed or were fenced.
     pub nodes: Vec<String>,
+    /// For each fenced node, what has shown that it was down.
+    #[serde(default)]
+    pub proofs: Vec<String>,
     /// The ids of the recovery's transitions.
     pub transitions: Vec<String>,
 }

@@ -61,6 +61,9 @@ fn print(incident: &Incident, is_full: bool) {
     outln!("Incident {} ({})", incident.id, incident.state.name());
     outln!("{} {}.\n", time(incident.at_ms), incident.summary);
     outln!("Cause: {}.\n  {}", incident.cause.text, incident.cause.evidence);
+    for proof in incident.proofs.iter().take(max(3)) {
+        outln!("Fencing: {proof}.");
+    }
     if let Some(downtime) = incident.downtime() {
         let phases =
             incident.phases.iter().map(|it| format!("{} {}", it.name, duration(it.duration_ms)));

@@ -65,6 +65,14 @@ fn unblock(session: &mut Session) -> anyhow::Result<()> {
 
     session.ask(Request::CancelWaitForAll)?;
     session.report("The cluster no longer waits for all nodes.");
+
+    if let Some(ring) = session.membership_if_allowed()?
+        && ring.total_votes < ring.quorum
+    {
+        session.warn(&format!("this partition still has no quorum, with {} of the {} votes that it needs; see 'systole status'",
+            ring.total_votes,
+            ring.quorum));
+    }
     Ok(())
 }
 

@@ -211,6 +211,7 @@ impl Daemon {
             self.input(Input::Load(load));
         }
 
+        self.last_standing.refresh();
         self.reboot_worker.update(&self.node);
         self.check_health();
         for preflight in &mut self.preflights {

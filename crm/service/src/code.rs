@@ -147,7 +147,6 @@ impl Code {
                 | Code::ResourceUnmanaged
                 | Code::NodeOffline
                 | Code::NodeFailed
-                | Code::WitnessDown
                 | Code::FenceDeviceStopped
                 | Code::ViewRestricted
         )

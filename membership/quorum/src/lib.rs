@@ -163,7 +163,7 @@ impl fmt::Display for UnsafeChange {
             ),
             UnsafeChange::NotExclusive => f.write_str(
                 "nodes outside the membership could also have quorum and would miss the change; start more \
-                 nodes first. Until then, restore the file, because a restarted daemon would use it",
+                 nodes first. If you have edited corosync.conf, restore the file, because a restarted daemon would use it",
             ),
             UnsafeChange::TooEarly => f.write_str(
                 "this node has just joined and has not yet synchronized its quorum state; try again in a \

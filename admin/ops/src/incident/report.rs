@@ -48,8 +48,19 @@ pub(super) fn of(
         remaining,
         logs,
         nodes: case.nodes.iter().map(|fault| fault.node.to_owned()).collect(),
+        proofs: case
+            .nodes
+            .iter()
+            .filter_map(|fault| proof(fault, view))
+            .map(|(_, text)| text)
+            .collect(),
         transitions: case.transitions.clone(),
     }
+}
+
+fn proof(fault: &NodeFault<'_>, view: &Overview) -> Option<(u64, String)> {
+    let (at_ms, device) = fault.fenced?;
+    Some((at_ms, Down::after_fence(fault.node, device, view).to_string()))
 }
 
 fn total_ms(periods: &[(u64, u64)]) -> Option<u64> {
@@ -207,9 +218,7 @@ fn timeline(case: &Case<'_>, view: &Overview) -> Vec<Step> {
             steps
                 .push((*at_ms, format!("fencing of {node} failed{times}: {}", single_line(error))));
         }
-        if let Some((at_ms, device)) = fault.fenced {
-            steps.push((at_ms, Down::after_fence(node, device, view).to_string()));
-        }
+        steps.extend(proof(fault, view));
         steps.extend(fault.back_ms.map(|at_ms| (at_ms, format!("{node} rejoined"))));
     }
     steps.extend(

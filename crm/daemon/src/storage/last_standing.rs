@@ -13,6 +13,9 @@ use tracing::warn;
 
 use crate::clock::since_boot;
 
+/// The precision with which the next daemon knows the time of a crash.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
 #[derive(Serialize, Deserialize)]
 struct Record {
     /// Identifies the boot of the host, in case the directory survives a reboot.
@@ -20,8 +23,9 @@ struct Record {
     /// Its author. A daemon of an earlier release would have left the file in place.
     incarnation: Incarnation,
     standing: LastStanding,
-    /// When its author shut down, counted from the boot.
-    stopped_at: Option<Duration>,
+    /// When its author was last known to run, counted from the boot.
+    alive_at: Duration,
+    has_shut_down: bool,
 }
 
 pub(crate) struct LastStandingFile {
@@ -29,6 +33,7 @@ pub(crate) struct LastStandingFile {
     host: String,
     incarnation: Incarnation,
     kept: Option<LastStanding>,
+    written_at: Duration,
 }
 
 impl LastStandingFile {
@@ -38,6 +43,7 @@ impl LastStandingFile {
             host: boot_id()?,
             incarnation,
             kept: None,
+            written_at: Duration::ZERO,
         })
     }
 
@@ -48,31 +54,42 @@ impl LastStandingFile {
             return None;
         }
 
-        let restart = match record.stopped_at {
-            Some(at) => Restart::AfterShutdown { ago: since_boot().saturating_sub(at) },
-            None => Restart::AfterCrash,
+        let ago = since_boot().saturating_sub(record.alive_at);
+        let restart = if record.has_shut_down {
+            Restart::AfterShutdown { ago }
+        } else {
+            Restart::AfterCrash { ago }
         };
         Some((record.standing, restart))
     }
 
     pub(crate) fn keep(&mut self, standing: Option<LastStanding>) {
         self.kept = standing;
-        self.write(None);
+        self.write(false);
     }
 
-    pub(crate) fn shut_down(&self) {
-        self.write(Some(since_boot()));
+    pub(crate) fn refresh(&mut self) {
+        if self.kept.is_some() && since_boot() >= self.written_at + REFRESH_INTERVAL {
+            self.write(false);
+        }
+    }
+
+    pub(crate) fn shut_down(&mut self) {
+        self.write(true);
+        self.kept = None;
     }
 
     /// An outdated record is worse than none.
-    fn write(&self, stopped_at: Option<Duration>) {
+    fn write(&mut self, has_shut_down: bool) {
+        self.written_at = since_boot();
         let path = self.path.display();
         if let Some(standing) = self.kept.clone() {
             let record = Record {
                 host: self.host.clone(),
                 incarnation: self.incarnation,
                 standing,
-                stopped_at,
+                alive_at: self.written_at,
+                has_shut_down,
             };
             match replace_json(&self.path, &self.path.with_extension("new"), &record) {
                 Ok(()) => return,
@@ -81,6 +98,8 @@ impl LastStandingFile {
                 ),
             }
         }
+
+        self.kept = None;
         if let Err(error) = if_exists(fs::remove_file(&self.path)) {
             warn!("cannot remove {path}: {error}; delete it before the daemon restarts");
         }

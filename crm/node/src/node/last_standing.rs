@@ -16,7 +16,10 @@ use serde::{Deserialize, Serialize};
 use super::Node;
 use crate::Effect;
 
-/// A longer pause is no restart. An operator may have confirmed meanwhile, and rightly, that this node runs nothing.
+/// After a longer pause, an operator may have confirmed that this node runs nothing, and let another one continue.
+/// So the others have to be fenced again before anything starts here.
+const PROOFS_LAST: Duration = Duration::from_secs(10);
+/// A node that was stopped for longer waits like any other, because it has no resources to keep.
 const RESTART_MAX: Duration = Duration::from_secs(60);
 
 /// What a node has known while it was alone with quorum.
@@ -30,7 +33,7 @@ pub struct LastStanding {
 /// How the previous daemon of this boot has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
-    AfterCrash,
+    AfterCrash { ago: Duration },
     AfterShutdown { ago: Duration },
 }
 
@@ -45,9 +48,7 @@ impl Node {
     /// Takes the previous daemon's last [`Effect::KeepLastStanding`].
     #[must_use]
     pub fn with_last_standing(mut self, kept: Option<(LastStanding, Restart)>) -> Node {
-        if let Some((kept, restart)) = kept
-            && self.may_resume(&kept, restart)
-        {
+        if let Some(kept) = kept.and_then(|(kept, restart)| self.still_valid(kept, restart)) {
             self.effects.push_back(Effect::KeepLastStanding(Some(kept.clone())));
             self.last_standing = Memory::Inherited(kept);
         }
@@ -59,23 +60,32 @@ impl Node {
         matches!(self.last_standing, Memory::Inherited(_))
     }
 
-    fn may_resume(&self, kept: &LastStanding, restart: Restart) -> bool {
+    /// What is left of the record after the pause; `None` if this node has to wait for the others.
+    fn still_valid(&self, mut kept: LastStanding, restart: Restart) -> Option<LastStanding> {
         if kept.cluster != self.setup.cluster
             || !kept.others.keys().copied().eq(self.other_full_nodes())
         {
-            return false;
+            return None;
         }
 
         let options = cib_model::cluster_options(self.cib().root(), self.local_time(Instant(0)));
-        let is_settled =
-            kept.others.values().all(|is_down| *is_down) || !options.flag("fencing-enabled");
-        match restart {
-            // A node that was lost is fenced as an unseen one. Until then, the resources here keep running.
-            Restart::AfterCrash => {
-                is_settled || (options.flag("startup-fencing") && !self.setup.started.is_empty())
-            }
-            Restart::AfterShutdown { ago } => is_settled && ago <= RESTART_MAX,
+        let is_settled = |kept: &LastStanding| {
+            kept.others.values().all(|is_down| *is_down) || !options.flag("fencing-enabled")
+        };
+        let (ago, has_resources) = match restart {
+            Restart::AfterCrash { ago } => (ago, !self.setup.started.is_empty()),
+            Restart::AfterShutdown { ago } => (ago, false),
+        };
+        let is_restart = is_settled(&kept) && ago <= RESTART_MAX;
+        if !has_resources && !is_restart {
+            return None;
         }
+
+        if ago > PROOFS_LAST {
+            kept.others.values_mut().for_each(|is_down| *is_down = false);
+        }
+        // A node without a proof is fenced as an unseen one. Until then, the resources here keep running.
+        (is_settled(&kept) || options.flag("startup-fencing")).then_some(kept)
     }
 
     pub(super) fn other_full_nodes(&self) -> impl Iterator<Item = NodeId> {

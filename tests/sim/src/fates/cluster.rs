@@ -386,7 +386,10 @@ impl Cluster {
         };
 
         let host = self.host(node);
-        let kept = host.last_standing.take().map(|record| (record, Restart::AfterCrash));
+        let kept = host
+            .last_standing
+            .take()
+            .map(|record| (record, Restart::AfterCrash { ago: Duration::ZERO }));
         let node = Node::new(setup).with_last_standing(kept);
         if node.was_last_standing() {
             quorum.resume();

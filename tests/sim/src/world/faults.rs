@@ -109,6 +109,7 @@ impl World {
         let host = self.host(id);
         if host.daemon.is_some() {
             host.close_watchdog(now);
+            host.daemon_ended_at = now;
         }
         let member = host.daemon.take().and_then(|daemon| daemon.member);
         host.running.clear();

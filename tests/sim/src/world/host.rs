@@ -156,6 +156,7 @@ pub(crate) struct Host {
     pub(crate) has_dead_watchdog: bool,
     /// For the next daemon, with the time of this one's shutdown.
     pub(crate) last_standing: Option<(LastStanding, Option<Instant>)>,
+    pub(crate) daemon_ended_at: Instant,
     /// The node's transient attributes, for the next daemon after a crash.
     pub(crate) attributes: Vec<crm_attributes::Update>,
     /// The parameter with which each resource was last started here.
@@ -200,6 +201,7 @@ impl Host {
             reserve: 0,
             attributes: Vec::new(),
             last_standing: None,
+            daemon_ended_at: Instant(0),
             key: None,
             has_dead_watchdog: false,
             at: BTreeMap::new(),
@@ -275,7 +277,7 @@ impl Host {
         .with_last_standing(self.last_standing.take().map(
             |(record, stopped_at)| match stopped_at {
                 Some(at) => (record, Restart::AfterShutdown { ago: now.since(at) }),
-                None => (record, Restart::AfterCrash),
+                None => (record, Restart::AfterCrash { ago: now.since(self.daemon_ended_at) }),
             },
         ))
         .with_grace_extension(network.grace_extension)

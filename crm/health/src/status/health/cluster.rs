@@ -48,8 +48,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         found.push(waiting_for_all(cluster).unwrap_or_else(|| no_quorum(cluster, status)));
     }
 
-    let witness = cluster.membership.as_ref().and_then(|ring| ring.device.as_ref());
-    if witness.is_some_and(|(_, holders)| holders.is_empty()) {
+    if lacks_witness(cluster) {
         let cause = "The witness gives this partition no vote";
         found.push(Problem::new(
             Code::WitnessDown,
@@ -99,6 +98,11 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
     found
 }
 
+fn lacks_witness(cluster: &ClusterState) -> bool {
+    let witness = cluster.membership.as_ref().and_then(|ring| ring.device.as_ref());
+    witness.is_some_and(|(_, holders)| holders.is_empty())
+}
+
 /// A partition that has enough votes lacks quorum only because it has not seen the other nodes since its start.
 fn waiting_for_all(cluster: &ClusterState) -> Option<Problem> {
     let ring = cluster.membership.as_ref()?;
@@ -134,6 +138,14 @@ fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
     let all = cluster.info.nodes.len() + voters.len();
     let cause =
         format!("No quorum: only {online} of {all} nodes are online; no resources will be started");
+
+    if lacks_witness(cluster) {
+        let remedy = format!(
+            "Restore the witness or the other nodes. If you know that those nodes are off, 'systole quorum expect \
+             {online}' continues without them; if they are running, both sides then fence each other"
+        );
+        return Problem::new(Code::NoQuorum, cause, remedy);
+    }
 
     let lost = if missing.is_empty() {
         "nodes or network links".to_owned()
