@@ -166,7 +166,10 @@ fn site(model: &Model, conf: Option<&Config>) -> Site {
     let resources = advice::primitives(model).into_iter();
     let resources = resources.filter(|def| def.class.as_deref() != Some("stonith"));
     let duration = |name| Duration::from_millis(u64::from(model.options.duration_ms(name)));
+    let connections =
+        advice::primitives(model).into_iter().filter(|def| def.is_remote_connection());
     Site {
+        remote_hosts: connections.map(|def| def.id.to_string()).collect(),
         remote_nodes: model.resource_nodes.iter().map(|name| name.to_string()).collect(),
         nodes: nodes
             .map(|node| Host { name: node.name.to_string(), addresses: addresses(&node.id) })

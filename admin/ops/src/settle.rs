@@ -15,10 +15,17 @@ use crate::{Cluster, ErrorKind, model_of};
 pub fn outstanding(cib: &Doc) -> Vec<String> {
     let (model, now) = model_of(cib.clone());
     let view = overview(model.clone(), now);
-    let pending = view.resources.iter().filter(|rsc| rsc.children.is_empty());
+    let pending = view
+        .resources
+        .iter()
+        .filter(|rsc| rsc.children.is_empty() && !view.reconnects_in_background(&rsc.id));
     let pending =
         pending.filter_map(|rsc| Some(format!("{} of {}", rsc.pending.as_ref()?, rsc.id)));
-    let planned = explain_plan(&model, now).into_iter().filter(|action| action.possible);
+    let is_awaited =
+        |key: &str| !key.rsplitn(3, '_').last().is_some_and(|id| view.reconnects_in_background(id));
+    let planned = explain_plan(&model, now)
+        .into_iter()
+        .filter(|action| action.possible && is_awaited(&action.key));
     let planned = planned.map(|action| match action.node {
         Some(node) => format!("{} on {node}", action.action),
         None => action.action,

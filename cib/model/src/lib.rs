@@ -66,7 +66,7 @@ pub use fencing::{
 };
 pub use maintained::{
     AttributeEdit, MaintainedChange, RecordedNode, RemoteNode, TransientAttribute,
-    has_maintained_configuration, node_names, remote_nodes,
+    has_maintained_configuration, node_names, remote_nodes, resource_pairs,
 };
 pub use metadata::{AgentAction, AgentMetadata, AgentParameter, SUPPLIED_FENCE_PARAMETERS};
 pub use model::{

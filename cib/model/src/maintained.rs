@@ -142,6 +142,12 @@ pub struct RemoteNode {
     pub in_bundle: bool,
 }
 
+/// All names and values in the definitions of resources, whatever their rules.
+pub fn resource_pairs(cib: Node<'_>) -> impl Iterator<Item = (&str, &str)> {
+    let elements = crate::section(cib, "resources").into_iter().flat_map(Node::descendants);
+    elements.filter_map(|pair| pair.attr("name").zip(pair.attr("value")))
+}
+
 /// The remote and guest nodes of a `<cib>` element, in configuration order.
 pub fn remote_nodes(cib: Node<'_>) -> impl Iterator<Item = RemoteNode> {
     let resources = crate::section(cib, "resources");

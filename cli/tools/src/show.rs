@@ -145,7 +145,14 @@ pub(crate) fn time_text(seconds: i64) -> String {
 impl Cluster {
     /// Reads the CIB and interprets it.
     pub(crate) fn load(cib: &mut dyn Cib) -> Result<Cluster, StoreError> {
-        Ok(Cluster::interpret(cib.read()?))
+        let mut cluster = Cluster::interpret(cib.read()?);
+        if cib.is_live() {
+            // Pacemaker shows a fenced remote node as online during each attempt to connect.
+            for node in &mut cluster.view.nodes {
+                node.online &= node.sort != NodeSort::Remote || !node.was_fenced;
+            }
+        }
+        Ok(cluster)
     }
 
     /// Interprets a CIB.
@@ -175,13 +182,18 @@ impl Cluster {
     /// Whether a running cluster has in-flight or pending actions.
     pub(crate) fn is_busy(&self) -> bool {
         let resources = self.view.history.iter().flat_map(|history| &history.resources);
+        let is_awaited = |id: &str| !self.view.reconnects_in_background(id);
+        let resources = resources.filter(|resource| is_awaited(&self.rsc(resource.rsc).id));
         let mut operations = resources.flat_map(|resource| self.view.ops(resource));
         if operations.any(|op| op.status == Some(-1)) {
             return true;
         }
         let now = Date::now().time();
-        let plan = schedule_model(self.model.clone(), now, PlanFlags::default(), 0);
-        plan.transition.synapses.iter().any(|s| s.action.kind != ActionKind::Pseudo)
+        let plan = schedule_model(self.model.clone(), now, PlanFlags::for_live_cluster(), 0);
+        plan.transition.synapses.iter().map(|synapse| &synapse.action).any(|action| {
+            action.kind != ActionKind::Pseudo
+                && action.resource.as_ref().is_none_or(|resource| is_awaited(&resource.id))
+        })
     }
 
     pub(crate) fn rsc(&self, ix: usize) -> &RscView {

@@ -140,6 +140,11 @@ impl Place {
         Place { resource: "0-witness".to_owned(), parameter: "credentials".to_owned() }
     }
 
+    /// The key of the remote nodes, in Base64. A member that has no key file writes one.
+    pub fn of_remote_key() -> Place {
+        Place { resource: "0-remote".to_owned(), parameter: "key".to_owned() }
+    }
+
     /// The id of the primitive.
     pub fn resource(&self) -> &str {
         &self.resource

@@ -19,6 +19,7 @@ use crm_graph::{Action, Transition};
 use crm_history::{Absence, Note, Outcome, Reason, TransitionId};
 use membership_base::{Instant, NodeId, Rng, timers};
 
+use self::connections::Background;
 use crate::cluster::Cluster;
 use crate::connecting::Connecting;
 use crate::fail_counts::FailCounts;
@@ -71,9 +72,10 @@ pub(crate) enum Input {
     Absences(Vec<Absence>),
     /// The plan that [`Effect::Schedule`] requested.
     Planned { plan: u32, result: Result<Transition, String>, input: Option<String> },
-    /// A fencing operation has ended, regardless of its requester. The resources in `arrived` may have
-    /// migrated unnoticed from the fenced node to these members.
-    Fenced { fenced: Fenced, arrived: Vec<(NodeId, String)> },
+    /// A fencing operation has ended, regardless of its requester.
+    Fenced(Fenced),
+    /// A resource may have migrated to a node since it was probed there.
+    MayHaveArrived { node: String, resource: String },
 }
 
 /// The state of the DC. It survives changes of the membership as long as the node stays the DC.
@@ -103,6 +105,7 @@ pub(crate) struct Dc {
     /// Time of the next periodic recheck.
     recheck_at: Instant,
     connecting: Connecting,
+    background: Background,
     /// Number of consecutive failed plans.
     failed_plans: u32,
     /// Members that were granted shutdown in this view.
@@ -154,6 +157,7 @@ impl Dc {
             absences: Absences::default(),
             recheck_at: NEVER,
             connecting: Connecting::default(),
+            background: Background::No,
             failed_plans: 0,
             leaving: BTreeSet::new(),
             detained: BTreeMap::new(),
@@ -221,12 +225,8 @@ impl Dc {
             Input::Planned { plan, result, input } => {
                 self.planned(now, cluster, plan, result, input);
             }
-            Input::Fenced { fenced, arrived } => {
-                for (node, resource) in arrived {
-                    self.reprobe(now, cluster, node, resource);
-                }
-                self.fenced(now, cluster, &fenced);
-            }
+            Input::Fenced(fenced) => self.fenced(now, cluster, &fenced),
+            Input::MayHaveArrived { node, resource } => self.reprobe(now, cluster, &node, resource),
         }
     }
 
@@ -247,6 +247,7 @@ impl Dc {
         self.send_post_notifications(now, cluster);
         self.start_actions(now, cluster);
         self.request_fences(now, cluster, limiter);
+        self.review_background(now, cluster);
         self.finish(now, cluster);
         self.send_post_notifications(now, cluster);
         self.request_plan(now, cluster);
@@ -260,6 +261,7 @@ impl Dc {
             self.wait_until,
             self.room_at,
             self.connecting.timer(),
+            self.background.timer(),
             self.awaiting.timer(),
             recheck,
             self.pace.timer(),
@@ -273,6 +275,8 @@ impl Dc {
     pub(crate) fn phase(&self) -> Phase {
         if self.wait_until.is_some() {
             Phase::DcWaiting
+        } else if self.background == Background::Yes && !self.pace.is_wanted() {
+            Phase::DcIdle
         } else if self.execution.is_some() {
             Phase::DcTransition
         } else if self.pace.is_planning() || self.pace.is_wanted() {
@@ -333,7 +337,7 @@ impl Dc {
         let hellos = &cluster.hellos;
         let forgotten = self.pending.forgotten(|node| hellos.get(&node).map(|h| &*h.busy));
         for pending in forgotten.into_iter().filter(|pending| pending.what.is_reprobe()) {
-            self.reprobe(now, cluster, pending.to, pending.what.resource);
+            self.reprobe(now, cluster, &pending.what.node, pending.what.resource);
         }
     }
 
@@ -473,12 +477,10 @@ impl Dc {
 
     /// Reprobes a resource that may have arrived on the node, unplanned, after the last probe. The resource
     /// is blocked until the node has discarded that probe's result.
-    fn reprobe(&mut self, now: Instant, cluster: &Cluster, to: NodeId, resource: String) {
-        if !cluster.is_member(to) {
-            return;
-        }
+    fn reprobe(&mut self, now: Instant, cluster: &Cluster, node: &str, resource: String) {
+        let Some(to) = cluster.carrier(node).filter(|to| cluster.is_member(*to)) else { return };
+        let remote = cluster.node_id(node).is_none().then(|| node.to_owned());
         let deadline = now + Duration::from_millis(cluster.options.cluster_delay_ms);
-        let node = cluster.name(to);
         self.reprobes += 1;
         let (action, uuid) = (u32::MAX - self.reprobes, self.uuid.clone());
         let tag = Tag { action, transition: 0, target_rc: 0, uuid }.to_string();
@@ -492,7 +494,7 @@ impl Dc {
             "{resource} may have been migrated to {node} without a recorded result"
         ));
         let resource = Some(resource);
-        self.broadcast(Message::Forget { to, remote: None, resource, tag: Some(tag) });
+        self.broadcast(Message::Forget { to, remote, resource, tag: Some(tag) });
     }
 
     /// Ends the transition once it has no operations in flight, or when it is aborted. Operations and fencing
@@ -516,7 +518,7 @@ impl Dc {
 
         self.keep_post_notifications();
         let Some(execution) = self.execution.take() else { return };
-        self.schedule_recheck(now, cluster, &execution.transition);
+        self.schedule_recheck(now, cluster, execution.transition.recheck_by);
         if execution.outcome() == Outcome::Complete && execution.leaves_unmonitored() {
             self.want("recurring monitors were cancelled");
         }
@@ -530,12 +532,12 @@ impl Dc {
         self.report_end(&execution);
     }
 
-    fn schedule_recheck(&mut self, now: Instant, cluster: &Cluster, transition: &Transition) {
+    fn schedule_recheck(&mut self, now: Instant, cluster: &Cluster, recheck_by: Option<i64>) {
         let interval = Duration::from_millis(cluster.options.recheck_ms);
         self.recheck_at = if interval.is_zero() { NEVER } else { now + interval };
 
         // A rule or a failure timeout changes the plan at that time.
-        if let Some(at) = transition.recheck_by {
+        if let Some(at) = recheck_by {
             let wait_s = u64::try_from(at).unwrap_or(0).saturating_sub(cluster.wall_s(now));
             self.recheck_at = self.recheck_at.min(now + Duration::from_secs(wait_s + 1));
         }

@@ -40,6 +40,7 @@ mod pending;
 mod plan_throttle;
 mod post_notify;
 mod precedence;
+mod remote_migrations;
 mod remotes;
 mod retries;
 mod role;
@@ -57,6 +58,7 @@ use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Guarantee, Incarnation, Instant, NodeId, View};
 use serde::{Deserialize, Serialize};
 
+pub use crate::remote_migrations::{MigrationStage, RemoteMigration};
 pub use announcements::{Announcement, DiskAnnouncement};
 pub use crm_graph::Proof;
 pub use in_flight::InFlightOperation;
@@ -309,6 +311,8 @@ pub enum Message {
     PrecedenceSeen { view: u64, number: u32 },
     /// The disks of the sender and of absent nodes.
     Disks(Vec<DiskAnnouncement>),
+    /// The open migrations that the sender knows.
+    Migrations(Vec<RemoteMigration>),
 }
 
 impl Message {
@@ -490,6 +494,8 @@ pub enum Input {
     /// The previous daemon of this node was alone with quorum, and knew these nodes to be down. Follows a view in
     /// which this one is alone with quorum too, and has met no other node before.
     Resumed { down: Vec<NodeId> },
+    /// A remote node that the cluster has no record of was added to the configuration.
+    RemoteAdded { node: String },
     /// These nodes are not members, but are in contact with all members.
     Joining(Vec<NodeId>),
     /// How much longer than [`Setup::grace_period`] to wait where only fencing protects the resources. Zero until
@@ -679,6 +685,8 @@ pub enum Effect {
     },
     /// [`Controller::watchdog`] or [`Controller::disks`] has changed for some node.
     Announced,
+    /// A join message has named remote nodes that are up.
+    RemotesTold,
     /// All members of a quorate view have learned that this node has no watchdog.
     WatchdogWithdrawn,
     /// Whether a witness should prefer the other node in a split.

@@ -1,6 +1,7 @@
 //! The duties of every member: join, elect the DC, execute its requests, maintain the history, and leave.
 
 mod announcing;
+mod migrating;
 mod records;
 mod remote;
 
@@ -19,10 +20,10 @@ use crate::cluster::{Cluster, Difference};
 use crate::dc::{self, Dc};
 use crate::fence_limit::FenceLimiter;
 use crate::history::{History, Tag, finding, is_probe, succeeded};
-use crate::in_flight::migrates_to;
 use crate::joining::Joining;
 use crate::migrations::Migrations;
 use crate::outages;
+use crate::remote_migrations::RemoteMigrations;
 use crate::remotes::Connected;
 use crate::role::{Event, Role};
 use crate::{
@@ -48,6 +49,7 @@ pub struct Controller {
     recorded: Option<(String, BTreeMap<String, ResourceRecord>)>,
     limiter: FenceLimiter,
     migrations: Migrations,
+    remote_migrations: RemoteMigrations,
     /// Start time of each node's latest operation, by that node's clock.
     latest_s: BTreeMap<NodeId, u64>,
     /// The metadata of the agents on this node.
@@ -78,6 +80,7 @@ impl Controller {
             recorded: None,
             limiter: FenceLimiter::default(),
             migrations: Migrations::default(),
+            remote_migrations: RemoteMigrations::default(),
             latest_s: BTreeMap::new(),
             agents: BTreeMap::new(),
             busy: BTreeMap::new(),
@@ -128,6 +131,7 @@ impl Controller {
                     self.joining = Some(Joining::new(now));
                 }
                 self.announce();
+                self.tell_migrations();
                 self.send_hello(now);
                 self.try_elect(now);
             }
@@ -145,6 +149,7 @@ impl Controller {
             Input::RemoteLost { node, reason, maintenance, claimed } => {
                 self.remote_lost(&node, &reason, maintenance, claimed);
             }
+            Input::RemoteAdded { node } => self.cluster.remotes.added(&node),
             Input::RemoteStartState { node, standby } => self.remote_starts_in(node, standby),
             Input::RemoteHistory { node, resources } => self.recorded = Some((node, resources)),
             Input::HistoryEdited { remote, resources } => self.history_edited(remote, &resources),
@@ -283,6 +288,11 @@ impl Controller {
     /// The connected remote nodes, each with its connection host.
     pub fn remote_nodes(&self) -> impl Iterator<Item = (&String, NodeId)> {
         self.cluster.remotes.connected()
+    }
+
+    /// Whether a remote node has answered, and not been lost since. Its connection host may have been.
+    pub fn is_remote_up(&self, node: &str) -> bool {
+        self.cluster.remotes.fate(node).is_connected()
     }
 
     /// The last known incarnation of a node.
@@ -507,10 +517,10 @@ impl Controller {
         match message {
             Message::Hello(hello) => self.greeted(now, sender, *hello),
             Message::Execute { to, operation, remote, instance } => {
-                match &remote {
-                    Some(node) => self.cluster.remotes.ordered(node, &operation),
-                    None => self.note_migration(to, &operation),
+                if let Some(node) = &remote {
+                    self.cluster.remotes.ordered(node, &operation);
                 }
+                self.note_migration(to, remote.as_deref(), &operation);
                 // Reject a request that was sent before a membership change and delivered after it: it is
                 // missing from this node's join message, from which the DC learns the in-flight operations.
                 if to == local && !from_dc {
@@ -569,6 +579,9 @@ impl Controller {
             }
             Message::Watchdogs(all) => self.watchdogs_announced(now, sender, all),
             Message::Disks(all) => self.disks_announced(sender, all),
+            Message::Migrations(all) => {
+                all.into_iter().for_each(|told| self.remote_migrations.learn(told))
+            }
             Message::Precedence { view, yielding } => {
                 if view == self.cluster.view.id {
                     let number = self.cluster.precedence.proposed(local, yielding);
@@ -667,6 +680,9 @@ impl Controller {
             self.effects.push_back(Effect::Announced);
         }
         self.cluster.remotes.greeted(sender, &hello);
+        if !hello.connected.is_empty() {
+            self.effects.push_back(Effect::RemotesTold);
+        }
         if sender != self.local() {
             self.migrations.greeted(sender, &hello, &self.cluster.view.members);
         }
@@ -709,6 +725,10 @@ impl Controller {
                 operation.resource
             );
             crm_executor::Input::Fail { operation, reason }
+        } else if self.is_untracked_migration(remote.as_deref(), &operation) {
+            let reason =
+                "live migration with a remote node works once all members are upgraded".to_owned();
+            crm_executor::Input::Fail { operation, reason }
         } else {
             crm_executor::Input::Execute(operation)
         };
@@ -744,24 +764,15 @@ impl Controller {
         if !good {
             self.limiter.failed_again(node, &operation.resource);
         }
+
+        let doubts = self.remote_migrations.reported(&report);
         self.notify_dc(now, dc::Input::Result(report));
+        self.doubt(now, doubts);
     }
 
     fn note_time(&mut self, node: NodeId, at_s: u64) {
         let latest = self.latest_s.entry(node).or_default();
         *latest = at_s.max(*latest);
-    }
-
-    /// Records a requested migration, so that its target expects the resource.
-    fn note_migration(&mut self, from: NodeId, operation: &Operation) {
-        let target = migrates_to(operation).and_then(|name| self.cluster.node_id(name));
-        let Some(target) = target else { return };
-        if target == self.local() {
-            let expect = crm_executor::Input::Expect(operation.clone());
-            self.effects.push_back(Effect::Execute(expect));
-        }
-        let source = (from, self.cluster.incarnation(from));
-        self.migrations.begin(source, target, &operation.resource, &operation.tag);
     }
 
     fn cib_changed(&mut self, now: Instant, change: CibChange) {
@@ -780,11 +791,7 @@ impl Controller {
         let elected = self.cluster.elect().filter(|_| self.role.is_joining());
         let Some(elected) = elected else { return };
         self.joining = None;
-        // Probe results for resources that may have arrived since are invalid, so they are probed again. But
-        // plans must still see in-flight operations, such as a stop that began without quorum.
-        for resource in self.migrations.review(self.local(), &self.cluster.hellos) {
-            self.history.forget(&resource);
-        }
+        self.review_migrations();
         self.publish_history();
         self.probe_left_running();
         let restarted = self.cluster.learn_from_greetings();
@@ -828,16 +835,25 @@ impl Controller {
             return self.react_to_own_fence(reason);
         }
         let is_remote = self.cluster.node_id(&fenced.target).is_none();
-        if is_remote && self.cluster.remotes.fence_ended(&fenced) {
+        let is_remote_down = is_remote && self.cluster.remotes.fence_ended(&fenced);
+        if is_remote_down {
             self.remote_fenced(&fenced.target, fenced.proof);
         }
-        let ended = self.cluster.note_fence(&fenced);
-        let arrived = ended.map(|node| self.migrations.end(node)).unwrap_or_default();
-        let local = self.local();
-        for (_, resource) in arrived.iter().filter(|(target, _)| *target == local) {
-            self.history.forget(resource);
+
+        let member_down = self.cluster.note_fence(&fenced);
+        let mut doubts = Vec::new();
+        for (target, resource) in
+            member_down.map(|node| self.migrations.end(node)).unwrap_or_default()
+        {
+            doubts.push((self.cluster.name(target).to_owned(), resource));
         }
-        self.notify_dc(now, dc::Input::Fenced { fenced, arrived });
+        if is_remote_down || member_down.is_some() {
+            doubts.extend(
+                self.remote_migrations.abandon(|migration| migration.source == fenced.target),
+            );
+        }
+        self.doubt(now, doubts);
+        self.notify_dc(now, dc::Input::Fenced(fenced));
     }
 
     fn shutdown(&mut self, now: Instant) {
@@ -872,9 +888,9 @@ fn order(remote: Option<String>, input: crm_executor::Input) -> Effect {
 }
 
 /// The probe for a resource that may have been left running.
-fn probe(resource: String, agent: Agent) -> crm_executor::Input {
+fn probe(resource: String, agent: Agent) -> Operation {
     let tag = Tag { action: 0, transition: 0, target_rc: NOT_RUNNING, uuid: String::new() };
-    crm_executor::Input::Execute(Operation {
+    Operation {
         resource,
         action: "monitor".to_owned(),
         interval_ms: 0,
@@ -883,7 +899,7 @@ fn probe(resource: String, agent: Agent) -> crm_executor::Input {
         agent,
         params: Vec::new(),
         tag: tag.to_string(),
-    })
+    }
 }
 
 #[cfg(test)]

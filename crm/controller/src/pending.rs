@@ -157,6 +157,11 @@ impl PendingOperations {
         busy
     }
 
+    /// When all operations have run for so long that they are mostly waiting.
+    pub(crate) fn all_waiting_at(&self) -> Option<Instant> {
+        self.0.values().map(|operation| operation.since + BUSY).max()
+    }
+
     /// Both nodes of each in-flight live migration.
     pub(crate) fn migrating(&self) -> impl Iterator<Item = &str> {
         self.0.values().filter_map(|operation| operation.what.migrates_between()).flatten()
@@ -267,7 +272,10 @@ fn crosses(what: &InFlightOperation, action: &Action) -> bool {
     let connection = action.resource.as_ref().filter(|r| {
         (&*r.class, r.provider.as_deref(), &*r.agent) == ("ocf", Some("pacemaker"), "remote")
     });
-    let connects = connection.is_some_and(|r| *r.id == *what.node) && changes(&action.operation);
+    let is_affected = |node: &str| {
+        node == what.node || (what.arrives_on() == Some(node) && &*action.operation == "stop")
+    };
+    let connects = connection.is_some_and(|r| is_affected(&r.id)) && changes(&action.operation);
     let connected = action.on_node.as_deref() == Some(&*what.resource)
         && changes(&what.action)
         && what.is_connection();

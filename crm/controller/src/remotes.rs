@@ -19,12 +19,17 @@ use crate::fate::Fate;
 use crate::history::succeeded;
 use crate::{Fenced, Hello, WireReport};
 
+/// The parameters that tell an agent in a guest node where that runs.
+const PLACEMENT: [&str; 2] = ["CRM_meta_physical_host", "CRM_meta_container_attribute_target"];
+
 /// The remote nodes, by name, which is also the id of the connection resource.
 #[derive(Default)]
 pub(crate) struct Remotes {
     routers: BTreeMap<String, NodeId>,
     started: BTreeMap<String, Started>,
     fates: BTreeMap<String, Fate>,
+    /// The [`PLACEMENT`] of the last operation on each node that had one.
+    placements: BTreeMap<String, Vec<(String, String)>>,
     /// The nodes that have come up or gone down, until that is reported.
     news: Vec<(String, bool)>,
 }
@@ -94,6 +99,28 @@ impl Remotes {
     /// Records that a connection host was asked to run this operation on a remote node.
     pub(crate) fn ordered(&mut self, node: &str, operation: &Operation) {
         self.started.entry(node.to_owned()).or_default().ordered(operation);
+
+        let placement =
+            operation.params.iter().filter(|(name, _)| PLACEMENT.contains(&name.as_str()));
+        let placement: Vec<(String, String)> = placement.cloned().collect();
+        if !placement.is_empty() {
+            self.placements.insert(node.to_owned(), placement);
+        }
+    }
+
+    pub(crate) fn placement(&self, node: &str) -> Vec<(String, String)> {
+        self.placements.get(node).cloned().unwrap_or_default()
+    }
+
+    /// Records that a resource is being migrated to a remote node.
+    pub(crate) fn expect(&mut self, node: &str, migration: &Operation) {
+        self.started.entry(node.to_owned()).or_default().expect(migration);
+    }
+
+    pub(crate) fn added(&mut self, node: &str) {
+        if self.started_on(node).is_empty() && !self.fate(node).is_connected() {
+            self.fates.entry(node.to_owned()).or_default().added();
+        }
     }
 
     /// Records the result of an operation on a remote node.

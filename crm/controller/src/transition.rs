@@ -25,6 +25,8 @@ pub(crate) struct Execution {
     adopted: BTreeSet<u32>,
     /// The names of the nodes that the plan fences.
     fence_targets: BTreeSet<Str>,
+    /// The attempts to connect to remote nodes that are known to be down.
+    reconnects: BTreeSet<u32>,
     /// Whether the results of some running actions may never arrive.
     pub(crate) lost_track: bool,
     /// The abort reason; once this is set, no further actions are started.
@@ -48,7 +50,12 @@ impl Execution {
         });
         let fence_targets = fences.filter_map(|fence| fence.on_node.clone()).collect();
 
+        let actions = transition.synapses.iter().map(|synapse| &synapse.action);
+        let reconnects =
+            actions.filter(|action| action.attribute("CRM_meta_in_background").is_some());
+        let reconnects = reconnects.map(|action| action.id).collect();
         Execution {
+            reconnects,
             transition,
             fence_targets,
             waiting,
@@ -430,6 +437,17 @@ impl Execution {
             return false;
         }
         !others || !self.not_started().any(|synapse| self.is_ready(synapse))
+    }
+
+    /// Whether nothing else can happen until a remote node that is down answers, or its attempt fails.
+    pub(crate) fn only_reconnects(&self) -> bool {
+        let is_current =
+            self.aborted.is_none() && self.interrupted.is_none() && self.connecting.is_none();
+        let mut ready = self.not_started().filter(|synapse| self.is_ready(synapse));
+        is_current
+            && !self.running.is_empty()
+            && self.running.is_subset(&self.reconnects)
+            && ready.all(|synapse| self.reconnects.contains(&synapse.action.id))
     }
 
     /// The actions that never started although the transition was not aborted, each with its dependencies;

@@ -4,6 +4,7 @@
 //! `start` connects, `monitor` checks liveness, and `stop` disconnects. [`link`] handles the traffic of a
 //! connection, and [`proxy`] the requests of tools on the remote node.
 
+mod key;
 mod link;
 mod proxy;
 mod queries;
@@ -104,6 +105,12 @@ impl RemoteNodes {
         });
     }
 
+    pub(crate) fn abandon(&self, node: &str, reason: String) {
+        let Some(handle) = self.links().get(node).cloned() else { return };
+        // An error means that the connection has already ended.
+        tasks::spawn(async move { drop(handle.orders.send(Order::Abandon(reason)).await) });
+    }
+
     async fn order(
         &self,
         handle: Option<LinkHandle>,
@@ -134,7 +141,7 @@ impl RemoteNodes {
         let node = &operation.resource;
         match operation.action.as_str() {
             "start" | "migrate_from" => self.connect(operation).await,
-            "monitor" | "status" => self.check(node, operation.interval_ms == 0).await,
+            "monitor" | "status" => self.check(operation).await,
             "stop" => {
                 if self.disconnect(node).await {
                     info!("closed the connection to the remote node {node}");
@@ -178,6 +185,9 @@ impl RemoteNodes {
                         let state = Input::RemoteStartState { node: node.clone(), standby };
                         self.inputs.send(state).await;
                     }
+                    let mark =
+                        Input::RemoteBootMark { node: node.clone(), mark: link.boot_mark.clone() };
+                    self.inputs.send(mark).await;
                     self.add(node, link);
                     info!("connected to the remote node {node} at {server}, port {port}");
                     return Outcome::done(code::OK);
@@ -218,11 +228,16 @@ impl RemoteNodes {
     }
 
     /// Checks liveness. A probe only checks whether a connection exists.
-    async fn check(&self, node: &str, is_probe: bool) -> Outcome {
-        let handle = self.links().get(node).cloned();
+    async fn check(&self, operation: &Operation) -> Outcome {
+        let is_probe = operation.interval_ms == 0;
+        let patience =
+            Duration::from_millis(operation.interval_ms.saturating_add(operation.timeout_ms));
+        let handle = self.links().get(&operation.resource).cloned();
         let Some(mut handle) = handle else { return Outcome::done(code::NOT_RUNNING) };
         let (answer, answered) = oneshot::channel();
-        if handle.orders.send(Order::Check(answer)).await.is_ok() && answered.await.is_ok() {
+        if handle.orders.send(Order::Check { answer, patience }).await.is_ok()
+            && answered.await.is_ok()
+        {
             return Outcome::done(code::OK);
         }
         let state = handle.state.wait_for(|state| *state != State::Connected).await;

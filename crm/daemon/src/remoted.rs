@@ -8,12 +8,11 @@ mod init;
 mod listener;
 mod proxy;
 mod queries;
-mod resident_memory;
 mod vip_watcher;
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -21,6 +20,8 @@ use crm_executor::{Operation, RunId, StartedWith};
 use crm_logging::{Log, panics};
 use crm_remote::message::{self, Notice, Proxied};
 use crm_remote::service::{Connection, Effect, Input, Service};
+use crm_runner::fs::{read_record, replace_json};
+use crm_runner::procfs::boot_id;
 use crm_runner::{Agents, Inputs, KillHandles, StartParams, orphans, tasks};
 use crm_tls::Access;
 use membership_conf::Logging;
@@ -77,8 +78,6 @@ struct Daemon {
     outboxes: BTreeMap<Connection, Outbox>,
     inputs: Inputs,
     receiver: mpsc::Receiver<crm_node::Input>,
-    /// Whether a rare event has recently paged in code that can be released again.
-    has_unused_pages: bool,
     exit: Option<i32>,
     log: Log,
     /// While it is held, no other daemon can start here.
@@ -118,6 +117,7 @@ impl Daemon {
         agents.secrets.remember_in(&options.run_dir);
         let clock = Clock::start();
         let mut service = Service::new(left, start_state);
+        service.set_boot_mark(boot_mark(&options.run_dir)?);
         service.handle(clock.now(), Input::WallClock(clock.wall_ms()));
         info!("waiting for a cluster to connect to port {port}");
         heartbeat::notify_manager(NotifyState::Ready);
@@ -137,7 +137,6 @@ impl Daemon {
             outboxes: BTreeMap::new(),
             inputs,
             receiver,
-            has_unused_pages: true,
             exit: None,
             log: log.clone(),
             _lock: lock,
@@ -175,9 +174,7 @@ impl Daemon {
                 Some(input) = self.receiver.recv() => self.agent_event(input),
                 Some(asked) = self.requests.next() => self.asked(asked),
                 () = tokio::time::sleep(wait) => {
-                    if std::mem::take(&mut self.has_unused_pages) {
-                        resident_memory::release_startup_pages();
-                    }
+
                 }
             }
         }
@@ -217,7 +214,6 @@ impl Daemon {
         match event {
             FromCluster::Connected(connection, outbox) => {
                 self.outboxes.insert(connection, outbox);
-                self.has_unused_pages = true;
                 self.input(Input::Connected(connection));
             }
             FromCluster::Received(connection, request) => {
@@ -342,4 +338,21 @@ impl Daemon {
 fn session_prefix() -> anyhow::Result<String> {
     let text = std::fs::read_to_string("/proc/sys/kernel/random/uuid");
     Ok(text.context("cannot get a random number")?.trim().to_owned())
+}
+
+/// Changes with each boot, also for a container that shares its kernel, and if the runtime directory is on a disk.
+fn boot_mark(run_dir: &Path) -> anyhow::Result<String> {
+    let path = run_dir.join("boot-mark.json");
+    let boot = boot_id()?;
+    let kept = read_record(&path)
+        .ok()
+        .and_then(|bytes| serde_json::from_slice::<(String, String)>(&bytes).ok());
+    if let Some((_, mark)) = kept.filter(|(kept_boot, _)| *kept_boot == boot) {
+        return Ok(mark);
+    }
+
+    let mark = session_prefix()?;
+    replace_json(&path, &path.with_extension("new"), &(&boot, &mark))
+        .with_context(|| format!("cannot write {}", path.display()))?;
+    Ok(mark)
 }

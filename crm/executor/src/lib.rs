@@ -76,6 +76,11 @@ pub struct Operation {
 }
 
 impl Operation {
+    /// Whether a node probes on its own account, so that the transition key names no DC.
+    pub fn is_unplanned_probe(&self) -> bool {
+        self.action == "monitor" && self.interval_ms == 0 && self.tag.trim_end().ends_with(':')
+    }
+
     /// Whether this operation can make the resource active or promoted.
     pub fn may_activate(&self) -> bool {
         matches!(self.action.as_str(), "start" | "promote" | "migrate_from")

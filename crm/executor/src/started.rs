@@ -77,9 +77,10 @@ impl StartedWith {
         let planned = operation.clone();
         operation.params.retain(|(name, _)| is_for_call(&planned, name));
         operation.params.extend(self.configured().cloned());
-        // A probe that has a node is for a configured resource, which may have left its clone.
+        // A planned probe is for a configured resource, which may have left its clone.
         let has = |wanted: &str| planned.params.iter().any(|(name, _)| name == wanted);
-        if matches!(&*planned.action, "demote" | "stop") || !has("CRM_meta_on_node") {
+        let is_unplanned = planned.is_unplanned_probe() || !has("CRM_meta_on_node");
+        if matches!(&*planned.action, "demote" | "stop") || is_unplanned {
             operation.params.extend(self.clone_options().filter(|(name, _)| !has(name)).cloned());
         }
     }
@@ -232,7 +233,7 @@ impl Started {
     }
 
     /// Records an inbound migration and its parameters.
-    pub(crate) fn expect(&mut self, migration: &Operation) -> Option<StartedWith> {
+    pub fn expect(&mut self, migration: &Operation) -> Option<StartedWith> {
         // An earlier inbound migration may have had other parameters.
         let known = self.kept.get(&migration.resource).is_some_and(|with| !with.inbound);
         let with = StartedWith { inbound: true, ..StartedWith::of(migration) };

@@ -56,6 +56,8 @@ pub struct Site {
     pub nodes: Vec<Host>,
     /// The names of the remote nodes.
     pub remote_nodes: Vec<String>,
+    /// Those of them that need a device, because they are no guests.
+    pub remote_hosts: Vec<String>,
     /// Whether one of two nodes has quorum without the other one (`two_node`).
     pub two_node: bool,
     /// Whether nodes wait for all others when they start (`wait_for_all`).
@@ -223,8 +225,8 @@ impl<'a> Audit<'a> {
 
     /// Checks that every node can be fenced by every other node.
     fn survivors(&mut self) {
-        for target in &self.site.nodes {
-            let target = &target.name;
+        let members = self.site.nodes.iter().map(|node| &node.name);
+        for target in members.chain(&self.site.remote_hosts) {
             let ways = self.ways(target);
             let others = || self.site.nodes.iter().map(|n| &n.name).filter(|name| *name != target);
             let alone = |member: &&String| {

@@ -125,6 +125,17 @@ impl Message {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RunId(pub u64);
 
+/// What this member knows about a remote node that is up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemoteContact {
+    /// It answers on this member's connection.
+    Answering,
+    /// It has stopped doing so.
+    Silent,
+    /// Another member has the connection, so this one cannot tell whether the node is running.
+    Elsewhere,
+}
+
 /// Inputs of the fencer.
 #[derive(Clone, Debug)]
 pub enum Input {
@@ -135,6 +146,8 @@ pub enum Input {
     Configure(Configuration),
     /// A new membership, as node names.
     View(Vec<String>),
+    /// The remote nodes that are up, without guest nodes.
+    Remotes(BTreeMap<String, RemoteContact>),
     /// Members outside this node's transitional set. They may have restarted, so operations that they own are
     /// abandoned, their unfencing attempts are cancelled, and a later request to fence one of them does not
     /// refer to the incarnation that an in-flight operation may have terminated.

@@ -60,7 +60,7 @@ pub use crm_graph::{FenceAction, Proof};
 use device::Agents;
 pub use device::{Configuration, Device, HostCheck, complaint, listens_for_dumps};
 pub use fault::{Contradiction, Fault};
-pub use interface::{AgentFailure, Effect, Input, Message, RunId, Standing};
+pub use interface::{AgentFailure, Effect, Input, Message, RemoteContact, RunId, Standing};
 use operation::{Operation, Target};
 pub use race::Race;
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};
@@ -234,10 +234,13 @@ impl Fencer {
                 self.storage_configured(&before);
             }
             Input::View(names) => self.view(now, names),
+            Input::Remotes(remotes) => self.set_remotes(now, remotes),
             Input::Newcomers(names) => self.newcomers(now, &names),
             Input::Returned { target } => {
                 self.stop_watching(|(node, _)| *node == target);
-                self.outdate_operations_on(&[target]);
+                let nodes = [target];
+                self.discard_power_checks(&nodes);
+                self.outdate_operations_on(&nodes);
             }
             Input::Joined { node, incarnation, has_rebooted } => {
                 self.joined(&node, incarnation, has_rebooted)

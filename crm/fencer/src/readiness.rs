@@ -220,7 +220,11 @@ impl Evidence<'_> {
 
     /// Whether `node` can be fenced by the others.
     pub(crate) fn readiness(&self, node: &str) -> Readiness {
-        let ways = self.config.ways(node, self.agents, |device| self.lists(device, node));
+        let mut ways = self.config.ways(node, self.agents, |device| self.lists(device, node));
+        if !self.members.contains(node) {
+            // The remote daemon feeds no watchdog.
+            ways.retain(|way| way.iter().all(|device| device.agent != WATCHDOG_AGENT));
+        }
         let mut out = Readiness {
             node: node.to_owned(),
             state: Ready::Unknown,

@@ -1,11 +1,13 @@
 //! Periodically verifies that every member can use the fence devices that it may need.
 //!
-//! Each member reads the state of every other member from that member's devices, sequentially and spread over
+//! Each member reads the state of every other node from that node's devices, sequentially and spread over
 //! [`Input::VerifyEvery`](crate::Input::VerifyEvery). For a shared device, it checks one target per round; if
 //! that fails, it checks the device itself, because a dead device affects all of its targets. Members claim a
 //! device in the total order before using it, because some PDUs accept only one login at a time. Verification
 //! pauses while a node is being fenced, and a single failure is not reported. What no member has checked yet is
 //! checked at once, because [`trust`](crate::trust) depends on it.
+
+mod remotes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +20,7 @@ use crate::device::{Configuration, Device, HostCheck, listed_hosts};
 use crate::fault::{Contradiction, Fault};
 use crate::identity;
 use crate::readiness::{Check, Checks, Evidence, Readiness, Ready};
-use crate::{AgentFailure, Effect, Fencer, Message, RunFor, RunId, STATUS_OFF};
+use crate::{AgentFailure, Effect, Fencer, Message, RemoteContact, RunFor, RunId, STATUS_OFF};
 
 /// Timeout of a check, unless the device sets its own.
 pub(crate) const TIMEOUT_MS: u64 = 20_000;
@@ -132,6 +134,7 @@ pub(crate) struct Verifier {
     /// Verification interval; `None` if disabled.
     every: Option<Duration>,
     backlog: Backlog,
+    remotes: BTreeMap<String, RemoteContact>,
     tasks: BTreeMap<Key, Task>,
     stage: Stage,
     /// Claimed devices, with the holder and the time of the claim.
@@ -154,23 +157,23 @@ fn is_same_check(one: &Check, other: &Check) -> bool {
 }
 
 impl Fencer {
-    /// Whether each member can be fenced by the others; empty if verification is disabled.
+    /// Whether each node that is up can be fenced by the others; empty if verification is disabled.
     pub fn readiness(&self) -> Vec<Readiness> {
-        if self.verifier.every.is_none() || self.config.devices.is_empty() || self.members.len() < 2
-        {
+        if self.verifier.every.is_none() || self.config.devices.is_empty() {
             return Vec::new();
         }
-        let members: Vec<String> = self.members.iter().cloned().collect();
+        let nodes: Vec<String> = self.verified_nodes().cloned().collect();
         let evidence = Evidence {
-            shared: &self.config.shared_targets(&members),
+            shared: &self.config.shared_targets(&nodes),
             config: &self.config,
             agents: &self.agents,
             members: &self.members,
             checks: &self.verifier.checks,
-            refusals: &self.refusals(&members),
+            refusals: &self.refusals(&nodes),
             disks: &|device, member, node| self.disk_verdict(device, member, node),
         };
-        self.members.iter().map(|node| evidence.readiness(node)).collect()
+        let has_peer = |node: &&String| self.members.iter().any(|member| member != *node);
+        nodes.iter().filter(has_peer).map(|node| evidence.readiness(node)).collect()
     }
 
     /// The node sends this after the devices.
@@ -269,8 +272,10 @@ impl Fencer {
         self.verifier.claims.retain(|_, (member, _)| members.contains(member));
         self.verifier.rests.retain(|_, until| *until > now);
         self.verifier.checks.retain(|member, _| members.contains(member));
+        let is_up =
+            |node: &String| members.contains(node) || self.verifier.remotes.contains_key(node);
         for checks in self.verifier.checks.values_mut() {
-            checks.retain(|check| check.target.as_ref().is_none_or(|node| members.contains(node)));
+            checks.retain(|check| check.target.as_ref().is_none_or(is_up));
         }
         let wanted = self.wanted();
         let is_wanted = |key: &Key| wanted.contains(key);
@@ -300,7 +305,7 @@ impl Fencer {
     }
 
     /// Whether no member has a result for this check, and this member is the one to get the first. Each member
-    /// takes the next node, and the first member takes the lists.
+    /// takes the next one and its own remote nodes, and the first member takes the lists.
     fn is_first_to_check(&self, (device, target): &Key) -> bool {
         let mut checks = self.verifier.checks.values().flatten();
         if checks.any(|check| check.device == *device && check.target == *target) {
@@ -310,7 +315,9 @@ impl Fencer {
         let first = self.members.first();
         let next = self.members.iter().find(|member| **member > self.local).or(first);
         match target {
-            Some(node) => next == Some(node),
+            Some(node) => {
+                next == Some(node) || self.remote_contact(node) == Some(RemoteContact::Answering)
+            }
             None => first == Some(&self.local),
         }
     }
@@ -322,7 +329,9 @@ impl Fencer {
             return wanted;
         }
 
-        for target in self.members.iter().filter(|member| **member != self.local) {
+        let is_silent = |node: &str| self.remote_contact(node) == Some(RemoteContact::Silent);
+        for target in self.verified_nodes().filter(|node| **node != self.local && !is_silent(node))
+        {
             // For a device that must be queried, the check also determines whether it covers the node.
             for device in self.config.ways(target, &self.agents, |_| true).concat() {
                 let agent = self.agents.get(&device.agent);
@@ -607,8 +616,10 @@ impl Fencer {
             (HostCheck::Status, Some(_)) => key.1.iter().cloned().collect(),
             (HostCheck::DynamicList, Some(text)) => {
                 let listed = listed_hosts(text);
-                let members = self.members.iter();
-                members.filter(|member| device.listed_covers(&listed, member)).cloned().collect()
+                self.verified_nodes()
+                    .filter(|node| device.listed_covers(&listed, node))
+                    .cloned()
+                    .collect()
             }
             (_, None) => {
                 let mut own = self.verifier.checks.get(&self.local).into_iter().flatten();
@@ -626,8 +637,16 @@ impl Fencer {
             // For an unfencing device, "off" only means that the node has no storage access.
             Answer::Off if device.must_unfence(self.agents.get(&device.agent)) => None,
             Answer::Off => {
-                let node = target.clone().filter(|node| self.members.contains(node))?;
-                Some(Fault::Contradicted(Contradiction::ReadsOff { node }))
+                let node = target.clone()?;
+                match self.remote_contact(&node) {
+                    None if !self.members.contains(&node) => None,
+                    None | Some(RemoteContact::Answering) => {
+                        Some(Fault::Contradicted(Contradiction::ReadsOff { node }))
+                    }
+                    Some(RemoteContact::Silent | RemoteContact::Elsewhere) => {
+                        Some(Fault::Failed(format!("it reads {node} as off")))
+                    }
+                }
             }
         }
     }
@@ -667,8 +686,8 @@ impl Fencer {
 
         for check in found.iter().take(CHECKS_MAX) {
             // A check that ends after its node has left proves nothing about the device.
-            let is_member = check.target.as_ref().is_some_and(|node| self.members.contains(node));
-            if self.config.devices.contains_key(&check.device) && (is_member || took.is_none()) {
+            let is_up = self.verified_nodes().any(|node| check.target.as_ref() == Some(node));
+            if self.config.devices.contains_key(&check.device) && (is_up || took.is_none()) {
                 self.trust.learn(check, took);
             }
         }

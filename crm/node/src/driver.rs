@@ -99,6 +99,8 @@ pub trait Driver {
     /// Runs a resource agent once on a remote node, then sends [`Input::RemoteFinished`], unless
     /// [`Input::RemoteLost`] comes first. If there is no connection, the run ends with an error.
     fn run_remotely(&mut self, node: &str, run: crm_executor::RunId, operation: Operation);
+    /// See [`Effect::AbandonRemote`].
+    fn abandon_remote(&mut self, node: &str, reason: String);
     /// Kills a resource agent on a remote node, if that is possible. Its end is reported as usual.
     fn kill_remotely(&mut self, node: &str, run: crm_executor::RunId);
     /// Runs a fence agent, then sends [`Input::FenceAgentFinished`]. The agent is killed after
@@ -200,6 +202,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
         Effect::YieldVote(yields) => driver.yield_vote(yields),
         Effect::KillAgent { run } => driver.kill_agent(run),
         Effect::RunRemotely { node, run, operation } => driver.run_remotely(&node, run, operation),
+        Effect::AbandonRemote { node, reason } => driver.abandon_remote(&node, reason),
         Effect::KillRemotely { node, run } => driver.kill_remotely(&node, run),
         Effect::RunFenceAgent { run, device, agent, options, timeout_ms } => {
             driver.run_fence_agent(run, device, agent, options, timeout_ms);

@@ -23,6 +23,7 @@ mod query;
 mod restarts;
 mod secret_job;
 mod secrets;
+mod standing;
 mod watchdog;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,9 +48,10 @@ pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
 pub use driver::{Driver, Exit, RESERVED_RECORDS, execute, unrecorded_start};
-pub use node::{DiskTimeouts, LastStanding, Node, Restart, SbdOrder, SbdTerms, SelfFencing};
+pub use node::{DiskTimeouts, Node, SbdOrder, SbdTerms, SelfFencing};
 pub use query::{Answer, Query};
 pub use secret_job::{SecretFiles, SecretJob, fill_in_secrets};
+pub use standing::{LastStanding, Restart};
 pub use watchdog::lease::{Feeder, WatchdogOrder};
 
 /// A node's startup parameters.
@@ -210,6 +212,10 @@ pub enum Input {
     /// A newly connected remote node requests an initial state (`PCMK_node_start_state`); sent before the
     /// connection's start completes.
     RemoteStartState { node: String, standby: bool },
+    /// A value that changes when a remote node reboots; sent like [`Input::RemoteStartState`].
+    RemoteBootMark { node: String, mark: String },
+    /// The kernel of a connected remote node has stopped answering, or answers again.
+    RemoteSilence { node: String, is_silent: bool },
     /// The connection to a remote node broke unexpectedly. Its resources and agents keep running, but their
     /// results are no longer reported.
     RemoteLost {
@@ -378,6 +384,11 @@ pub enum Effect {
         /// Run ids are per remote node.
         run: crm_executor::RunId,
         operation: Operation,
+    },
+    /// Treat the connection to a remote node as broken, and send [`Input::RemoteLost`].
+    AbandonRemote {
+        node: String,
+        reason: String,
     },
     /// Kill the whole process group of a resource agent on a remote node, if that is possible.
     KillRemotely {

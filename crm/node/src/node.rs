@@ -22,6 +22,7 @@ mod ping;
 mod procedures;
 mod readiness;
 mod remote;
+mod remote_watch;
 mod removal;
 mod restarts;
 mod saved_attributes;
@@ -64,7 +65,6 @@ use crate::watchdog::Watchdogs;
 use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
 
 pub(crate) use self::barrier::BarrierMessage;
-pub use self::last_standing::{LastStanding, Restart};
 pub(crate) use self::log::LogMessage;
 pub(crate) use self::ping::PingMessage;
 pub use self::sbd::{SbdOrder, SbdTerms};
@@ -120,6 +120,7 @@ pub struct Node {
     fencer: Fencer,
     executor: Executor,
     remotes: Remotes,
+    remote_watch: remote_watch::RemoteWatch,
     controller: Controller,
     requests: u64,
     cib_requests: BTreeMap<u64, Originator>,
@@ -216,6 +217,7 @@ impl Node {
             fencer: Fencer::new(&name, setup.incarnation, setup.wall_ms).with_left(setup.left_by),
             executor: Executor::new(setup.started.clone()),
             remotes: Remotes::default(),
+            remote_watch: remote_watch::RemoteWatch::default(),
             controller,
             requests: 0,
             cib_requests: BTreeMap::new(),
@@ -332,6 +334,8 @@ impl Node {
                 let state = crm_controller::Input::RemoteStartState { node, standby };
                 self.controller.handle(now, state);
             }
+            Input::RemoteBootMark { node, mark } => self.note_boot_mark(node, &mark),
+            Input::RemoteSilence { node, is_silent } => self.note_silence(now, &node, is_silent),
             Input::RemoteLost { node, reason, claimed } => {
                 self.remote_lost(now, node, reason, claimed)
             }
@@ -424,6 +428,7 @@ impl Node {
         self.fencer.handle_timeout(now);
         self.executor.handle_timeout(now);
         self.remotes.handle_timeout(now);
+        self.watch_remotes(now);
         self.host_waits.handle_timeout(now);
         self.restarts.handle_timeout(now);
         self.images.preparations.handle_timeout(now);
@@ -464,6 +469,7 @@ impl Node {
             self.fencer.poll_timeout(),
             self.executor.poll_timeout(),
             self.remotes.poll_timeout(),
+            self.remote_watch.poll_timeout(),
             self.host_waits.poll_timeout(),
             self.restarts.poll_timeout(),
             self.images.preparations.poll_timeout(),
@@ -882,6 +888,7 @@ impl Node {
     /// Passes the configuration to the machines that cache part of it.
     fn configure(&mut self, now: Instant) {
         self.config_seen = true;
+        self.read_remote_hosts(now);
         self.monitor_timeouts = None;
         self.monitor_retries = None;
         self.configured_until = None;
@@ -920,6 +927,7 @@ impl Node {
 
     /// Like [`Node::configure`], but for a single change.
     fn reconfigure(&mut self, now: Instant, patch: &cib_xml::Doc) {
+        self.note_added_remotes(now);
         self.monitor_timeouts = None;
         self.monitor_retries = None;
         self.note_used_disks();

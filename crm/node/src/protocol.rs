@@ -28,6 +28,9 @@ impl Message {
             ) => Feature::PRECEDENCE.since,
             Message::Controller(crm_controller::Message::Disks(_))
             | Message::ExpireWatchdog { .. } => Feature::SHARED_DISKS.since,
+            Message::Controller(crm_controller::Message::Migrations(_)) => {
+                Feature::REMOTE_MIGRATION.since
+            }
             _ => 10,
         }
     }

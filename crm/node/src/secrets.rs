@@ -243,6 +243,11 @@ impl Secrets {
         if may_have_witness && cx.view.transitional_members != cx.view.members {
             places.push(Place::of_witness());
         }
+        if cx.view.transitional_members != cx.view.members
+            && cib_model::remote_nodes(cx.store.doc().root()).next().is_some()
+        {
+            places.push(Place::of_remote_key());
+        }
         self.recent.retain(|_, until| *until > cx.now);
         places.extend(self.recent.keys().cloned());
         places.sort();

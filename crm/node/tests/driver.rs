@@ -38,6 +38,7 @@ impl Driver for Unable {
     }
     fn kill_agent(&mut self, _: crm_executor::RunId) {}
     fn run_remotely(&mut self, _: &str, _: crm_executor::RunId, _: Operation) {}
+    fn abandon_remote(&mut self, _: &str, _: String) {}
     fn kill_remotely(&mut self, _: &str, _: crm_executor::RunId) {}
     fn run_fence_agent(
         &mut self,

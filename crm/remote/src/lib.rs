@@ -17,3 +17,7 @@ pub const PORT: u16 = 3121;
 pub const PSK_IDENTITY: &str = "lrmd";
 /// The implemented protocol version. Versions with the same major number are compatible.
 pub const PROTOCOL: &str = "1.1";
+
+/// A resource that is only registered, never run. The name of its agent identifies the node's boot. Pacemaker's daemon
+/// gets it from the first member that connects, and so has a new one after each of its own restarts.
+pub const BOOT_MARK: &str = "0-boot-mark";

@@ -367,6 +367,12 @@ impl Service {
         }
     }
 
+    /// See [`crate::BOOT_MARK`].
+    pub fn set_boot_mark(&mut self, mark: String) {
+        let agent = Agent { class: "lsb".to_owned(), provider: None, name: mark };
+        self.resources.insert(crate::BOOT_MARK.to_owned(), agent);
+    }
+
     /// Asks the connected cluster, if any, to stop this node's resources.
     fn end(&mut self, now: Instant) {
         if self.ending.is_some() {

@@ -242,6 +242,13 @@ pub struct ColocationView {
 }
 
 impl Overview {
+    /// Whether this is the connection to a remote node that is known to be down. Nothing waits for its attempts.
+    pub fn reconnects_in_background(&self, resource: &str) -> bool {
+        let is_down =
+            |node: &NodeView| node.sort == NodeSort::Remote && node.was_fenced && !node.online;
+        self.nodes.iter().any(|node| is_down(node) && *node.name == *resource)
+    }
+
     /// The CIB that this overview interprets.
     pub fn model(&self) -> &Model {
         &self.model

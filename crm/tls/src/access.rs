@@ -44,6 +44,12 @@ pub(crate) struct CertificateFiles {
 }
 
 impl Access {
+    /// Where the key belongs, if this host has neither a key nor certificates.
+    pub fn missing_key_file(&self) -> Option<&Path> {
+        let file = self.key.as_deref().unwrap_or(Path::new(KEY_FILE));
+        (!file.exists() && self.certificates.is_none()).then_some(file)
+    }
+
     /// Reads the settings from the environment file.
     pub fn new(environment: &Environment) -> Access {
         let file = |name| environment.get(name).map(PathBuf::from);

@@ -1,6 +1,7 @@
 //! A TCP connection that carries messages.
 
 use std::io;
+use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 use crm_remote::frame::{Frame, FrameError, Reader};
@@ -15,9 +16,12 @@ use crate::session::{Fault, Session, Side};
 const WAITING_MAX: usize = 32 << 20;
 /// Send buffer size at which a connection counts as congested.
 const CONGESTED: usize = 1 << 20;
-/// Keepalive timeout. The peer's kernel answers the probes, so a busy or hung process is not mistaken for a
+/// Keepalive timeout, until [`Connection::tolerate_silence`] sets another. The peer's kernel answers the probes, so a busy or hung process is not mistaken for a
 /// lost host.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+pub const DEFAULT_SILENCE: Duration = Duration::from_secs(30);
+
+/// The most that can be set.
+pub const SILENCE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 const CHECK_KEY: &str = "check that /etc/pacemaker/authkey is the same on both hosts";
 
@@ -94,6 +98,33 @@ pub struct Connection {
 }
 
 impl Connection {
+    /// Sets how long the peer's kernel may stay silent, and how often it is asked. Unlike a message, such a probe is not
+    /// repeated with growing pauses, which would outlast an outage.
+    ///
+    /// # Errors
+    /// If the socket is broken.
+    pub fn tolerate_silence(&self, limit: Duration, pause: Duration) -> Result<(), Failure> {
+        Ok(notice_silence(&self.stream, limit, pause)?)
+    }
+
+    /// The time since the peer's kernel was last heard; zero if that is unknown.
+    pub fn silence(&self) -> Duration {
+        // SAFETY: the structure consists of integers.
+        let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+        let mut length = size_of_val(&info) as libc::socklen_t;
+        // SAFETY: the kernel writes at most `length` bytes, and none on an error.
+        unsafe {
+            libc::getsockopt(
+                self.stream.as_raw_fd(),
+                libc::IPPROTO_TCP,
+                libc::TCP_INFO,
+                (&raw mut info).cast(),
+                &raw mut length,
+            );
+        }
+        Duration::from_millis(info.tcpi_last_ack_recv.min(info.tcpi_last_data_recv).into())
+    }
+
     /// Performs the client handshake. `limit` is the maximum size of an incoming message.
     ///
     /// # Errors
@@ -125,7 +156,7 @@ impl Connection {
         side: Side,
     ) -> Result<Connection, Failure> {
         stream.set_nodelay(true)?;
-        notice_silence(&stream)?;
+        notice_silence(&stream, DEFAULT_SILENCE, DEFAULT_SILENCE / 6)?;
         let session = tokio::task::spawn_blocking(move || Session::new(side, &access)).await;
         let session = session.map_err(|error| Failure::Unprepared(error.to_string()))?;
         let session = session.map_err(Failure::Unprepared)?;
@@ -235,12 +266,11 @@ fn unless_busy(result: io::Result<usize>) -> io::Result<Option<usize>> {
 }
 
 /// Enables TCP keepalive to detect a dead peer host.
-fn notice_silence(stream: &TcpStream) -> io::Result<()> {
+fn notice_silence(stream: &TcpStream, limit: Duration, pause: Duration) -> io::Result<()> {
     let socket = SockRef::from(stream);
-    let pause = SILENCE_MAX / 6;
     let keepalive = TcpKeepalive::new().with_time(pause).with_interval(pause).with_retries(5);
     socket.set_tcp_keepalive(&keepalive)?;
-    socket.set_tcp_user_timeout(Some(SILENCE_MAX))
+    socket.set_tcp_user_timeout(Some(limit.min(SILENCE_MAX)))
 }
 
 #[cfg(test)]

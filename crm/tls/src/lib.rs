@@ -13,4 +13,4 @@ mod gnutls;
 mod session;
 
 pub use access::Access;
-pub use connection::{Connection, Failure};
+pub use connection::{Connection, DEFAULT_SILENCE, Failure, SILENCE_MAX};

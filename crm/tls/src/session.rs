@@ -374,10 +374,8 @@ unsafe extern "C" fn push(buffers: Handle, data: *const c_void, length: usize) -
 
 /// Transport callback: supplies received data.
 unsafe extern "C" fn pull(buffers: Handle, data: *mut c_void, length: usize) -> isize {
-    // SAFETY: as for `push`; the other arguments describe the destination buffer.
-    let (buffers, data) = unsafe {
-        (&mut *buffers.cast::<Buffers>(), std::slice::from_raw_parts_mut(data.cast::<u8>(), length))
-    };
+    // SAFETY: as for `push`.
+    let buffers = unsafe { &mut *buffers.cast::<Buffers>() };
     let waiting = buffers.incoming.get(buffers.read..).unwrap_or_default();
     let count = waiting.len().min(length);
     if count == 0 && !buffers.is_over {
@@ -385,7 +383,8 @@ unsafe extern "C" fn pull(buffers: Handle, data: *mut c_void, length: usize) -> 
         unsafe { (buffers.functions.transport_set_errno)(buffers.session, libc::EAGAIN) };
         return -1;
     }
-    data[..count].copy_from_slice(&waiting[..count]);
+    // SAFETY: GnuTLS provides room for `length` bytes, which may be uninitialised.
+    unsafe { std::ptr::copy_nonoverlapping(waiting.as_ptr(), data.cast::<u8>(), count) };
     buffers.read += count;
     count as isize
 }

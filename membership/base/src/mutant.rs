@@ -53,6 +53,8 @@ mutants! {
     FenceDuringRepair = "fence-during-repair",
     /// A node registers its key again although its peer may have fenced it.
     RepairInSplit = "repair-in-split",
+    /// Nobody tracks a migration with a remote node at either end.
+    UntrackedMigration = "untracked-migration",
     /// A BMC's "off" reading ends the whole wait for a node that fences first.
     ReadingEndsRace = "reading-ends-race",
     /// A check of a BMC is killed before a fence, although its agent does not log out.

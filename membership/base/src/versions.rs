@@ -42,6 +42,8 @@ features! {
     /// Nodes announce no disks: keys are derived, SBD slots are trusted, and no registration is repaired. Watchdogs
     /// cannot be drilled, and halve the grace period.
     SHARED_DISKS since 15;
+    /// A live migration to or from a remote node fails before it begins, and the resource is restarted.
+    REMOTE_MIGRATION since 15;
 }
 
 /// An inclusive range of supported protocol versions.

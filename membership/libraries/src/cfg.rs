@@ -287,7 +287,8 @@ pub extern "C" fn corosync_cfg_get_node_addrs(
             .take(room)
             .collect();
         if !all.is_empty() {
-            addresses.fill(&all)?;
+            // SAFETY: these are at most `room`.
+            unsafe { addresses.fill(&all) }?;
         }
         count.put(c_int::try_from(all.len()).unwrap_or(0))
     })

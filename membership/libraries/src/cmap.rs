@@ -299,7 +299,8 @@ pub extern "C" fn cmap_get(
             if length.get()? < bytes.len() {
                 return Err(CS::InvalidParam.into());
             }
-            value.fill(&bytes)?;
+            // SAFETY: the length was just checked.
+            unsafe { value.fill(&bytes) }?;
         }
         length.write_optional(bytes.len());
         kind.write_optional(found.kind);
@@ -363,7 +364,11 @@ pub extern "C" fn cmap_iter_next(
         let iteration = ITERATIONS.get(iteration)?;
         let next = iteration.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         let (key, its_kind, its_length) = next.ok_or(Error::from(CS::NoSections))?;
-        name.fill(&[key.as_bytes(), &[0]].concat())?;
+        if key.len() > NAME_MAX {
+            return Err(CS::NameTooLong.into());
+        }
+        // SAFETY: the client provides room for the longest name and its terminator.
+        unsafe { name.fill(&[key.as_bytes(), &[0]].concat()) }?;
         length.write_optional(its_length);
         kind.write_optional(its_kind);
         Ok(())

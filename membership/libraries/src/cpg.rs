@@ -263,7 +263,8 @@ pub extern "C" fn cpg_mcast_joined(
     parts: In<Part>,
     count: c_uint,
 ) -> u32 {
-    guard(|| GROUPS.get(handle)?.channel.send(&parts.all(count as usize)?))
+    // SAFETY: `count` is the length of the client's array.
+    guard(|| GROUPS.get(handle)?.channel.send(&unsafe { parts.all(count as usize) }?))
 }
 
 /// See cpg_membership_get(3).
@@ -283,7 +284,8 @@ pub extern "C" fn cpg_membership_get(
         };
         let all: Vec<Member> = all.iter().take(MEMBERS_MAX).map(Member::from).collect();
         if !members.is_null() {
-            members.fill(&all)?;
+            // SAFETY: as with Corosync, the client provides room for `MEMBERS_MAX` entries.
+            unsafe { members.fill(&all) }?;
         }
         count.put(c_int::try_from(all.len()).unwrap_or(0))
     })
@@ -310,7 +312,8 @@ pub extern "C" fn cpg_zcb_alloc(handle: u64, size: usize, buffer: Out<OpaquePtr>
         if memory.is_null() {
             return Err(CS::NoMemory.into());
         }
-        buffer.put(OpaquePtr(memory)).inspect_err(|_| memory::free(OpaquePtr(memory)))
+        // SAFETY: after an error, nobody else has the pointer.
+        buffer.put(OpaquePtr(memory)).inspect_err(|_| unsafe { memory::free(OpaquePtr(memory)) })
     })
 }
 
@@ -319,7 +322,8 @@ pub extern "C" fn cpg_zcb_alloc(handle: u64, size: usize, buffer: Out<OpaquePtr>
 pub extern "C" fn cpg_zcb_free(handle: u64, buffer: OpaquePtr) -> u32 {
     guard(|| {
         GROUPS.get(handle)?;
-        memory::free(buffer);
+        // SAFETY: the client returns a buffer of `cpg_zcb_alloc`, once.
+        unsafe { memory::free(buffer) };
         Ok(())
     })
 }

@@ -17,7 +17,8 @@ impl<T: Copy> Out<T> {
     }
 
     pub(crate) fn put(&self, value: T) -> Result<(), Error> {
-        self.fill(&[value])
+        // SAFETY: a non-null pointer has room for one value.
+        unsafe { self.fill(&[value]) }
     }
 
     /// Writes an optional output parameter.
@@ -26,8 +27,11 @@ impl<T: Copy> Out<T> {
         let _ = self.put(value);
     }
 
-    /// Writes consecutive values; the caller must ensure that they fit.
-    pub(crate) fn fill(&self, values: &[T]) -> Result<(), Error> {
+    /// Writes consecutive values.
+    ///
+    /// # Safety
+    /// The client must have provided room for them.
+    pub(crate) unsafe fn fill(&self, values: &[T]) -> Result<(), Error> {
         if self.0.is_null() {
             return Err(CS::InvalidParam.into());
         }
@@ -56,8 +60,11 @@ impl<T: Copy> In<T> {
             .ok_or(CS::InvalidParam.into())
     }
 
-    /// Reads `count` values, as specified by the client.
-    pub(crate) fn all(&self, count: usize) -> Result<Vec<T>, Error> {
+    /// Reads `count` values.
+    ///
+    /// # Safety
+    /// The client must have provided that many.
+    pub(crate) unsafe fn all(&self, count: usize) -> Result<Vec<T>, Error> {
         if self.0.is_null() && count > 0 {
             return Err(CS::InvalidParam.into());
         }
@@ -132,8 +139,9 @@ pub(crate) fn allocate(size: usize) -> *mut c_void {
     unsafe { libc::malloc(size.max(1)) }
 }
 
-/// Frees memory returned by [`allocate`].
-pub(crate) fn free(memory: OpaquePtr) {
+/// # Safety
+/// The memory must come from [`allocate`], and not be used again.
+pub(crate) unsafe fn free(memory: OpaquePtr) {
     // SAFETY: the client passes only pointers that it received, each once.
     unsafe { libc::free(memory.0) };
 }

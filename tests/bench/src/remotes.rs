@@ -1,6 +1,8 @@
 //! Many remote nodes: the time until they run resources, and the recovery time after losing the connection
 //! host of a third of them.
 
+mod power_loss;
+
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
@@ -25,6 +27,9 @@ pub(crate) struct Args {
     /// Number of remote nodes, each with two resources; above 50, Pacemaker runs only if --stacks names it
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=500))]
     count: u32,
+    /// Instead of losing a member, switch this many remote nodes off for good
+    #[arg(long, value_name = "COUNT")]
+    off: Option<u32>,
     /// Number of runs per measurement
     #[arg(long, default_value_t = 1)]
     runs: usize,
@@ -41,14 +46,18 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     for run in 1..=args.runs {
         for stack in &stacks {
             eprintln!("{}, run {run} of {}", stack.name(), args.runs);
-            measure(*stack, args.count, &mut report)?;
+            match args.off {
+                Some(off) => power_loss::measure(*stack, args.count, off, &mut report)?,
+                None => measure(*stack, args.count, &mut report)?,
+            }
         }
     }
     report.print(args.json);
     Ok(())
 }
 
-fn measure(stack: Stack, count: u32, report: &mut Report) -> anyhow::Result<()> {
+/// Three members, the remote daemons, and their key.
+fn start(stack: Stack, count: u32) -> anyhow::Result<(Testbed, tempfile::NamedTempFile)> {
     let key = tempfile::NamedTempFile::new()?;
     std::fs::write(&key, "the key of this measurement")?;
     // Pacemaker's controller does not run as root.
@@ -59,6 +68,11 @@ fn measure(stack: Stack, count: u32, report: &mut Report) -> anyhow::Result<()> 
     testbed.configure(&format!("<resources>{devices}</resources>"))?;
     start_remote_daemons(&testbed, count)?;
     testbed.wait_idle()?;
+    Ok((testbed, key))
+}
+
+fn measure(stack: Stack, count: u32, report: &mut Report) -> anyhow::Result<()> {
+    let (testbed, _key) = start(stack, count)?;
     let dc = testbed.wait_ready()?;
 
     let sections = configuration(count, testbed.address(CLIENT)?);

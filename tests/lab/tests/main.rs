@@ -64,6 +64,7 @@ mod remote_access;
 mod remote_life;
 mod remote_nodes;
 mod remote_of_pacemaker;
+mod remote_upkeep;
 mod routed_ip;
 mod running;
 mod san;

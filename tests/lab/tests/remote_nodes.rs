@@ -287,6 +287,8 @@ fn resources_run_on_a_remote_node_as_on_any_other() {
 
     // The cluster serves tools on the remote node.
     assert_eq!(site.there("crm_node -n").trim(), CLIENT);
+    assert!(site.there("crm_mon -1").contains("RemoteOnline"));
+    assert!(site.there("crm_resource --locate --resource far").contains(CLIENT));
     site.there("attrd_updater -n colour -U blue");
     site.cluster.wait("an attribute is set from there", || site.status().contains("blue"));
     assert!(site.there("cibadmin --query -o resources").contains("id=\"far\""));
@@ -338,10 +340,10 @@ fn resources_run_on_a_remote_node_as_on_any_other() {
 }
 
 /// The path of the key for remote nodes.
-const KEY: &str = "/etc/pacemaker/authkey";
+pub(crate) const KEY: &str = "/etc/pacemaker/authkey";
 
 /// Adds the host `far` with this verb and its token, and starts the remote daemon there.
-fn add_far(cluster: &Cluster, verb: &str) {
+pub(crate) fn add_far(cluster: &Cluster, verb: &str) {
     cluster.sh("far", &format!("rm -f {KEY}")).unwrap();
     cluster.sh("node1", "rm -f /run/add").unwrap();
     let add = format!("systole cluster node {verb} >/run/add 2>&1; echo $? >>/run/add");
@@ -351,7 +353,8 @@ fn add_far(cluster: &Cluster, verb: &str) {
     cluster.wait("node1 prints a token", || token().is_some());
     let joined = cluster.sh("far", &format!("systole cluster join {}", token().unwrap())).unwrap();
     assert!(joined.contains("is configured as the node"), "{joined}");
-    assert_eq!(cluster.sh("far", &format!("cat {KEY}")).unwrap(), "the key of this test");
+    let key_on = |host| cluster.sh(host, &format!("sha256sum {KEY}")).unwrap();
+    assert_eq!(key_on("far"), key_on("node2"));
     cluster.spawn("far", &["systole", "remote"]).unwrap();
     cluster.wait("the configuration is changed", || said().ends_with("\n0\n"));
 }

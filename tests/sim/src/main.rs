@@ -214,6 +214,7 @@ fn hunts(options: &Options, mutant: Mutant) -> Vec<Job> {
     let own_script = match mutant {
         Mutant::NoClaims | Mutant::NoUndo => Some("procedures"),
         Mutant::FenceDuringRepair | Mutant::RepairInSplit => Some("bad-storage"),
+        Mutant::UntrackedMigration => Some("remote-life"),
         Mutant::TrustedCopy => Some("volumes"),
         Mutant::BlindGuard
         | Mutant::HiddenOutage

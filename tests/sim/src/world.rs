@@ -30,6 +30,7 @@ mod recorder;
 mod recovery;
 mod releases;
 mod remote_host;
+mod remote_life;
 mod resources;
 mod ring;
 mod scenario;
@@ -76,6 +77,7 @@ use host::Host;
 pub use procedures::{procedure_pairs, verdicts};
 pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade, upgrade_from_previous};
+pub use remote_life::remote_life;
 use resources::PROMOTED;
 pub use scenario::{Told, play};
 pub use script::{

@@ -46,7 +46,7 @@ const PURE: [&str; 35] = [
 ];
 
 /// External crates that pure crates may use: data and computation only.
-const DATA: [&str; 19] = [
+const DATA: [&str; 20] = [
     "aes-gcm-siv",
     "bitflags",
     "bytes",
@@ -57,6 +57,7 @@ const DATA: [&str; 19] = [
     "quick-xml",
     "regex",
     "ring",
+    "strum",
     "rustc-hash",
     "serde",
     "serde_bytes",

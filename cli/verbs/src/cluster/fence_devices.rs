@@ -162,6 +162,15 @@ pub(super) fn ensure_distinct(before: &Doc, devices: &[Device]) -> anyhow::Resul
     Ok(())
 }
 
+/// Tests devices before anything is changed for them.
+pub(super) fn test_all(session: &mut Session, devices: &[Device]) -> anyhow::Result<()> {
+    ensure_distinct(&session.cib()?, devices)?;
+    if session.is_live() && !session.force {
+        devices.iter().try_for_each(|device| device.test_device(session))?;
+    }
+    Ok(())
+}
+
 /// Creates or updates the devices in one operation, without warning about devices that are still missing.
 pub(super) fn create(session: &mut Session, devices: &[Device]) -> anyhow::Result<()> {
     let (before, operation) = (session.cib()?, creation(devices)?);

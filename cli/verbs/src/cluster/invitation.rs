@@ -38,7 +38,20 @@ impl InvitationOptions {
                 invitation.token
             ),
         }
-        let until = Instant::now() + Duration::from_secs(60 * minutes);
+        self.accept(&invitation)
+    }
+
+    /// Like [`InvitationOptions::wait`], but enters the token over ssh.
+    pub(super) fn log_in(&self, session: &mut Session, host: &str) -> anyhow::Result<Channel> {
+        let invitation = open(session, self.port, TokenUses::One)?;
+        let (hosts, token, json) =
+            (vec![host.to_owned()], invitation.token.to_string(), session.json);
+        std::thread::spawn(move || log_in(hosts, "systole cluster join --start", &token, json));
+        self.accept(&invitation)
+    }
+
+    fn accept(&self, invitation: &Invitation) -> anyhow::Result<Channel> {
+        let until = Instant::now() + Duration::from_secs(60 * self.expires);
         let expired = "the token has expired, and nothing was changed; run the command again";
         Ok(invitation.wait(until).context(expired)?.0)
     }

@@ -1,19 +1,25 @@
 //! Nodes that run resources without being members: remote nodes, reached through a connection resource, and
 //! guest nodes, which run inside a virtual machine or container resource.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use admin_bootstrap::invitation::Grant;
 use admin_bootstrap::service::REMOTE_UNIT;
 use admin_bootstrap::{files, join};
 use admin_ops::edit::{KINDS, each, pairs_of, unknown};
-use admin_ops::resource::{self, Place, find, resources};
+use admin_ops::resource::{self, find, resources};
 use admin_ops::status::view_of;
 use admin_ops::{change, constraint, settle};
 use anyhow::{Context, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use cib_model::RecordedNode;
 use cib_xml::{Doc, Node};
 use clap::Args;
+use crm_api::Request;
+use crm_api::secret::{Change, Place, Secret};
+use crm_fencer::Ready;
 
+use super::fence_devices::{self, Device, Source};
 use super::invitation::InvitationOptions;
 use crate::print_done;
 use crate::session::Session;
@@ -25,6 +31,9 @@ const GUEST: &str = "remote-node";
 const CONNECTION_OPTIONS: [&str; 3] = ["remote-addr", "remote-port", "remote-connect-timeout"];
 /// Timeout for a remote node's resources to move or stop.
 const STOP_TIME: Duration = Duration::from_secs(20 * 60);
+/// Timeout for a new node to connect, and again for the test of its device.
+const CHECK_TIME: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub(crate) struct AddRemote {
@@ -33,6 +42,12 @@ pub(crate) struct AddRemote {
     /// The node's address (default: its name), connection parameters NAME=VALUE such as `port=3122`, then any
     /// number of `op ACTION NAME=VALUE …` and `meta NAME=VALUE …`
     words: Vec<String>,
+    /// Log in to the node with ssh, and start its daemon, instead of printing a token
+    #[arg(long)]
+    ssh: bool,
+    /// A fence device for the node, as in `cluster setup`: 'NODE AGENT NAME=VALUE …', or @FILE
+    #[arg(long, value_name = "DEVICE")]
+    fence: Vec<Source>,
     #[command(flatten)]
     offer: InvitationOptions,
 }
@@ -52,7 +67,7 @@ pub(crate) struct AddGuest {
 
 /// Sends the key to a host and creates its connection resource.
 pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()> {
-    let AddRemote { name, words, offer } = verb;
+    let AddRemote { name, words, ssh, fence, offer } = verb;
     let is_address =
         |word: &&String| !word.contains('=') && !["op", "meta"].contains(&word.as_str());
     ensure!(
@@ -68,13 +83,79 @@ pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()>
     }
     let connection = resource::primitive(name, AGENT, &all, false)?;
     ensure_free(session, name)?;
-    let plan = |cib: &Doc| resource::create(cib, &connection, Place::Alone);
+    let plan = |cib: &Doc| resource::create(cib, &connection, resource::Place::Alone);
     let before = session.cib()?;
     // Validate now, so that errors are reported here and not on the joining node.
     session.check(&before, change::after(&before, &plan(&before)?).ok().as_ref())?;
-    serve_key(session, offer, name)?;
+    let devices = devices_of(name, fence)?;
+    if !devices.is_empty() {
+        session.must_not_preview()?;
+        fence_devices::test_all(session, &devices)?;
+    }
+
+    serve_key(session, offer, name, ssh.then(|| address.unwrap_or(name).as_str()))?;
+    if !devices.is_empty() {
+        fence_devices::create(session, &devices)?;
+    }
     session.change_as(&plan)?;
+    if session.is_live() && (*ssh || !devices.is_empty()) {
+        return check_added(session, name);
+    }
     print_added(session, name);
+    Ok(())
+}
+
+fn devices_of(name: &str, sources: &[Source]) -> anyhow::Result<Vec<Device>> {
+    let mut devices = Vec::new();
+    for source in sources {
+        devices.extend(source.devices()?);
+    }
+    if let Some(other) = devices.iter().find(|device| device.nodes != [name]) {
+        bail!("--fence names {}, but the new node is {name}", other.nodes.join(", "));
+    }
+    ensure!(
+        devices.len() < 2,
+        "give one fence device, and add further ones with 'systole stonith create'"
+    );
+    Ok(devices)
+}
+
+/// Waits until the node is online, and its fence device has been verified.
+fn check_added(session: &mut Session, name: &str) -> anyhow::Result<()> {
+    progress!(session.json, "Waiting for {name} to connect, and for the test of its fence device.");
+    let until = Instant::now() + CHECK_TIME;
+    let is_connected = |cib: &Doc| {
+        RecordedNode::all(cib.root()).any(|node| node.id() == Some(name) && node.was_member())
+    };
+    while !is_connected(&session.cib()?) {
+        ensure!(
+            Instant::now() < until,
+            "{name} was added, but has not connected yet; see 'systole explain {name}'"
+        );
+        std::thread::sleep(POLL_INTERVAL);
+    }
+
+    let until = Instant::now() + CHECK_TIME;
+    let verdict = loop {
+        std::thread::sleep(POLL_INTERVAL);
+        let all = session.readiness()?;
+        let own = all
+            .iter()
+            .find(|readiness| readiness.node == name && readiness.state != Ready::Unknown);
+        if own.is_some() || all.is_empty() || Instant::now() > until {
+            break own.cloned();
+        }
+    };
+    match verdict {
+        Some(readiness) if readiness.state == Ready::No => {
+            bail!("{name} was added and is online. {readiness}")
+        }
+        Some(readiness) => progress!(session.json, "{readiness}."),
+        None => session.warn(&format!(
+            "no fence device of {name} was verified; see 'systole stonith readiness'"
+        )),
+    }
+    print_done(session.json, "configured", &[name], &format!("{name} is online."));
     Ok(())
 }
 
@@ -97,7 +178,7 @@ pub(super) fn add_guest(session: &mut Session, verb: &AddGuest) -> anyhow::Resul
     {
         bail!("{resource} already runs the guest node {guest}");
     }
-    serve_key(session, offer, name)?;
+    serve_key(session, offer, name, None)?;
     let all = [&[format!("{GUEST}={name}")], &pairs[..]].concat();
     set_meta(session, resource, &all)?;
     print_added(session, name);
@@ -211,19 +292,52 @@ pub(super) fn purge(session: &mut Session, name: &str) -> anyhow::Result<()> {
 }
 
 /// Waits until the new node has fetched the key. Skipped when editing a CIB file.
-fn serve_key(session: &mut Session, offer: &InvitationOptions, name: &str) -> anyhow::Result<()> {
+fn serve_key(
+    session: &mut Session,
+    offer: &InvitationOptions,
+    name: &str,
+    ssh_host: Option<&str>,
+) -> anyhow::Result<()> {
     if !session.is_live() {
         return Ok(());
     }
     session.must_not_preview()?;
-    let file = files::remote_key_file()?;
-    let key = common_fs::bounded::read(&file, common_fs::SETTINGS_MAX).with_context(|| {
-        format!(
-            "cannot read the key for remote nodes, {0}. If it does not exist, create it with 'systole \
-             keygen --out {0}' and copy it to all cluster nodes",
-            file.display()
-        )
-    })?;
-    let mut host = offer.wait(session, name)?;
+    let key = shared_key(session)?;
+    let mut host = match ssh_host {
+        Some(host) => offer.log_in(session, host)?,
+        None => offer.wait(session, name)?,
+    };
     join::send_grant(&mut host, Ok(Grant { name: name.to_owned(), conf: None, key: Some(key) }))
+}
+
+/// Reads or creates the key, and gives it to the members that have none.
+fn shared_key(session: &mut Session) -> anyhow::Result<Vec<u8>> {
+    let file = files::remote_key_file()?;
+    let is_first = cib_model::remote_nodes(session.cib()?.root()).next().is_none();
+    let key = if is_first && !file.try_exists()? {
+        files::new_key()?.to_vec()
+    } else {
+        common_fs::bounded::read(&file, common_fs::SETTINGS_MAX).with_context(|| {
+            format!(
+                "cannot read the key for remote nodes, {}; copy it from another cluster node",
+                file.display()
+            )
+        })?
+    };
+    if !file.exists() {
+        files::write_key(&file, &key)?;
+    }
+
+    let value = Secret::new(BASE64_STANDARD.encode(&key)).map_err(anyhow::Error::msg);
+    let shared = value.and_then(|value| {
+        session
+            .ask(Request::KeepSecret(Change { place: Place::of_remote_key(), value: Some(value) }))
+    });
+    if let Err(error) = shared {
+        session.warn(&format!(
+            "copy {} to the other cluster nodes yourself: {error:#}",
+            file.display()
+        ));
+    }
+    Ok(key)
 }

@@ -6,7 +6,46 @@ use super::Dc;
 use crate::cluster::Cluster;
 use crate::remotes::Connected;
 
+/// Whether all that is left of the transition are attempts to reach remote nodes that are down. The DC then counts as idle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Background {
+    No,
+    /// A node that is up answers before this time.
+    From(Instant),
+    Yes,
+}
+
+impl Background {
+    pub(super) fn timer(self) -> Option<Instant> {
+        match self {
+            Background::From(at) => Some(at),
+            Background::No | Background::Yes => None,
+        }
+    }
+}
+
 impl Dc {
+    pub(super) fn review_background(&mut self, now: Instant, cluster: &Cluster) {
+        let before = std::mem::replace(&mut self.background, Background::No);
+        let Some(execution) = &self.execution else { return };
+        if !execution.only_reconnects() || self.pending.apart() > 0 {
+            return;
+        }
+
+        // What would follow the end of the transition must not wait for the attempts either.
+        if execution.leaves_unmonitored() || execution.deletes_history() {
+            return self.want("only remote nodes that are down are awaited");
+        }
+        if before == Background::No {
+            self.schedule_recheck(now, cluster, execution.transition.recheck_by);
+        }
+        self.background = self
+            .pending
+            .all_waiting_at()
+            .filter(|at| now < *at)
+            .map_or(Background::Yes, Background::From);
+    }
+
     /// Handles a connection to a remote node that was established or closed.
     pub(super) fn connection_changed(
         &mut self,

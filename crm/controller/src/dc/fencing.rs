@@ -145,14 +145,17 @@ impl Dc {
     /// regardless of the requester.
     fn fence_confirmed(&mut self, fenced: &Fenced, requested: bool) {
         let Fenced { ref target, action, .. } = *fenced;
-        if let Some(fence) = self.fences.confirmed(target, action) {
+        let fence = self.fences.confirmed(target, action);
+        let was_awaited = fence.as_ref().is_some_and(|fence| fence.action_id.is_some());
+        if let Some(fence) = fence {
             fence.action_id.into_iter().for_each(|id| self.completed(id));
             if let Some(request) = fence.request {
                 // Another requester has fenced the node, so withdraw this DC's operation if it has not begun.
                 self.effects.push_back(Effect::WithdrawFence { ticket: request.ticket });
             }
         }
-        if !requested {
+        // A plan that is being made, or has yet to reach its fence, would repeat it.
+        if !requested || !was_awaited {
             self.want("a node was fenced");
         }
         let text = match action {

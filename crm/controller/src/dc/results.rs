@@ -120,7 +120,7 @@ impl Dc {
         if operation.agent.is_remote_connection() {
             return;
         }
-        if let Some(target) = migrates_to(operation).and_then(|name| cluster.node_id(name)) {
+        if let Some(target) = migrates_to(operation) {
             self.reprobe(now, cluster, target, operation.resource.clone());
         }
     }

@@ -32,7 +32,11 @@ impl Controller {
         };
         let other = operation.params.iter().find(|(name, _)| name == other);
         let other = other.and_then(|(_, name)| self.cluster.node_id(name));
-        let latest = other.and_then(|id| self.latest_s.get(&id).copied());
+        let latest = match other {
+            Some(id) => self.latest_s.get(&id).copied(),
+            // Any member may have dated the operations of a remote node.
+            None => self.latest_s.values().max().copied(),
+        };
         self.cluster.wall_s(now).max(latest.unwrap_or(0))
     }
 
@@ -68,6 +72,7 @@ impl Controller {
         if let Some(change) = Connected::by(&wire) {
             updates.extend(self.connection_changed(&wire.operation, change));
         }
+        updates.extend(self.never_started(&wire));
         if !updates.is_empty() {
             self.effects.push_back(Effect::Cib(updates));
         }
@@ -119,7 +124,8 @@ impl Controller {
     /// been removed from the configuration; once found, the next plan stops them.
     pub(super) fn probe_left_running(&mut self) {
         for (resource, agent) in std::mem::take(&mut self.cluster.setup.left_running) {
-            self.effects.push_back(order(None, probe(resource, agent)));
+            self.effects
+                .push_back(order(None, crm_executor::Input::Execute(probe(resource, agent))));
         }
     }
 

@@ -1,10 +1,11 @@
 //! This member's connections to remote nodes.
 
 use cib_model::write::{RemotePresence, Update};
-use crm_executor::Operation;
+use crm_executor::{Operation, code};
 use membership_base::NodeId;
 
 use super::{Controller, PROBE_TIMEOUT_MS, order, probe};
+use crate::fate::InCib;
 use crate::history::{FENCE_HELD, History};
 use crate::remotes::Connected;
 use crate::{Effect, Level, Message, WireReport, fate};
@@ -27,9 +28,13 @@ impl Controller {
             Connected::New => {
                 // Probe everything that may run there, even if it is no longer configured. Until then, the
                 // recorded history is unreliable.
-                let all = started.clone().into_iter();
-                let probes = all.map(|(id, with)| order(Some(name.clone()), probe(id, with.agent)));
-                let probes: Vec<Effect> = probes.collect();
+                let mut probes = Vec::new();
+                for (id, with) in &started {
+                    let mut operation = probe(id.clone(), with.agent.clone());
+                    operation.timeout_ms += self.migration_left_ms(node, id);
+                    operation.params = self.cluster.remotes.placement(node);
+                    probes.push(order(Some(name.clone()), crm_executor::Input::Execute(operation)));
+                }
                 self.busy.retain(|_, what| what.node != node);
                 self.histories.insert(name.clone(), History::default());
                 self.effects.push_back(Effect::Connected { node: name.clone(), started, calls: 0 });
@@ -56,13 +61,26 @@ impl Controller {
                 self.effects.push_back(Effect::ClearAttributes { node: name.clone(), prefix });
 
                 let is_last = operation.params.iter().any(|(name, _)| name == ENDS_SHUTDOWN);
-                if is_last && started.is_empty() {
+                let may_arrive =
+                    self.remote_migrations.all().any(|migration| migration.target == node);
+                if is_last && !may_arrive && started.values().all(|with| with.inbound) {
                     return vec![Update::Remote(name, RemotePresence::ShutDown)];
                 }
                 // Resources there may keep running; only a broken connection is recorded.
                 Vec::new()
             }
         }
+    }
+
+    /// A new node that rejects the key has never taken an order, so it needs no fence.
+    pub(super) fn never_started(&self, report: &WireReport) -> Option<Update> {
+        let WireReport { operation, outcome, .. } = report;
+        let is_rejected = operation.agent.is_remote_connection()
+            && operation.action == "start"
+            && outcome.code == code::ARGS;
+        let proof = self.cluster.remotes.fate(&operation.resource).proof(InCib::Unlisted);
+        (is_rejected && proof == Some(crate::Proof::NeverStarted))
+            .then(|| Update::Remote(operation.resource.clone(), RemotePresence::ShutDown))
     }
 
     /// Records a remote node's requested start state. It reaches the CIB before the connection is announced,

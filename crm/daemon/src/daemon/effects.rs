@@ -169,6 +169,10 @@ impl Driver for Daemon {
     /// The protocol has no kill message. The remote node enforces agent timeouts itself.
     fn kill_remotely(&mut self, _node: &str, _run: RunId) {}
 
+    fn abandon_remote(&mut self, node: &str, reason: String) {
+        self.remote_nodes.abandon(node, reason);
+    }
+
     fn run_fence_agent(
         &mut self,
         run: crm_fencer::RunId,
@@ -206,7 +210,9 @@ impl Driver for Daemon {
 
     fn secrets(&mut self, job: SecretJob) -> Result<(), String> {
         let (mut secrets, inputs) = (self.agents.secrets.clone(), self.sender.inputs());
+        let remote_nodes = self.remote_nodes.clone();
         self.agents.worker.send(move || {
+            remote_nodes.install_key(&job);
             job.execute(&mut secrets).into_iter().for_each(|input| inputs.send_from_thread(input));
         })
     }

@@ -1,17 +1,17 @@
 //! The task that serves one connection.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crm_executor::{Agent, Operation, Outcome, RunId, Status, Suspect, code};
 use crm_node::Input;
-use crm_remote::PROTOCOL;
 use crm_remote::message::{
     Answer, Body, Command, Execution, Finished, Notice, Reply, Request, Resource,
 };
 use crm_remote::proxied::own;
+use crm_remote::{BOOT_MARK, PROTOCOL};
 use crm_runner::process::OUTPUT_MAX;
 use crm_runner::{Inputs, stderr};
 use crm_tls::{Access, Connection, Failure};
@@ -34,6 +34,11 @@ const CONGESTION_TIME: Duration = Duration::from_millis(20);
 /// Maximum number of queued messages from the cluster's services.
 const WAITING_MAX: usize = 64;
 
+/// How often the remote node's kernel is asked for a sign of life.
+const KEEPALIVE: Duration = Duration::from_secs(1);
+/// After this time without one, the node's power state is read.
+const SILENT_AFTER: Duration = Duration::from_millis(1500);
+
 /// State of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
@@ -48,8 +53,10 @@ pub(super) enum State {
 pub(super) enum Order {
     /// Call an agent. The `hidden` values are masked in the result.
     Run { run: RunId, operation: Box<Operation>, hidden: Vec<String> },
-    /// Reply once the remote node has answered a liveness check.
-    Check(oneshot::Sender<()>),
+    /// Reply once the remote node has answered a liveness check. The connection must outlast a silence of `patience`.
+    Check { answer: oneshot::Sender<()>, patience: Duration },
+    /// Treat the connection as broken, for this reason.
+    Abandon(String),
     /// Reply with the answer to a query, if the remote node has one.
     Query { text: String, answer: oneshot::Sender<String> },
     /// Another cluster node is about to take over the connection.
@@ -81,6 +88,12 @@ pub(super) struct Link {
     token: String,
     /// Whether the remote node requests to start in standby; `None` keeps its previous state.
     pub(super) start_standby: Option<bool>,
+    /// See [`BOOT_MARK`].
+    pub(super) boot_mark: String,
+    /// The messages that have arrived before that mark.
+    early: VecDeque<String>,
+    patience: Duration,
+    is_silent: bool,
     requests: u32,
     awaited: BTreeMap<u32, Awaited>,
     runs: BTreeMap<RunId, Run>,
@@ -118,6 +131,10 @@ impl Link {
             connection,
             token: String::new(),
             start_standby: None,
+            boot_mark: String::new(),
+            patience: crm_tls::DEFAULT_SILENCE,
+            is_silent: false,
+            early: VecDeque::new(),
             requests: 0,
             awaited: BTreeMap::new(),
             runs: BTreeMap::new(),
@@ -127,8 +144,46 @@ impl Link {
             takeover: (false, false),
             claimed: false,
         };
+        link.connection.tolerate_silence(link.patience, KEEPALIVE)?;
         link.register().await?;
+        link.read_boot_mark().await?;
         Ok(link)
+    }
+
+    async fn read_boot_mark(&mut self) -> Result<(), Failure> {
+        self.request(Command::ResourceInfo { resource: BOOT_MARK.to_owned() }, Awaited::Nothing)?;
+        let body = loop {
+            let message = self.connection.next().await?;
+            match Answer::parse(&message) {
+                Ok(Answer::Reply(reply)) if reply.to == self.requests => break reply.body,
+                _ if self.early.len() < WAITING_MAX => self.early.push_back(message),
+                _ => {
+                    return Err(Failure::Other(
+                        "the remote node sends too many messages".to_owned(),
+                    ));
+                }
+            }
+        };
+        if let Body::Resource(resource) = body {
+            self.boot_mark = resource.agent;
+            return Ok(());
+        }
+
+        self.boot_mark = crate::clock::wall().as_nanos().to_string();
+        let mark = Resource {
+            id: BOOT_MARK.to_owned(),
+            class: "lsb".to_owned(),
+            provider: None,
+            agent: self.boot_mark.clone(),
+        };
+        self.request(Command::RegisterResource(mark), Awaited::Nothing)
+    }
+
+    async fn report_silence(&mut self, inputs: &Inputs) {
+        let is_silent = self.connection.silence() > SILENT_AFTER;
+        if std::mem::replace(&mut self.is_silent, is_silent) != is_silent {
+            inputs.send(Input::RemoteSilence { node: self.node.clone(), is_silent }).await;
+        }
     }
 
     async fn register(&mut self) -> Result<(), Failure> {
@@ -174,11 +229,24 @@ impl Link {
     ) {
         let (outbound, mut messages) = mpsc::channel(WAITING_MAX);
         let mut tools = Tools::new(&self.node, ipc_context, outbound);
+        let mut beat = tokio::time::interval(KEEPALIVE);
+        beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let failure = loop {
+            if let Some(message) = self.early.pop_front() {
+                match self.receive(&message, &mut tools, &inputs).await {
+                    Ok(()) => continue,
+                    Err(failure) => break failure,
+                }
+            }
+
             // Backpressure: hold back responses to tools, so that liveness checks still get through.
             let is_congested = self.connection.is_congested();
             let done = tokio::select! {
                 () = sleep(CONGESTION_TIME), if is_congested => Ok(()),
+                _ = beat.tick() => {
+                    self.report_silence(&inputs).await;
+                    Ok(())
+                }
                 message = self.connection.next() => match message {
                     Ok(message) => self.receive(&message, &mut tools, &inputs).await,
                     Err(failure) => Err(failure),
@@ -236,7 +304,14 @@ impl Link {
     fn execute_order(&mut self, order: Order) -> Result<(), Failure> {
         match order {
             Order::Run { run, operation, hidden } => self.run(run, *operation, hidden),
-            Order::Check(answer) => self.request(Command::Poke, Awaited::Check(answer)),
+            Order::Check { answer, patience } => {
+                if patience > self.patience {
+                    self.patience = patience;
+                    self.connection.tolerate_silence(patience, KEEPALIVE)?;
+                }
+                self.request(Command::Poke, Awaited::Check(answer))
+            }
+            Order::Abandon(reason) => Err(Failure::Other(reason)),
             // Pacemaker's remote daemon would log an error.
             Order::Query { .. } if !self.is_systole() => Ok(()),
             Order::Query { text, answer } => {

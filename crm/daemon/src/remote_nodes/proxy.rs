@@ -123,7 +123,7 @@ impl Tools {
 
     /// Requests that the node's resources be stopped, and then its connection.
     fn shut_down(&mut self) {
-        info!("remote node {} is shutting down: stopping its resources", self.node);
+        info!("remote node {} is shutting down", self.node);
         let (ipc_context, outbound, node) =
             (Arc::clone(&self.ipc_context), self.outbound.clone(), self.node.clone());
         self.tasks.spawn(async move {
@@ -286,7 +286,9 @@ impl Caller {
         };
         let result = match response {
             // The cluster's own output is always parseable.
-            Response::Cib(found) => Ok(found.and_then(|text| Doc::parse(&text).ok())),
+            Response::Cib(found) => {
+                Ok(found.and_then(|text| Doc::parse(&text).ok()).map(with_known_schema))
+            }
             Response::Failed { code, .. } => {
                 Err(ErrorKind::from_exit_code(code).unwrap_or(ErrorKind::Invalid))
             }
@@ -430,6 +432,16 @@ impl Caller {
             drop(permit.take());
         }
     }
+}
+
+/// Pacemaker's tools fail on a schema that their release lacks. 3.9 is the last one in Debian 12, and 4.0 has mostly
+/// removed syntax.
+fn with_known_schema(mut cib: Doc) -> Doc {
+    let schema = cib.root().attr("validate-with").unwrap_or_default();
+    if schema == "pacemaker-3.10" || schema.starts_with("pacemaker-4.") {
+        cib.set_attr(cib.root_id(), "validate-with", "pacemaker-3.9");
+    }
+    cib
 }
 
 fn frame_of(response: Response) -> Doc {

@@ -124,7 +124,11 @@ async fn admit(stream: TcpStream, from: SocketAddr, access: Access) -> Option<cr
     let accepted =
         timeout(HANDSHAKE_TIME, crm_tls::Connection::accept(stream, access, MESSAGE_MAX));
     match accepted.await {
-        Ok(Ok(connection)) => return Some(connection),
+        Ok(Ok(connection)) => {
+            // Only the cluster knows the timeouts, and its next connection replaces this one.
+            connection.tolerate_silence(crm_tls::SILENCE_MAX, crm_tls::DEFAULT_SILENCE).ok()?;
+            return Some(connection);
+        }
         // Port checks also connect and close immediately.
         Ok(Err(Failure::Closed)) => debug!("{} connected and disconnected", from.ip()),
         Ok(Err(failure)) => warn!("refused a connection from {}: {failure}", from.ip()),

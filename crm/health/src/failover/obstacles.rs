@@ -67,7 +67,7 @@ pub fn fence(cluster: &ClusterState, node: &str) -> Option<Obstacle> {
         Some(Ready::Unknown) => {
             (Kind::Doubt, format!("the fence devices of {node} have not been verified yet"))
         }
-        // Verification is disabled, or this is a remote node.
+        // Verification is disabled, or the node is a guest or has only just connected.
         None => (Kind::Doubt, format!("the fence devices of {node} are not verified")),
     };
     Some(Obstacle { kind, need: Need::Fence, reason })

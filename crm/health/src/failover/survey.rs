@@ -223,6 +223,11 @@ impl<'a> Survey<'a> {
         if host.maintenance {
             return Some("the node is in maintenance".to_owned());
         }
+        if host.sort != NodeSort::Cluster
+            && view.resources[service.placed[0]].def.is_remote_connection()
+        {
+            return Some("only a member can host a connection".to_owned());
+        }
         let scores = |ix: usize| {
             let own = view.resources[ix].locations.iter().map(|at| &view.locations[*at]);
             own.filter_map(move |l| Some((l, l.nodes.iter().find(|(n, _)| *n == node)?.1)))

@@ -95,6 +95,7 @@ fn busy(cluster: &ClusterState, lineages: &Lineages<'_>) -> BTreeSet<String> {
     let in_flight = primitives(&cluster.view).filter(|(_, rsc)| rsc.pending.is_some());
 
     let ids = planned.chain(in_flight.map(|(_, rsc)| &*rsc.def.id));
+    let ids = ids.filter(|id| !cluster.view.reconnects_in_background(id));
     ids.filter_map(|id| lineages.get(id)).flatten().cloned().collect()
 }
 

@@ -133,6 +133,12 @@ impl Node {
                     let reason = format!("node {} is not known", unknown.node);
                     return self.fail(id, exit::NOSUCH, &reason);
                 }
+                if let Some(update) = updates.iter().find(|update| self.is_futile_shutdown(update))
+                {
+                    let reason =
+                        format!("{} is in maintenance, so nothing is stopped there", update.node);
+                    return self.fail(id, exit::ERROR, &reason);
+                }
                 self.send(Message::Attributes(crm_attributes::Message::Update(updates)));
                 self.reply_when_delivered(id, Response::Done);
             }

@@ -235,6 +235,7 @@ impl Node {
                 self.effects.extend(events);
             }
             E::PoweredOff { target } => {
+                self.remote_read_as_off(&target);
                 self.tell_witness_of_power_loss(&target);
                 self.controller.handle(now, crm_controller::Input::PoweredOff { target });
             }
@@ -379,11 +380,12 @@ impl Node {
                 self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
             }
             E::Execute(input) => {
-                let input = self.with_probe_timeout(now, input);
+                let input = self.complete_probe(now, None, input);
+                self.remotes.note_patience(&input, self.setup.grace_period);
                 self.executor.handle(now, input);
             }
             E::ExecuteRemotely { node, input } => {
-                let input = self.with_probe_timeout(now, input);
+                let input = self.complete_probe(now, Some(&node), input);
                 self.remotes.handle(now, &node, input);
             }
             E::Connected { node, started, calls } => {
@@ -391,6 +393,7 @@ impl Node {
                 self.restarts.abandon(&node);
                 self.images.preparations.abandon(now, &node);
                 self.may_inherit_waits = true;
+                self.note_silence(now, &node, false);
                 self.remotes.connect(node, started, calls);
                 self.remotes.set_grace_period(self.setup.grace_period);
             }
@@ -398,12 +401,17 @@ impl Node {
                 self.host_waits.abandon(&node);
                 self.restarts.abandon(&node);
                 self.images.preparations.abandon(now, &node);
+                self.note_silence(now, &node, false);
                 self.remotes.disconnect(&node);
             }
             E::RemoteReturned { node } => {
                 self.fencer.handle(now, crm_fencer::Input::Returned { target: node });
             }
-            E::RemoteNode { node, up } => self.alert_remote_node(now, node, up),
+            E::RemoteNode { node, up } => {
+                self.remote_watch.changed(now);
+                self.alert_remote_node(now, node, up);
+            }
+            E::RemotesTold => self.remote_watch.changed(now),
             E::Schedule { plan } => self.plan_wanted = Some(plan),
             E::KeepInput => self.effects.push_back(Effect::KeepInput),
             E::Fence { ticket: own, target, action, incarnation, timeout_ms, delay_ms, rival } => {

@@ -6,36 +6,19 @@
 //!
 //! The record does not outlast the host's boot: if an operator lets another node continue, that one fences this host.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crm_controller::Level;
 use membership_base::{Instant, NodeId};
-use serde::{Deserialize, Serialize};
 
 use super::Node;
-use crate::Effect;
+use crate::{Effect, LastStanding, Restart};
 
 /// After a longer pause, an operator may have confirmed that this node runs nothing, and let another one continue.
 /// So the others have to be fenced again before anything starts here.
 const PROOFS_LAST: Duration = Duration::from_secs(10);
 /// A node that was stopped for longer waits like any other, because it has no resources to keep.
 const RESTART_MAX: Duration = Duration::from_secs(60);
-
-/// What a node has known while it was alone with quorum.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LastStanding {
-    cluster: String,
-    /// The other nodes, each with whether it was known to be down.
-    others: BTreeMap<NodeId, bool>,
-}
-
-/// How the previous daemon of this boot has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Restart {
-    AfterCrash { ago: Duration },
-    AfterShutdown { ago: Duration },
-}
 
 pub(super) enum Memory {
     None,

@@ -23,6 +23,8 @@ struct Remote {
     /// Outlives the connection, so that run ids are not reused.
     executor: Executor,
     connected: bool,
+    /// How long the monitor of its connection tolerates silence.
+    patience: Duration,
     /// The metadata of its container agent, once it has been used on this connection.
     container_metadata: Option<String>,
 }
@@ -43,7 +45,22 @@ impl Remotes {
     /// Call after each new connection, and when the grace period changes.
     pub(super) fn set_grace_period(&mut self, grace_period: Duration) {
         for remote in self.0.values_mut() {
-            remote.executor.allow_for_network(timers::remote_result(grace_period));
+            remote
+                .executor
+                .allow_for_network(timers::remote_result(grace_period).max(remote.patience));
+        }
+    }
+
+    /// The remote daemon enforces an operation's timeout. So a result is awaited for as long as the connection is.
+    pub(super) fn note_patience(&mut self, input: &crm_executor::Input, grace_period: Duration) {
+        if let crm_executor::Input::Execute(monitor) = input
+            && monitor.interval_ms > 0
+            && monitor.agent.is_remote_connection()
+            && let Some(remote) = self.0.get_mut(&monitor.resource)
+        {
+            remote.patience =
+                Duration::from_millis(monitor.interval_ms.saturating_add(monitor.timeout_ms));
+            self.set_grace_period(grace_period);
         }
     }
 
@@ -123,8 +140,7 @@ impl Node {
         reason: String,
         claimed: bool,
     ) {
-        let state = RecordedNode::all(self.cib().root()).find(|state| state.id() == Some(&node));
-        let maintenance = state.is_some_and(RecordedNode::is_in_maintenance);
+        let maintenance = self.is_unmanaged_remote(&node);
         let lost = crm_controller::Input::RemoteLost { node, reason, maintenance, claimed };
         self.controller.handle(now, lost);
     }
@@ -202,9 +218,7 @@ impl Node {
 
     /// The resource history of a remote node, from the CIB.
     fn remote_history(&self, node: &str) -> BTreeMap<String, ResourceRecord> {
-        let is_it = |state: &RecordedNode<'_>| state.is_remote() && state.id() == Some(node);
-        let state = RecordedNode::all(self.cib().root()).find(is_it);
-        state.map(RecordedNode::history).unwrap_or_default()
+        self.recorded_remote(node).map(RecordedNode::history).unwrap_or_default()
     }
 }
 

@@ -102,13 +102,9 @@ impl Node {
             return;
         }
 
-        let mut used = BTreeSet::new();
-        let resources = cib_model::section(self.cib().root(), "resources");
-        for pair in resources.into_iter().flat_map(|section| section.descendants()) {
-            if let (Some(name), Some(value)) = (pair.attr("name"), pair.attr("value")) {
-                used.extend(disk_in(name, value));
-            }
-        }
+        let pairs = cib_model::resource_pairs(self.cib().root());
+        let used: BTreeSet<String> =
+            pairs.filter_map(|(name, value)| disk_in(name, value)).collect();
         self.fencer.set_used_disks(used);
     }
 

@@ -1,4 +1,4 @@
-//! Timeouts of the operations that a node starts without a plan: probes after a daemon restart or a new remote
+//! Timeouts and meta-attributes of the operations that a node starts without a plan: probes after a daemon restart or a new remote
 //! connection, and emergency stops.
 //!
 //! With the default timeouts, a healthy resource with a slow monitor would be restarted, and a slow stop killed.
@@ -7,19 +7,30 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cib_model::{Attrs, Model, OpDef, ResourceDef, RuleInput, container, timeout_ms};
-use crm_executor::Input;
+use crm_executor::{Input, code};
 use membership_base::Instant;
 
 use super::Node;
 
-/// Each resource's longest timeout for one action, in milliseconds.
-pub(super) struct Timeouts(BTreeMap<String, u64>);
+/// Each resource's settings for one action.
+pub(super) struct Timeouts(BTreeMap<String, Settings>);
+
+struct Settings {
+    /// The longest one.
+    timeout_ms: u64,
+    /// Those of a single run.
+    meta: Attrs,
+}
 
 impl Timeouts {
-    pub(super) fn of(&self, resource: &str) -> u64 {
+    fn settings(&self, resource: &str) -> Option<&Settings> {
         let id = resource.rsplit_once(':').map_or(resource, |(id, _)| id);
         let of_bundle = container::bundle_of(id).and_then(|bundle| self.0.get(bundle));
-        self.0.get(id).or(of_bundle).or(self.0.get(OTHERS)).copied().unwrap_or(0)
+        self.0.get(id).or(of_bundle).or(self.0.get(OTHERS))
+    }
+
+    pub(super) fn of(&self, resource: &str) -> u64 {
+        self.settings(resource).map_or(0, |settings| settings.timeout_ms)
     }
 }
 
@@ -32,19 +43,34 @@ impl Node {
         configured(&Model::from_doc(&cib, self.local_time(now)), action)
     }
 
-    pub(super) fn with_probe_timeout(&mut self, now: Instant, mut input: Input) -> Input {
-        // The operations of a plan always have parameters.
-        if let Input::Execute(probe) = &mut input
-            && probe.action == "monitor"
-            && probe.params.is_empty()
-        {
-            let known =
-                self.monitor_timeouts.take().unwrap_or_else(|| self.timeouts(now, "monitor"));
-            probe.timeout_ms = probe.timeout_ms.max(known.of(&probe.resource));
-            self.monitor_timeouts = Some(known);
-            probe.params.push(("CRM_meta_timeout".to_owned(), probe.timeout_ms.to_string()));
+    /// Gives an unplanned probe, here or on a remote node, what a plan would. The executor adds the start parameters.
+    pub(super) fn complete_probe(
+        &mut self,
+        now: Instant,
+        remote: Option<&str>,
+        input: Input,
+    ) -> Input {
+        let mut probe = match input {
+            Input::Execute(probe) if probe.is_unplanned_probe() => probe,
+            other => return other,
+        };
+        let known = self.monitor_timeouts.take().unwrap_or_else(|| self.timeouts(now, "monitor"));
+        probe.timeout_ms = probe.timeout_ms.max(known.of(&probe.resource));
+        let mut meta = known
+            .settings(&probe.resource)
+            .map(|settings| settings.meta.clone())
+            .unwrap_or_default();
+        self.monitor_timeouts = Some(known);
+
+        meta.set("timeout", &probe.timeout_ms.to_string());
+        meta.set("on_node", remote.unwrap_or(self.name()));
+        meta.set("on_node_uuid", remote.unwrap_or(&self.setup.local.to_string()));
+        meta.set("op_target_rc", &code::NOT_RUNNING.to_string());
+        for (name, value) in meta.iter() {
+            probe.params.push((format!("CRM_meta_{}", name.replace('-', "_")), value.to_string()));
         }
-        input
+        probe.params.push(("crm_feature_set".to_owned(), cib_model::FEATURE_SET.to_owned()));
+        Input::Execute(probe)
     }
 }
 
@@ -55,7 +81,10 @@ fn configured(model: &Model, action: &str) -> Timeouts {
     while let Some(def) = open.pop() {
         open.extend(&def.children);
         if action == "stop" && container::needs_native_agent(def) {
-            found.insert(def.id.to_string(), container::stop_timeout_ms(def));
+            found.insert(
+                def.id.to_string(),
+                Settings { timeout_ms: container::stop_timeout_ms(def), meta: Attrs::new() },
+            );
             continue;
         }
 
@@ -65,15 +94,28 @@ fn configured(model: &Model, action: &str) -> Timeouts {
             op: Some((action, 0)),
             ..RuleInput::default()
         };
-        let timeout = |op: Option<&OpDef>| {
+        let meta_of = |op: Option<&OpDef>| {
             let mut meta = Attrs::new();
-            op.iter().for_each(|op| op.meta.unpack(&input, &mut meta, &mut None));
+            if let Some(op) = op {
+                op.meta.unpack(&input, &mut meta, &mut None);
+                op.attrs.iter().for_each(|(name, value)| meta.set_str(name, value));
+            }
             model.op_defaults.unpack(&input, &mut meta, &mut None);
-            timeout_ms(op.and_then(|op| op.timeout.as_deref()).or(meta.get("timeout")))
+            meta.remove("id");
+            meta.remove("interval");
+            meta
         };
-        let ops = def.ops.iter().filter(|op| *op.name == *action);
-        let longest = ops.map(Some).map(timeout).max().unwrap_or_else(|| timeout(None));
-        found.insert(def.id.to_string(), longest.unsigned_abs().into());
+        let timeout = |op: Option<&OpDef>| {
+            timeout_ms(op.and_then(|op| op.timeout.as_deref()).or(meta_of(op).get("timeout")))
+        };
+
+        let ops = || def.ops.iter().filter(|op| *op.name == *action);
+        let longest = ops().map(Some).map(timeout).max().unwrap_or_else(|| timeout(None));
+        let meta = meta_of(ops().find(|op| op.interval_ms == 0));
+        found.insert(
+            def.id.to_string(),
+            Settings { timeout_ms: longest.unsigned_abs().into(), meta },
+        );
     }
     Timeouts(found)
 }

@@ -8,10 +8,9 @@ impl Scheduled {
     pub(super) fn can_migrate(&self, rsc: RscIx, current: Option<NodeIx>) -> bool {
         let r = &self[rsc];
         let clean = |node: Option<NodeIx>| node.is_some_and(|n| !self[n].unclean);
-        // In a running cluster, only cluster members track inbound migrations; remote nodes do not.
-        let places = [current, r.assigned_node()];
-        let remote = || places.into_iter().flatten().any(|node| self.is_remote_kind(node));
-        if self.config.production_mode && !r.is(RscFlags::REMOTE_CONNECTION) && remote() {
+        // A guest is fenced within a transition, which could not probe the migration's target first.
+        let mut places = [current, r.assigned_node()].into_iter().flatten();
+        if self.config.production_mode && places.any(|node| self.is_guest(node)) {
             return false;
         }
         r.is(RscFlags::MIGRATABLE | RscFlags::MANAGED)

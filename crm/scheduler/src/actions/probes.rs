@@ -17,9 +17,7 @@ impl Scheduled {
             if !self[node].online {
                 // Nothing has been started there since it was fenced or shut down. A fence would only
                 // interrupt its boot, or power it on.
-                let n = &self[node];
-                let is_fenced = self.config.production_mode && n.remote_fenced && !n.connected;
-                if self.is_failed_remote(node) && !is_fenced {
+                if self.is_failed_remote(node) && !self.is_known_down(node) {
                     self.fence_node(node, Ground::UnreachableForProbes);
                 }
                 if !self.may_be_running_unconnected(node) {

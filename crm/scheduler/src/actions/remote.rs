@@ -87,6 +87,9 @@ impl Scheduled {
             if self[action].task == task::STOP && self.is_shutting_down_in_order(rsc) {
                 self[action].meta.set("ends_shutdown", "true");
             }
+            if self[action].task == task::START && self.leads_to_down_node(rsc) {
+                self[action].meta.set("in_background", "true");
+            }
             let Some(node) = self[action].node else { continue };
             if !self.is_remote_kind(node) || self[action].is(ActionFlags::PSEUDO) {
                 continue;
@@ -104,6 +107,11 @@ impl Scheduled {
                 None => self.order_with_remote(action, node, remote),
             }
         }
+    }
+
+    fn leads_to_down_node(&self, rsc: RscIx) -> bool {
+        self[rsc].is(RscFlags::REMOTE_CONNECTION)
+            && self.find_node(&self[rsc].id).is_some_and(|node| self.is_known_down(node))
     }
 
     /// Whether this is the connection of a remote node on which nothing is left once it has been stopped. The

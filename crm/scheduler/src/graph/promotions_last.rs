@@ -48,7 +48,7 @@ impl Graph<'_> {
         firsts
     }
 
-    /// Leaves out fenced remote nodes: nothing runs there, and connecting may take until the timeout.
+    /// Leaves out fenced guest nodes: nothing runs there, and connecting may take until the timeout.
     fn probes(&self, rsc: RscIx) -> Vec<u32> {
         let mut monitors = self.operations((rsc, task::MONITOR));
         monitors.retain(|id| {

@@ -318,7 +318,7 @@ impl Status {
             _ => None,
         });
         let (role, next) = (self[connection].orig_role, self[connection].next_role);
-        if role == Role::Started {
+        if role == Role::Started && !self.is_known_down(node) {
             self.node_mut(node).online = true;
             if next == Role::Stopped {
                 self.node_mut(node).shutdown = true;
@@ -344,6 +344,10 @@ impl Status {
     /// Updates a remote node once its connection has been assigned, as resources that are assigned
     /// later can use the node.
     pub(crate) fn connection_planned(&mut self, node: NodeIx, up: bool) {
+        if up && self.is_known_down(node) {
+            return;
+        }
+
         let node = self.node_mut(node);
         if up {
             node.online = true;

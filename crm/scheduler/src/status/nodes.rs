@@ -150,6 +150,15 @@ impl Status {
         self.is_remote_kind(node) && !self.is_guest(node)
     }
 
+    /// Whether a remote node was fenced or shut down, and has not answered since. An attempt to connect does not bring
+    /// it into plans, unlike in Pacemaker.
+    pub(crate) fn is_known_down(&self, node: NodeIx) -> bool {
+        self.config.production_mode
+            && self.is_remote(node)
+            && self[node].remote_fenced
+            && !self[node].connected
+    }
+
     pub(crate) fn is_bundle_node(&self, node: NodeIx) -> bool {
         self.is_guest(node) && self[node].remote.is_some_and(|r| self.is_bundled(r))
     }

@@ -42,8 +42,17 @@ impl Announcement {
         if self.pauses().is_empty() {
             return first;
         }
-        // SAFETY: the only other thread that the agent can have waits for a name server (`own.rs`), and
-        // the child resolves no names.
+
+        // A thread may still be waiting for a name server (`own.rs`), and hold a lock that a child would need.
+        if std::fs::read_dir("/proc/self/task")?.count() > 1 {
+            for _ in 1..self.times {
+                std::thread::sleep(self.pause);
+                let _ = socket.announce(&self.link, self.ip);
+            }
+            return first;
+        }
+
+        // SAFETY: the process has no other thread.
         match unsafe { fork() }? {
             ForkResult::Parent { .. } => first,
             ForkResult::Child => {

@@ -457,22 +457,9 @@ impl World {
                 self.is_gone(id, resource);
             }
             "migrate_to" => {
-                // A migrated resource is lost if the target has lost power since the migration began.
-                let up = |to: NodeId, outages| {
-                    self.hosts[&to].power
-                        && self.hosts[&to].outages == outages
-                        && !self.is_cut(id, to)
-                };
-                let there = target.filter(|(to, outages)| is_active && up(*to, *outages));
-                let Some((to, _)) = there else { return code::ERROR };
-                self.checker.moved(resource, id, to);
-                if let Some(daemon) = self.host(to).daemon.as_mut().filter(|daemon| daemon.left) {
-                    daemon.arrived.push(resource.clone());
+                if !is_active || self.migrate(resource, at, id, *target) != code::OK {
+                    return code::ERROR;
                 }
-                if resource == MACHINE {
-                    self.machine_moved(to);
-                }
-                self.host(to).at.insert(resource.clone(), at.clone());
                 let host = self.host(id);
                 let recurring = host.recurring.get(resource).cloned();
                 host.moved_away.insert(resource.clone(), recurring);
@@ -482,7 +469,44 @@ impl World {
         code::OK
     }
 
-    fn migration_target(&self, name: &str) -> Option<(NodeId, u32)> {
+    /// Completes a migration, unless the target has lost power since it began. Returns the exit code.
+    pub(super) fn migrate(
+        &mut self,
+        resource: &str,
+        at: &str,
+        from: NodeId,
+        target: Option<(NodeId, u32)>,
+    ) -> i32 {
+        let Some((to, outages)) = target else { return code::ERROR };
+        let boot = match self.hosts.get(&to) {
+            Some(host) => {
+                (host.power && (from == FAR_ID || !self.is_cut(from, to))).then_some(host.outages)
+            }
+            None => self.far_boot(),
+        };
+        if boot != Some(outages) {
+            return code::ERROR;
+        }
+
+        self.checker.moved(resource, from, to);
+        if to == FAR_ID {
+            self.far.at.insert(resource.to_owned(), at.to_owned());
+            return code::OK;
+        }
+        if let Some(daemon) = self.host(to).daemon.as_mut().filter(|daemon| daemon.left) {
+            daemon.arrived.push(resource.to_owned());
+        }
+        if resource == MACHINE {
+            self.machine_moved(to);
+        }
+        self.host(to).at.insert(resource.to_owned(), at.to_owned());
+        code::OK
+    }
+
+    pub(super) fn migration_target(&self, name: &str) -> Option<(NodeId, u32)> {
+        if name == FAR {
+            return Some((FAR_ID, self.far_boot()?));
+        }
         let (id, _) = self.names.iter().find(|(_, known)| *known == name)?;
         Some((*id, self.hosts[id].outages))
     }

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use crm_api::{Request, Response, exit};
 use crm_attributes::Update;
 use crm_executor::{Operation, Outcome, RunId, Status, code};
+use crm_fencer::AgentFailure;
 use crm_node::Input;
 use membership_base::{Instant, NodeId};
 
@@ -21,6 +22,9 @@ pub(super) const FAR: &str = "far";
 
 /// The remote host's id in the checker.
 pub(super) const FAR_ID: NodeId = NodeId(1000);
+
+/// The exit status of a fence agent that reads its node as off.
+const STATUS_OFF: i32 = 2;
 
 /// The client id of requests from agents on the remote host.
 pub(super) const FAR_AGENT: u64 = u64::MAX - 1000;
@@ -36,6 +40,10 @@ pub(super) struct Far {
     daemon: Daemon,
     /// The number of power losses.
     outages: u32,
+    /// Its connection only falls silent when it loses power, and it then stays off.
+    pub(super) is_doomed: bool,
+    /// Whether it has been unfenced since its boot.
+    pub(super) is_unfenced: bool,
     link: Option<Link>,
     /// The number of connections so far.
     links: u64,
@@ -68,6 +76,8 @@ pub(super) struct Call {
     operation: Operation,
     /// The members when the call was sent, which determine whether it was allowed.
     members: Vec<NodeId>,
+    /// The target of a migration, with its number of outages.
+    target: Option<(NodeId, u32)>,
 }
 
 /// An event of the remote host or its connection.
@@ -92,6 +102,8 @@ pub(super) enum Step {
     Answer(Call, Outcome),
     /// A member detects that its connection is broken.
     Broken(NodeId, u64),
+    /// A member notices that the host does not answer.
+    Silent(NodeId, u64),
     /// A fence device has switched the host's power.
     Switched {
         host: NodeId,
@@ -145,8 +157,22 @@ impl World {
                     self.far_switched(host, run, &action);
                 }
             }
+            Step::Silent(host, incarnation) => {
+                if self.alive(host, incarnation) {
+                    self.input(
+                        host,
+                        Input::RemoteSilence { node: FAR.to_owned(), is_silent: true },
+                    );
+                }
+            }
+            Step::Boot if self.far.is_doomed => {}
             Step::Boot => self.boot_far(),
         }
+    }
+
+    /// Its number of outages, if a resource can be migrated there.
+    pub(super) fn far_boot(&self) -> Option<u32> {
+        (!self.far.down && !self.far.cut).then_some(self.far.outages)
     }
 
     /// The connection host, if its daemon is up.
@@ -187,6 +213,8 @@ impl World {
                 self.tell(|w| format!("{} is connected to {FAR}", w.names[&host]));
                 self.far.links += 1;
                 self.far.link = Some(Link { host, incarnation, number: self.far.links });
+                let (node, mark) = (operation.resource.clone(), self.far.outages.to_string());
+                self.input(host, Input::RemoteBootMark { node, mark });
                 Outcome::done(code::OK)
             }
             "start" | "migrate_from" if self.now < until => {
@@ -203,6 +231,10 @@ impl World {
                 Outcome::done(code::OK)
             }
             "monitor" if own.is_none() => Outcome::done(code::NOT_RUNNING),
+            "monitor" if !reached && self.far.is_doomed && self.now < until => {
+                let again = Step::Connection { host, incarnation, run, operation, until };
+                return self.after(300, 500, What::Far(again));
+            }
             "monitor" if !reached => Outcome::broken(Status::TimedOut, code::ERROR, "no answer"),
             _ => Outcome::done(code::OK),
         };
@@ -241,7 +273,9 @@ impl World {
         members.push(FAR_ID);
         // A call on a connection that has just broken is lost. The member is notified of the disconnect.
         let Some(link) = own else { return };
-        let call = Call { link, run, operation, members };
+        let target = operation.params.iter().find(|(name, _)| name == "CRM_meta_migrate_target");
+        let target = target.and_then(|(_, name)| self.migration_target(name));
+        let call = Call { link, run, operation, members, target };
         self.after(0, 3, What::Far(Step::Called(self.far.outages, call)));
     }
 
@@ -253,7 +287,15 @@ impl World {
         let fails = self.rng.chance(self.faults.agents_fail_per_mille);
         let high = if !self.calm && self.rng.chance(100) { 4000 } else { 80 };
         let (outages, resource) = (self.far.outages, resource.to_owned());
-        self.after(5, high, What::Far(Step::Done { outages, resource, fails }));
+        let scripted = self
+            .durations
+            .get(&(resource.clone(), action.clone()))
+            .filter(|_| action == "migrate_to");
+        let done = What::Far(Step::Done { outages, resource, fails });
+        match scripted {
+            Some(time) => self.schedule(self.now + *time, done),
+            None => self.after(5, high, done),
+        }
     }
 
     fn end_call(&mut self, resource: &str, fails: bool) {
@@ -268,7 +310,9 @@ impl World {
         let answer = super::updates::answer(action, &at, is_active);
         let code = match action.as_str() {
             _ if answer.is_some() => answer.unwrap_or_default(),
-            "start" | "stop" | "promote" | "demote" if fails => code::ERROR,
+            "start" | "stop" | "promote" | "demote" | "migrate_to" if fails => code::ERROR,
+            "migrate_to" | "migrate_from" if !is_active => code::ERROR,
+            "migrate_to" => self.migrate(resource, &at, FAR_ID, call.target),
             "start" if runs_once(resource) || is_cloned => {
                 self.checker.require(!is_there || is_active, || {
                     format!("parameters: {resource} runs on {FAR} and is started with {at}")
@@ -360,7 +404,13 @@ impl World {
         self.trace(|| format!("{FAR} loses power"));
         self.tell(|_| format!("{FAR} loses power"));
         self.checker.power_lost(FAR_ID);
-        self.hang_up_far(true);
+        match self.far.link.filter(|_| self.far.is_doomed) {
+            Some(link) => {
+                self.after(1500, 2500, What::Far(Step::Silent(link.host, link.incarnation)))
+            }
+            None => self.hang_up_far(true),
+        }
+        self.far.is_unfenced = false;
         self.far.down = true;
         self.far.outages += 1;
         self.far.calls.clear();
@@ -458,6 +508,16 @@ impl World {
         if matches!(action, "on" | "reboot") {
             self.after(500, 3000, What::Far(Step::Boot));
         }
-        self.input(host, Input::FenceAgentFinished { run, result: Ok(String::new()) });
+        self.far.is_unfenced |= action == "on";
+
+        let result = if action == "status" && self.far.down {
+            Err(AgentFailure {
+                code: Some(STATUS_OFF),
+                ..AgentFailure::from("the power is off".to_owned())
+            })
+        } else {
+            Ok(String::new())
+        };
+        self.input(host, Input::FenceAgentFinished { run, result });
     }
 }

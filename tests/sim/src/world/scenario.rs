@@ -373,7 +373,7 @@ impl World {
     }
 
     /// Executes a step.
-    fn step_of(&mut self, step: &str) {
+    pub(super) fn step_of(&mut self, step: &str) {
         if let Some(fault) = Fault::parse(step) {
             return self.strike(&fault);
         }
@@ -519,7 +519,7 @@ impl World {
     }
 
     /// Checks an expectation; the error describes the actual state.
-    fn claim(&self, claim: &str) -> Result<(), String> {
+    pub(super) fn claim(&self, claim: &str) -> Result<(), String> {
         let words: Vec<&str> = claim.split_whitespace().collect();
         let daemon = |name: &str| self.hosts[&self.named(name)].daemon.as_ref();
         let is = |holds: bool, is: String| if holds { Ok(()) } else { Err(is) };

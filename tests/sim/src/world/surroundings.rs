@@ -203,6 +203,10 @@ impl Driver for Surroundings<'_> {
     /// The remote host kills timed-out agents itself.
     fn kill_remotely(&mut self, _: &str, _: crm_executor::RunId) {}
 
+    fn abandon_remote(&mut self, _: &str, _: String) {
+        self.world.break_far_connection();
+    }
+
     fn run_fence_agent(
         &mut self,
         run: crm_fencer::RunId,

@@ -43,7 +43,7 @@ fn stops_keep_their_head_start_without_fencing() {
 }
 
 #[test]
-fn a_node_with_a_watchdog_stops_its_resources_before_it_is_reset() {
+fn a_node_with_a_watchdog_gets_the_whole_grace_period() {
     let arm = |test: &mut Test| {
         if test.controller.cluster.setup.local == NodeId(3) {
             test.handle(Input::Watchdog(WATCHDOG));
@@ -51,7 +51,7 @@ fn a_node_with_a_watchdog_stops_its_resources_before_it_is_reset() {
         let announcement = Announcement { node: NodeId(3), view: test.view, within: WATCHDOG };
         test.hear(3, Message::Watchdogs(vec![announcement]));
     };
-    assert_eq!(waits_ms(arm), [3000, 3000]);
+    assert_eq!(waits_ms(arm), [7000, 7000]);
 }
 
 #[test]
