@@ -147,7 +147,7 @@ impl Cluster {
     #[track_caller]
     pub fn wait_says(&self, node: &str, words: &str, text: &str) {
         self.wait(&format!("'{words}' on {node} says '{text}'"), || {
-            self.must(node, words).contains(text)
+            self.ok(node, words).is_ok_and(|output| output.contains(text))
         });
     }
 

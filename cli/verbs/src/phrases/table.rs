@@ -28,7 +28,10 @@ pub(super) const ANSWERED: &[(&str, &str)] = &[
     ("node fence $NODE", "stonith fence $NODE"),
     ("node clearstate $NODE", "stonith confirm $NODE"),
     ("node delete|remove $NODE", "cluster node remove $NODE"),
-    ("stonith sbd $REST*", "stonith watchdog' or 'systole sbd"),
+    (
+        "stonith sbd device|config|watchdog $REST*",
+        "stonith sbd enable' or 'systole stonith sbd status",
+    ),
     ("cluster cib-push $FILE $REST*", "cib push $FILE"),
     ("cluster cib $FILE", "cib show > $FILE"),
     ("cluster init|auth $REST*", "cluster setup"),

@@ -80,7 +80,13 @@ pub(super) fn out_of_service(node: &Node) -> Option<Problem> {
 
 fn lost(cluster: &ClusterState, node: &NodeView, fence: Option<&Fencing>) -> Option<Problem> {
     let name = &*node.name;
-    if let Some((_, left_ms)) = cluster.info.awaited.iter().find(|(awaited, _)| awaited == name) {
+    let waits = fates::waits_of(cluster, name).map(|what| format!(". The fence waits for {what}"));
+
+    // Only the DC knows that a reading has ended the grace period.
+    let is_being_fenced = node.unclean && waits.is_some();
+    if !is_being_fenced
+        && let Some((_, left_ms)) = cluster.info.awaited.iter().find(|(awaited, _)| awaited == name)
+    {
         let cause = format!(
             "Node {name} is missing. Its resources are not recovered until it returns, its fence \
              device reports it as off, or the grace period ends in {:.1} s",
@@ -93,7 +99,6 @@ fn lost(cluster: &ClusterState, node: &NodeView, fence: Option<&Fencing>) -> Opt
     }
 
     let state = if node.online { "is unclean" } else { "was lost" };
-    let waits = fates::waits_of(cluster, name).map(|what| format!(". The fence waits for {what}"));
     let waits = waits.unwrap_or_default();
     if let Some(fence) = fence
         && let Some(reason) = &fence.reason
