@@ -51,8 +51,8 @@ impl Model for Database {
     }
 }
 
-/// Explores all states within `bounds`, and returns their number. Only the mutants that remove the evidence of a
-/// revert have an effect.
+/// Explores all states within `bounds`, and returns their number. Only the mutants of the model, and those that
+/// remove the evidence of a revert, have an effect.
 ///
 /// # Errors
 /// With a shortest sequence of events that violates an invariant.

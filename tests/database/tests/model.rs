@@ -40,3 +40,16 @@ fn a_reverted_volume_loses_a_commit_without_the_copy_beside_the_cib() {
 fn a_reverted_primary_loses_a_commit_without_its_serial() {
     assert_loses(Bounds::QUICK_NODE, &[Mutant::OwnSerialIgnored]);
 }
+
+#[test]
+fn a_wrong_election_loses_a_commit() {
+    assert_safe(Bounds::QUICK_LAG);
+    assert_loses(Bounds::QUICK_LAG, &[Mutant::WinnerIgnored]);
+    assert_loses(Bounds::QUICK_LAG, &[Mutant::AbsentVoterCounted]);
+}
+
+#[test]
+fn an_election_that_never_happens_is_found() {
+    let error = check(Bounds::QUICK_LAG, &[Mutant::NoCandidate]).unwrap_err();
+    assert!(error.contains("no primary is elected"), "{error}");
+}

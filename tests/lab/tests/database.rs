@@ -16,6 +16,7 @@ mod poolers;
 mod privileges;
 mod restore;
 mod routine;
+mod second_year;
 mod settings;
 mod sites;
 mod stalls;

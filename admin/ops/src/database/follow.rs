@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crm_api::secret::{MARK, Secret};
 use crm_procedures::edit::set_in_resource;
 use crm_procedures::kinds::Work;
-use database_replication::{Position, Report, State, timeline_after_lost_site};
+use database_replication::{Position, Report, State};
 use database_workload::follow::{Follow, stop_following};
 
 use super::create::keep_secret;
@@ -242,12 +242,7 @@ pub(super) fn end(
     snapshot: &Snapshot,
     promotion: &Promotion,
 ) -> anyhow::Result<()> {
-    let lowest = timeline_after_lost_site(&snapshot.database.reports).to_string();
-    let mut parameters = vec![("initial_primary", promotion.node.as_str()), ("adopt", "true")];
-    if promotion.loss.is_some() {
-        parameters.push(("lowest_timeline", &lowest));
-    }
-
+    let parameters = [("initial_primary", promotion.node.as_str()), ("adopt", "true")];
     let operation = stop_following(&snapshot.cib, &snapshot.id, &parameters);
     cluster.write(operation.map_err(procedure::error)?)
 }

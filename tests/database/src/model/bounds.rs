@@ -56,6 +56,17 @@ const ALL_DAMAGES: &[Damage] = &[
 ];
 
 impl Bounds {
+    /// One standby has a commit that the other lacks.
+    pub const QUICK_LAG: Bounds = Bounds {
+        name: "quick-lag",
+        faults: 2,
+        kinds: &[Fault::PowerOff, Fault::Standby, Fault::Unplug],
+        promotions: 1,
+        interruptions: 1,
+        has_lag: true,
+        ..Bounds::QUICK_ELECTION
+    };
+
     /// Enough for a reverted volume to lose a commit, were it not noticed.
     pub const QUICK_VOLUME: Bounds = Bounds {
         name: "quick-volume",

@@ -8,7 +8,7 @@ use database_replication::{Record, Repair, Role, Shared, State};
 use crate::check::Acknowledged;
 use crate::host::{Host, Instance};
 use crate::server::{Phase, Process};
-use crate::{Fault, World};
+use crate::{Fault, Mutant, World};
 
 pub(super) const NODES: usize = 3;
 const ROUND: Duration = Duration::from_millis(20);
@@ -24,6 +24,7 @@ struct Write {
 pub(super) struct Cluster {
     pub(super) now: Duration,
     policy: Policy,
+    pub(super) mutants: &'static [Mutant],
     pub(super) names: Vec<String>,
     pub(super) hosts: Vec<Host>,
     /// The age of each host's `cib_record`. A quorum goes on with its newest one.
@@ -55,6 +56,7 @@ impl Cluster {
         Cluster {
             now: Duration::ZERO,
             policy,
+            mutants: &[],
             names: hosts.iter().map(|host| host.name.clone()).collect(),
             hosts,
             cib_versions: [0; NODES],
@@ -88,7 +90,9 @@ impl Cluster {
 
     /// The nodes that the scheduler may promote now. Constraints can make it choose any that has a score.
     pub(super) fn candidates(&self) -> impl Iterator<Item = usize> {
-        let is_vacant = self.has_quorum() && self.promoted.is_none();
+        let is_vacant = self.has_quorum()
+            && self.promoted.is_none()
+            && !self.mutants.contains(&Mutant::NoCandidate);
         self.members().filter(move |at| is_vacant && self.hosts[*at].score.is_some())
     }
 
@@ -271,7 +275,40 @@ impl Cluster {
                     .extend(host.report.clone().map(|report| (host.name.clone(), report)));
             }
         }
+        self.distort_election(at, &mut shared);
         shared
+    }
+
+    /// Applies the mutants of the election rule, through what the member is shown.
+    fn distort_election(&self, at: usize, Shared { record, reports }: &mut Shared) {
+        let (Some(record), Some(own)) = (record, &self.hosts[at].report) else { return };
+        if self.primary().is_some() {
+            return;
+        }
+
+        for voter in &record.quorum.voters {
+            let mutant = if reports.contains_key(voter) {
+                Mutant::WinnerIgnored
+            } else {
+                Mutant::AbsentVoterCounted
+            };
+            if self.mutants.contains(&mutant) {
+                let mut forged = own.clone();
+                forged.seen.clear();
+                reports.insert(self.names[at].clone(), forged.clone());
+                reports.insert(voter.clone(), forged);
+            }
+        }
+    }
+
+    /// Whether all nodes are back with their data, and yet there is no primary, nor a node to promote.
+    pub(super) fn is_stuck(&self) -> bool {
+        let is_whole = self
+            .hosts
+            .iter()
+            .all(|host| host.is_member() && !host.is_standby && !host.is_unplugged);
+        let has_prospect = self.primary().is_some() || self.candidates().next().is_some();
+        is_whole && !self.has_damage && self.lagging.is_none() && !has_prospect
     }
 
     fn step(&mut self, at: usize) -> Option<Write> {

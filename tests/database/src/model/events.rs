@@ -64,7 +64,6 @@ pub(super) struct Run {
     /// The node that has a snapshot, and the version of its CIB in it.
     pub(super) snapshot: Option<(usize, u32)>,
     initial_record: Option<Record>,
-    mutants: &'static [Mutant],
 }
 
 fn needs_snapshot(damage: Damage) -> bool {
@@ -81,7 +80,6 @@ impl Run {
             left: Bounds { promotions: bounds.promotions + 1, interruptions: 0, ..bounds },
             snapshot: None,
             initial_record: None,
-            mutants,
         };
         run.react();
         run.apply(Event::Promote(0));
@@ -90,6 +88,7 @@ impl Run {
         let quorum = run.initial_record.as_ref().map(|record| &record.quorum);
         assert_eq!(quorum.map(|quorum| (quorum.voters.len(), quorum.copies)), Some((2, 1)));
         run.left = bounds;
+        run.cluster.mutants = mutants;
         run
     }
 
@@ -288,7 +287,7 @@ impl Run {
         }
 
         let host = &mut self.cluster.hosts[at];
-        host.forget(damage, self.mutants);
+        host.forget(damage, self.cluster.mutants);
         let snapshot = std::mem::take(&mut host.snapshot);
         let version = self.snapshot.take().map_or(0, |(_, version)| version);
         if damage == Damage::RevertAll {
@@ -335,6 +334,10 @@ impl Run {
                 self.pace = Pace::Busy { rounds, waits: waits + 1 };
             } else {
                 self.pace = Pace::Quiet;
+                if self.cluster.is_stuck() {
+                    self.cluster
+                        .violate("no primary is elected, although all nodes are back".to_owned());
+                }
             }
         }
     }

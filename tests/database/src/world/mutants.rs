@@ -35,10 +35,16 @@ pub enum Mutant {
     ProgressOnlyInVolume,
     /// A primary does not compare its state with the serial that it last wrote.
     OwnSerialIgnored,
+    /// In the model: a candidate takes its own position for the highest.
+    WinnerIgnored,
+    /// In the model: an election counts a voter that has not reported.
+    AbsentVoterCounted,
+    /// In the model: no member has a score once a primary has been lost.
+    NoCandidate,
 }
 
 impl Mutant {
-    /// All of them.
+    /// Those of the simulator.
     pub const ALL: [Mutant; 14] = [
         Mutant::RecordPromisesMore,
         Mutant::NoFloor,

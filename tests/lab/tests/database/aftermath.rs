@@ -186,6 +186,10 @@ fn a_restore_passes_a_skipped_timeline_on_18() {
     db.must(&old, "database switchover pg");
     let new = db.wait_redundant();
     db.until("the archive has no hole", || archive.path().join(&skipped).exists());
+    // Barman rejects a history without a parent.
+    db.until("it is a valid history", || {
+        std::fs::read_to_string(archive.path().join(&skipped)).unwrap().starts_with("1\t")
+    });
 
     db.must_sql(&new, "create table latest ()");
     let last = db.must_sql(&new, "select pg_walfile_name(pg_switch_wal())");

@@ -166,7 +166,8 @@ fn promote_while_cut_off(name: &str, version: u32, promotions: usize) {
         until_sql(&db, node, "select sum(number) from done", "-4");
     }
     let log = EAST.log(&db);
-    assert!(log.contains("is saved in") && !log.contains("Copy, \"the outside"), "{log}");
+    assert!(log.contains("is saved in"), "{log}");
+    assert_eq!(log.contains("Copy, \"the outside"), promotions == 1, "{log}");
 }
 
 #[test]
@@ -179,6 +180,12 @@ fn a_site_that_was_cut_off_is_promoted_only_by_consent_and_the_other_is_rewound(
 #[ignore = "needs root and packages"]
 fn a_lost_site_is_rewound_although_it_has_begun_timelines_of_its_own() {
     promote_while_cut_off("db-lost-site", 15, 2);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_lost_site_on_a_timeline_with_the_same_number_is_copied() {
+    promote_while_cut_off("db-same-number", 15, 1);
 }
 
 #[test]

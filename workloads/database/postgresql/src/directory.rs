@@ -22,6 +22,7 @@ use super::wal::Wal;
 /// The version of the marker's format.
 const FORMAT: u32 = 1;
 pub(super) const STANDBY_SIGNAL: &str = "standby.signal";
+pub(super) const RECOVERY_SIGNAL: &str = "recovery.signal";
 pub(super) const CONTROL_FILE: &str = "global/pg_control";
 /// Has the id of the restore that made this database. Copies and rewinds take it along.
 const GENERATION_FILE: &str = "systole.generation";
@@ -122,6 +123,9 @@ pub(super) struct Marker {
     pub(super) record: Option<String>,
     /// See [`Local::noted_serial`](database_replication::Local::noted_serial).
     pub(super) noted_serial: u64,
+    /// The timelines that this database began before it followed an outside primary, until the data is repaired.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) own_timelines: Vec<u32>,
 }
 
 impl Marker {

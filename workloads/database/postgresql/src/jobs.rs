@@ -51,6 +51,8 @@ pub(super) struct Work {
     pub(super) node: String,
     /// The primary, for a repair.
     pub(super) source: Report,
+    /// Where the local WAL leaves that of an outside primary, whose timelines may have the same numbers.
+    pub(super) diverges_at: Option<u64>,
     /// The end of the local WAL when the server last ran.
     pub(super) end: Option<Position>,
     /// The shell command of the latest order to restore.
@@ -208,6 +210,7 @@ impl Work {
         write_file(&self.data().join(STANDBY_SIGNAL), "")?;
         (marker.is_unusable, marker.is_tainted, marker.is_primary) = (false, false, false);
         marker.is_rewound = true;
+        marker.own_timelines.clear();
         marker.write(place)
     }
 
@@ -229,9 +232,9 @@ impl Work {
         let control = Control::read(&self.installation, self.data())?;
         let end = LogEnd { observed: self.end, reached: control.reached() }.position();
         let wal = Wal::list(self.data(), control.segment_bytes())?;
-        let Some(from) = diverged::start(end, &wal.history(end.timeline), &self.source) else {
-            return Ok(());
-        };
+        let history = wal.history(end.timeline);
+        let from = self.diverges_at.or_else(|| diverged::start(end, &history, &self.source));
+        let Some(from) = from else { return Ok(()) };
 
         let saved = self.config.place.home.join("diverged").join(time_stamp());
         let save = || -> std::io::Result<()> {

@@ -18,6 +18,7 @@ mod diagnosis;
 mod directory;
 mod feedback;
 mod former;
+mod histories;
 mod inspection;
 mod installation;
 mod jobs;

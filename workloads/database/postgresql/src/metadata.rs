@@ -266,8 +266,7 @@ pub(crate) const METADATA: Metadata = Metadata {
             "lowest_timeline",
             None,
             "Lowest timeline of a promotion",
-            "'systole database promote --accept-data-loss' sets this for a follower, to leave the \
-             numbers below it to the other site.",
+            "Leaves the numbers below it unused. An archive that pg_receivewal writes cannot be restored past them.",
         )
         .reloadable(),
         text(

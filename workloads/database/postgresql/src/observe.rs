@@ -5,10 +5,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use database_replication::shutdown::Consumer;
 use database_replication::{History, Link, Log, Position, Quorum, Replay, Server};
 
 use super::activity::Sample;
-use super::installation::{Installation, output};
+use super::installation::Installation;
 use super::settings::{ROLE, slot, standby_names};
 use super::sql::Connection;
 use super::wal::Wal;
@@ -29,7 +30,11 @@ const STATE: &str = "
            (select string_agg(pid::text, ' ') from pg_stat_replication
             where state = 'streaming' and application_name !~ '^(systole|pg_basebackup$|pg_receivewal$)'
               and pid not in (select active_pid from pg_replication_slots where slot_type = 'logical' and active)),
-           (select latest_end_lsn from pg_stat_wal_receiver)
+           (select latest_end_lsn from pg_stat_wal_receiver),
+           (select string_agg(pid || ':' || coalesce(slot_type, 'physical'), ' ')
+            from pg_stat_replication left join pg_replication_slots on active_pid = pid
+            where state in ('catchup', 'streaming') and application_name !~ '^(systole|pg_basebackup$)'),
+           current_setting('primary_conninfo') || current_setting('restore_command') <> ''
     from pg_stat_activity;
     select r, case when r then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end,
            pg_last_wal_receive_lsn(), redo_lsn, timeline_id, current_setting('synchronous_standby_names'),
@@ -60,6 +65,8 @@ pub(super) struct Observer {
     pub(super) is_replay_paused: bool,
     /// See [`Symptoms::has_low_limits`](database_replication::Symptoms::has_low_limits).
     pub(super) has_low_limits: bool,
+    /// A standby's offset at the last observation.
+    replayed: u64,
     session_pid: Option<i32>,
     startup: Sample,
     pub(super) replay: Replay,
@@ -68,12 +75,22 @@ pub(super) struct Observer {
     pub(super) awaits_wal: bool,
     /// The WAL senders for standbys outside the cluster.
     pub(super) outside_senders: BTreeSet<i32>,
+    /// Those for all receivers outside the cluster.
+    pub(super) consumers: Vec<(i32, Consumer)>,
     /// For a primary: those for the members.
     pub(super) senders: BTreeMap<String, i32>,
     /// See [`Details::upstream_lag`](database_replication::Details::upstream_lag).
     pub(super) upstream_lag: Option<u64>,
     /// The latest timeline that a standby has heard of, with its history, if it forks before the end of its WAL.
     pub(super) fork: Option<(u32, History)>,
+}
+
+fn parse_consumer(text: &str) -> Option<(i32, Consumer)> {
+    let (pid, kind) = text.split_once(':')?;
+    Some((
+        pid.parse().ok()?,
+        if kind == "logical" { Consumer::Logical } else { Consumer::Physical },
+    ))
 }
 
 impl Observer {
@@ -87,7 +104,18 @@ impl Observer {
             bail!("the server's state is incomplete")
         };
         let (
-            [pid, status, startup, waits_for, awaits_wal, session, outside_senders, upstream_end],
+            [
+                pid,
+                status,
+                startup,
+                waits_for,
+                awaits_wal,
+                session,
+                outside_senders,
+                upstream_end,
+                consumers,
+                has_source,
+            ],
             [recovers, end, received, redo, checkpoint, names, is_paused],
         ) = (&first[..], &second[..])
         else {
@@ -113,6 +141,7 @@ impl Observer {
         self.receiver_pid = pid.parse().ok();
         self.awaits_wal = awaits_wal == "t";
         self.outside_senders = outside_senders.split(' ').flat_map(str::parse).collect();
+        self.consumers = consumers.split(' ').filter_map(parse_consumer).collect();
         self.upstream_lag = offset(upstream_end).map(|theirs| theirs.saturating_sub(end));
         self.fork = wal.fork_before(position);
         self.replay = self.judge_replay(startup.parse().ok(), waits_for);
@@ -151,7 +180,9 @@ impl Observer {
         let is_streaming =
             self.receiver.as_ref().is_some_and(|(_, at)| at.elapsed() >= STREAMING_AFTER);
         let received = offset(received);
-        let is_idle = waits_for == "RecoveryRetrieveRetryInterval" && !known.has_upstream;
+        let has_advanced = std::mem::replace(&mut self.replayed, end) != end;
+        let is_free = matches!(self.replay, Replay::Active | Replay::Inactive);
+        let is_idle = !known.has_upstream && has_source == "f" && is_free && !has_advanced;
         let is_settled = pid.is_empty()
             && (received.is_some_and(|received| end >= received)
                 || (is_idle && self.is_drained(known, &wal, position, received)));
@@ -193,15 +224,19 @@ impl Observer {
         at: Position,
         received: Option<u64>,
     ) -> bool {
-        let has_record = |timeline: u32| {
+        let may_have_record = |timeline: u32| {
             let start = format!("--start={:X}/{:X}", at.offset >> 32, at.offset & 0xffff_ffff);
             let mut dump = known.installation.command("pg_waldump");
             dump.args(["--limit=1", &start, &format!("--timeline={timeline}"), "--path"]);
-            output(dump.arg(known.data.join("pg_wal"))).is_ok_and(|records| !records.is_empty())
+            // A program that could not run, or was killed, has not seen the end.
+            let ended = dump.arg(known.data.join("pg_wal")).output();
+            !ended.is_ok_and(|ended| {
+                matches!(ended.status.code(), Some(0 | 1)) && ended.stdout.is_empty()
+            })
         };
         // The server does not apply records of a timeline beyond the fork of a later one.
         let latest = wal.timelines_at(at.offset).next();
-        if self.drained != Some((at.offset, received)) && !latest.is_some_and(has_record) {
+        if self.drained != Some((at.offset, received)) && !latest.is_some_and(may_have_record) {
             self.drained = Some((at.offset, received));
         }
         self.drained == Some((at.offset, received))

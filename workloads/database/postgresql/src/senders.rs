@@ -1,6 +1,6 @@
 //! The WAL senders of a server that is shutting down, and so answers no query.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -15,13 +15,24 @@ pub(super) fn list(data: &Path) -> Vec<Sender> {
         return Vec::new();
     }
 
-    let mut busy_sockets = BTreeSet::new();
+    let mut busy_sockets = BTreeMap::new();
     for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
         let text = fs::read_to_string(table).unwrap_or_default();
         busy_sockets.extend(text.lines().filter_map(socket_with_backlog));
     }
-    let has_backlog = |pid: i32| open_files(pid).any(|file| busy_sockets.contains(&file));
-    pids.into_iter().map(|pid| Sender { pid, has_backlog: has_backlog(pid) }).collect()
+    let backlog = |pid: i32| open_files(pid).filter_map(|file| busy_sockets.get(&file)).sum();
+    pids.into_iter()
+        .map(|pid| Sender { pid, backlog: backlog(pid), read: bytes_read(pid) })
+        .collect()
+}
+
+/// In whole pages, because a sender that only waits also reads its signals.
+fn bytes_read(pid: i32) -> u64 {
+    const PAGE: u64 = 8192;
+    let text = crate::activity::transfers(pid);
+    let read: Option<u64> =
+        text.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse().ok());
+    read.unwrap_or(0) / PAGE * PAGE
 }
 
 fn open_files(pid: i32) -> impl Iterator<Item = String> {
@@ -29,14 +40,14 @@ fn open_files(pid: i32) -> impl Iterator<Item = String> {
     entries.filter_map(|entry| Some(fs::read_link(entry.path()).ok()?.to_str()?.to_owned()))
 }
 
-/// The socket in a line of `/proc/net/tcp`, as a file descriptor names it, if its peer has not acknowledged all data.
-fn socket_with_backlog(line: &str) -> Option<String> {
+/// The socket in a line of `/proc/net/tcp`, as a file descriptor names it, with any unacknowledged bytes.
+fn socket_with_backlog(line: &str) -> Option<(String, u64)> {
     let columns: Vec<&str> = line.split_whitespace().collect();
     let (unacknowledged, _unread) = columns.get(4)?.split_once(':')?;
     let inode = columns.get(9)?;
 
     let bytes = u64::from_str_radix(unacknowledged, 16).ok()?;
-    (bytes > 0).then(|| format!("socket:[{inode}]"))
+    (bytes > 0).then(|| (format!("socket:[{inode}]"), bytes))
 }
 
 #[cfg(test)]
@@ -50,7 +61,7 @@ mod tests {
                 "3: 0100007F:1538 0100007F:C350 01 {queues} 04:00000014 00000000 101 0 4711 2 0 20 4 30 10 -1"
             ))
         };
-        assert_eq!(socket("0002A000:00000000").as_deref(), Some("socket:[4711]"));
+        assert_eq!(socket("0002A000:00000000"), Some(("socket:[4711]".to_owned(), 0x2A000)));
         assert_eq!(socket("00000000:0002A000"), None);
     }
 }

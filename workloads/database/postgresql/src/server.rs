@@ -1,21 +1,21 @@
 //! The server as a child of the supervisor.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use database_replication::shutdown::{self, Activity, Shutdown, Step};
+use database_replication::shutdown::{self, Activity, Consumer, Shutdown, Step};
 use database_replication::{Policy, Position, Reports, Role};
 use nix::sys::signal::{SigSet, Signal};
 
 use super::activity::{Sample, transfers};
 use super::archive::ServerArchiver;
 use super::config::Config;
-use super::directory::{Control, Directory, STANDBY_SIGNAL, write_file};
+use super::directory::{Control, Directory, RECOVERY_SIGNAL, STANDBY_SIGNAL, write_file};
 use super::installation::{Installation, output};
+use super::journal::Journal;
 use super::observe::QUERY_TIME;
 use super::processes::{end_server, is_titled, of_server, resume_server, signal};
 use super::senders;
@@ -83,6 +83,8 @@ impl Postmaster {
         end_server(data, shutdown::TIME_MAX, config.response_timeout)?;
         // Remove the stale pid file, because the pid may have been reused after a reboot.
         let _ = fs::remove_file(data.join("postmaster.pid"));
+        // A backup tool leaves this. A primary would recover from the archive, and choose its own timeline.
+        common_fs::durable::remove(&data.join(RECOVERY_SIGNAL))?;
         let server = || {
             let mut server = installation.command("postgres");
             server
@@ -157,14 +159,13 @@ impl Postmaster {
         signal(self.pid, Signal::SIGHUP);
     }
 
-    /// `successors` are the WAL senders whose standbys may be promoted next.
-    pub(super) fn stop(&mut self, successors: BTreeSet<i32>) {
+    pub(super) fn stop(&mut self, shutdown: Shutdown) {
         self.stopping.get_or_insert_with(|| Stopping {
             since: Instant::now(),
             observed_at: Instant::now(),
             transfers: Vec::new(),
             archiver: ServerArchiver::default(),
-            shutdown: Shutdown::with_successors(successors),
+            shutdown,
             checkpoint: None,
         });
         signal(self.pid, Signal::SIGINT);
@@ -217,6 +218,7 @@ impl Postmaster {
 pub(super) struct Others<'a> {
     pub(super) own: &'a str,
     pub(super) policy: &'a Policy,
+    pub(super) journal: &'a Journal,
     /// Fetches the current reports.
     pub(super) reports: &'a dyn Fn() -> Reports,
     /// The whole instance is being stopped.
@@ -239,10 +241,16 @@ impl Stopping {
         };
 
         let elapsed = self.since.elapsed();
-        if self.shutdown.ends_streams(elapsed, is_handed_over) {
-            return senders.iter().map(|sender| sender.pid).collect();
+        for (pid, kind) in self.shutdown.watch_consumers(elapsed, &senders) {
+            if kind == Consumer::Logical {
+                others.journal.note(&format!(
+                    "the logical consumer of WAL sender {pid} has not caught up in {} s, and is cut off: check that it \
+                     lacks no changes",
+                    elapsed.as_secs()
+                ));
+            }
         }
-        self.shutdown.laggards(elapsed, &senders)
+        self.shutdown.needless(elapsed, &senders, is_handed_over)
     }
 
     fn observe(&mut self, installation: &Installation, data: &Path) -> Activity {

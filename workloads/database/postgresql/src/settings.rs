@@ -20,6 +20,8 @@ pub(super) const AUTO_FILE: &str = "postgresql.auto.conf";
 /// Limits for a connection to another server. A WAL receiver ignores `connect_timeout`, but not `tcp_user_timeout`.
 const TIMEOUTS: &str = "connect_timeout=2 keepalives_idle=5 keepalives_interval=1 keepalives_count=5 tcp_user_timeout=10000";
 
+/// See [`inherit_restore_command`].
+const INHERITED_FILE: &str = "inherited.conf";
 /// Has the parameters for a later adoption; see [`kept_parameters`].
 const KEPT_FILE: &str = "parameters.json";
 
@@ -279,6 +281,9 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
         set("sync_replication_slots", "on");
         set("hot_standby_feedback", "on");
     }
+    if config.place.home.join(INHERITED_FILE).exists() {
+        set("include_if_exists", &own(INHERITED_FILE));
+    }
     set("include_if_exists", &own("settings.conf"));
     // The settings in `list::MANAGED`.
     set("data_directory", &data.to_string_lossy());
@@ -326,6 +331,23 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
 /// Removes managed settings from the file of `ALTER SYSTEM`, which would override the agent's. Returns their names.
 pub(super) fn clean_auto_file(data: &Path) -> anyhow::Result<Vec<String>> {
     remove_from_auto_file(data, &list::MANAGED)
+}
+
+/// Moves `restore_command`, which backup tools write there, from that file to one that an election can override. Returns
+/// whether there was one.
+pub(super) fn inherit_restore_command(config: &Config) -> anyhow::Result<bool> {
+    const NAMES: &[&str] = &["restore_command"];
+    let text = untrusted::read_text(&config.place.data.join(AUTO_FILE)).unwrap_or_default();
+    let Some(line) = text.lines().rfind(|line| !without(line, NAMES).1.is_empty()) else {
+        return Ok(false);
+    };
+
+    write_file(
+        &config.place.home.join(INHERITED_FILE),
+        &format!("# Moved here from {AUTO_FILE}.\n{line}\n"),
+    )?;
+    remove_from_auto_file(&config.place.data, NAMES)?;
+    Ok(true)
 }
 
 pub(super) fn remove_from_auto_file(data: &Path, names: &[&str]) -> anyhow::Result<Vec<String>> {

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, anyhow, bail};
 use database_replication::login::Refusal;
 use database_replication::monitor::{Faults, Monitor, Publication};
+use database_replication::shutdown::Shutdown;
 use database_replication::{Data, Decision, Job, Local, Member, Position, Report};
 use database_replication::{Request, Role, Server, State};
 
@@ -26,6 +27,7 @@ use super::cluster::{self, Cluster};
 use super::config::Config;
 use super::control::{self, Order, Status};
 use super::directory::{Control, Directory};
+use super::histories::Comparison;
 use super::inspection::Inspection;
 use super::installation::Installation;
 use super::jobs::Signals;
@@ -112,6 +114,9 @@ struct Supervisor {
     refusals: Refusals,
     self_test: SelfTest,
     outside: Evidence,
+    comparison: Comparison,
+    /// The data comes from `copy_command`, and has not streamed yet.
+    has_unproven_copy: bool,
     replication: Replication,
     /// The quorum has changed, so commits that wait may have their copies already.
     needs_replies: bool,
@@ -187,6 +192,8 @@ pub(super) fn run() -> anyhow::Result<()> {
         refusals: Refusals::default(),
         self_test: SelfTest::default(),
         outside: Evidence::default(),
+        comparison: Comparison::default(),
+        has_unproven_copy: false,
         replication: Replication::default(),
         needs_replies: false,
         upstream: None,
@@ -293,7 +300,8 @@ impl Supervisor {
             let eligible = senders.filter(|(node, _)| policy.members.may_lead(node));
             successors = eligible.map(|(_, pid)| *pid).collect();
         }
-        postmaster.stop(successors);
+        postmaster
+            .stop(Shutdown::with_successors(successors).awaiting(self.observer.consumers.clone()));
     }
 
     fn watch_shutdown(&mut self) {
@@ -302,6 +310,7 @@ impl Supervisor {
             own: &self.node,
             policy: &self.config.policy,
             reports: &|| self.cluster.amender().reports().unwrap_or_default(),
+            journal: &self.journal,
             awaits_stop: self.is_stopping,
         };
         postmaster.watch_shutdown(&self.installation, &others);

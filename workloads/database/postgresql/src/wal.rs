@@ -11,7 +11,7 @@ use database_replication::{History, Position};
 
 /// A history file for a timeline that is skipped. A server promotes onto the first number that has no file, and does not
 /// follow a timeline without a parent.
-pub(super) const SKIPPED: &str = "# Systole has skipped this timeline.\n";
+const SKIPPED: &str = "# Systole has skipped this timeline.\n";
 
 /// A listing of the directory.
 pub(super) struct Wal {
@@ -65,13 +65,15 @@ impl Wal {
     }
 
     pub(super) fn history(&self, timeline: u32) -> History {
-        let end = |line: &str| {
-            let mut words = line.split_whitespace();
-            let timeline = words.next()?.parse().ok()?;
-            Some(Position { timeline, offset: Position::parse_offset(words.next()?)? })
-        };
-        let text = fs::read_to_string(self.history_file(timeline)).unwrap_or_default();
-        History::new(text.lines().filter_map(end).collect())
+        History::parse(&fs::read_to_string(self.history_file(timeline)).unwrap_or_default())
+    }
+
+    /// A valid history file for a skipped timeline: that of one which forked with its successor, and has no WAL.
+    pub(super) fn history_of_unused(&self, timeline: u32) -> anyhow::Result<String> {
+        let newest = fs::read_to_string(self.history_file(self.newest_timeline()))?;
+        let is_earlier =
+            |line: &&str| History::parse(line).fork().is_some_and(|end| end.timeline < timeline);
+        Ok(Vec::from_iter(newest.lines().filter(is_earlier)).join("\n") + "\n")
     }
 
     /// The highest timeline with a real history.

@@ -215,6 +215,8 @@ pub struct Symptoms {
     pub refusals: u32,
     /// The upstream's timeline forks before the end of this server's log.
     pub has_forked: bool,
+    /// What the outside primary has answered about its history.
+    pub lineage: crate::Lineage,
     /// Replay cannot go on, because the primary has raised a limit above this server's. A start raises it too.
     pub has_low_limits: bool,
     /// A standby has a connection to an upstream, even if it does not stream yet.

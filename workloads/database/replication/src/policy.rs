@@ -3,21 +3,10 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::{Members, Reports};
+use crate::Members;
 
 /// Stands for a primary outside the cluster where a node is expected. It is no valid node name.
 pub const OUTSIDE: &str = "the outside primary";
-
-/// How many promotions of a lost site its successor allows for. `database restore` looks past as many missing history
-/// files.
-const LOST_SITE_PROMOTIONS: u32 = 7;
-
-/// The first timeline of a follower that is promoted while the other site may go on. That site begins a timeline at
-/// each restart or failover, and can only be rewound later if its numbers are lower.
-pub fn timeline_after_lost_site(reports: &Reports) -> u32 {
-    let newest = reports.values().map(|report| report.newest_timeline).max().unwrap_or(0);
-    newest.saturating_add(LOST_SITE_PROMOTIONS + 1)
-}
 
 /// The behaviour of a primary with too few standbys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,7 +95,7 @@ pub struct Policy {
     /// The last timeline of its own, if an operator has turned the database into such a follower. Only records up
     /// to this one may be forgotten, so an old configuration cannot make a later primary a follower.
     pub resigned_timeline: Option<u32>,
-    /// No promotion begins a lower timeline: see [`timeline_after_lost_site`](crate::timeline_after_lost_site).
+    /// No promotion begins a lower timeline.
     pub lowest_timeline: u32,
     /// Connection poolers are paused for planned changes of the primary.
     pub has_poolers: bool,

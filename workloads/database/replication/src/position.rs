@@ -69,6 +69,16 @@ impl History {
         History(ends)
     }
 
+    /// Reads a history file.
+    pub fn parse(text: &str) -> History {
+        let end = |line: &str| {
+            let mut words = line.split_whitespace();
+            let timeline = words.next()?.parse().ok()?;
+            Some(Position { timeline, offset: Position::parse_offset(words.next()?)? })
+        };
+        History::new(text.lines().filter_map(end).collect())
+    }
+
     /// The end of each ancestor, oldest first.
     pub fn ancestors(&self) -> &[Position] {
         &self.0

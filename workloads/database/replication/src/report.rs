@@ -218,6 +218,8 @@ pub struct Details {
     pub slot_errors: Option<BTreeMap<String, String>>,
     /// The number of connected standbys that are no members. Release 0.2.0 does not report it.
     pub outside_standbys: Option<usize>,
+    /// The number of connected consumers of any kind that are no members.
+    pub consumers: usize,
     /// See [`Policy::resigned_timeline`](crate::Policy::resigned_timeline).
     pub resigned_timeline: Option<u32>,
     /// For a database that is set to follow an outside primary: the log ends with a primary's clean shutdown.

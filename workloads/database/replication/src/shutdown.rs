@@ -1,5 +1,5 @@
-//! Decides how long a server that was asked to shut down waits for its standbys and its archiver, and when it is
-//! killed.
+//! Decides how long a server that was asked to shut down waits for its standbys, its consumers and its archiver,
+//! and when it is killed.
 //!
 //! An archive command that is killed can leave part of a file in the archive, and many commands then refuse to
 //! replace it. So the archiver is stopped between two files, and is killed only if it hangs.
@@ -24,6 +24,12 @@ pub const TRANSFER_STALL_TIME: Duration = Duration::from_secs(30);
 pub const TRANSFER_TIME_MAX: Duration = Duration::from_secs(600);
 /// How long the other standbys may still receive log, once a successor has all of it. Those that keep up need less.
 const SENDING_TIME: Duration = Duration::from_millis(500);
+/// A logical consumer cannot get the rest from the next primary, and reads nothing while it applies a transaction.
+const LOGICAL_STALL_TIME: Duration = Duration::from_secs(30);
+/// A physical one only writes what it gets, and can continue with the next primary.
+const PHYSICAL_STALL_TIME: Duration = Duration::from_secs(2);
+/// With the checkpoint before it, a longer wait would exceed the default timeouts of a demotion and of a stop.
+const CONSUMER_TIME_MAX: Duration = Duration::from_secs(75);
 
 /// Whether a member other than `own` that may be promoted has replayed the shutdown `checkpoint`, and thus every
 /// commit. Slower standbys then get the rest from the next primary.
@@ -49,11 +55,26 @@ pub fn is_awaited(own: &str, reports: &Reports) -> bool {
 }
 
 /// A process of the server that sends log.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
     pub pid: i32,
-    /// Its receiver has not taken all that was sent.
-    pub has_backlog: bool,
+    /// The bytes that its receiver has not taken yet.
+    pub backlog: u64,
+    /// The bytes that it has read so far.
+    pub read: u64,
+}
+
+/// A receiver of log outside the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consumer {
+    Physical,
+    Logical,
+}
+
+struct Awaited {
+    kind: Consumer,
+    last: Option<Sender>,
+    stalled: Stopwatch,
 }
 
 /// What the server has done since the last observation.
@@ -94,6 +115,11 @@ pub struct Shutdown {
     /// The senders whose standbys may be promoted next.
     successors: BTreeSet<i32>,
     backlogs: BTreeMap<i32, Stopwatch>,
+    /// The senders of the consumers that are waited for, and of those that no longer are.
+    consumers: BTreeMap<i32, Awaited>,
+    abandoned: BTreeSet<i32>,
+    /// When a consumer was last waited for.
+    consumed_at: Duration,
 }
 
 impl Shutdown {
@@ -102,20 +128,74 @@ impl Shutdown {
         Shutdown { successors, ..Shutdown::default() }
     }
 
-    /// The senders to terminate. The server writes its checkpoint only when no sender is blocked, so one hung or
+    /// Also waits for the consumers with these senders, for as long as they advance.
+    #[must_use]
+    pub fn awaiting(mut self, consumers: impl IntoIterator<Item = (i32, Consumer)>) -> Shutdown {
+        for (pid, kind) in consumers {
+            if !self.successors.contains(&pid) {
+                self.consumers
+                    .insert(pid, Awaited { kind, last: None, stalled: Stopwatch::default() });
+            }
+        }
+        self
+    }
+
+    /// Call at each observation. Returns the consumers that are given up now.
+    pub fn watch_consumers(
+        &mut self,
+        elapsed: Duration,
+        senders: &[Sender],
+    ) -> Vec<(i32, Consumer)> {
+        let mut given_up = Vec::new();
+        self.consumers.retain(|pid, awaited| {
+            let Some(sender) = senders.iter().find(|sender| sender.pid == *pid) else {
+                return false;
+            };
+            awaited.stalled.observe(elapsed, awaited.last.replace(*sender) == Some(*sender));
+
+            let stall_time = match awaited.kind {
+                Consumer::Physical => PHYSICAL_STALL_TIME,
+                Consumer::Logical => LOGICAL_STALL_TIME,
+            };
+            let is_awaited = awaited.stalled.elapsed < stall_time && elapsed < CONSUMER_TIME_MAX;
+            if !is_awaited {
+                given_up.push((*pid, awaited.kind));
+            }
+            is_awaited
+        });
+        self.abandoned.extend(given_up.iter().map(|(pid, _)| pid));
+        given_up
+    }
+
+    /// The senders to terminate, given the result of [`is_handed_over`].
+    pub fn needless(
+        &mut self,
+        elapsed: Duration,
+        senders: &[Sender],
+        is_handed_over: bool,
+    ) -> Vec<i32> {
+        let ends_all = self.ends_streams(elapsed, is_handed_over);
+        let laggards = self.laggards(elapsed, senders);
+        let pids =
+            senders.iter().map(|sender| sender.pid).filter(|pid| !self.consumers.contains_key(pid));
+        pids.filter(|pid| ends_all || laggards.contains(pid) || self.abandoned.contains(pid))
+            .collect()
+    }
+
+    /// The senders that do not keep up. The server writes its checkpoint only when no sender is blocked, so one hung or
     /// slow receiver would hold up a successor that keeps up.
-    pub fn laggards(&mut self, elapsed: Duration, senders: &[Sender]) -> Vec<i32> {
+    fn laggards(&mut self, elapsed: Duration, senders: &[Sender]) -> Vec<i32> {
         let mut laggards = Vec::new();
         for sender in senders {
             let backlog = self.backlogs.entry(sender.pid).or_default();
-            backlog.observe(elapsed, sender.has_backlog);
+            backlog.observe(elapsed, sender.backlog > 0);
             if backlog.elapsed >= SENDING_TIME {
                 laggards.push(sender.pid);
             }
         }
 
         let keeps_up =
-            |sender: &Sender| self.successors.contains(&sender.pid) && !sender.has_backlog;
+            |sender: &Sender| self.successors.contains(&sender.pid) && sender.backlog == 0;
         if !senders.iter().any(keeps_up) {
             return Vec::new();
         }
@@ -130,7 +210,7 @@ impl Shutdown {
     }
 
     /// Takes the result of [`is_handed_over`], and returns whether to disconnect the remaining standbys.
-    pub fn ends_streams(&mut self, elapsed: Duration, is_handed_over: bool) -> bool {
+    fn ends_streams(&mut self, elapsed: Duration, is_handed_over: bool) -> bool {
         self.handed_over.observe(elapsed, is_handed_over);
         self.handed_over.elapsed >= SENDING_TIME
     }
@@ -159,11 +239,16 @@ impl Shutdown {
     }
 
     fn is_overdue(&mut self, elapsed: Duration, activity: Activity, is_urgent: bool) -> bool {
+        if !self.consumers.is_empty() {
+            self.consumed_at = elapsed;
+            return false;
+        }
+
         self.idle.observe(elapsed, activity == Activity::Idle);
         self.archiving.observe(elapsed, activity == Activity::Archiving);
 
         let archive_time = if is_urgent { URGENT_ARCHIVE_TIME } else { ARCHIVE_TIME };
-        elapsed >= TIME_MAX
+        elapsed >= TIME_MAX.max(self.consumed_at + IDLE_TIME)
             || self.idle.elapsed >= IDLE_TIME
             || self.archiving.elapsed >= archive_time
     }
@@ -222,8 +307,10 @@ mod tests {
 
     /// The laggards among these senders after a second. 1 and 2 feed successors.
     fn laggards(backlogs: &[(i32, bool)]) -> (Shutdown, Vec<i32>) {
-        let senders: Vec<Sender> =
-            backlogs.iter().map(|&(pid, has_backlog)| Sender { pid, has_backlog }).collect();
+        let senders: Vec<Sender> = backlogs
+            .iter()
+            .map(|&(pid, has_backlog)| Sender { pid, backlog: has_backlog.into(), read: 0 })
+            .collect();
         let mut shutdown = Shutdown::with_successors([1, 2].into());
 
         assert_eq!(shutdown.laggards(Duration::ZERO, &senders), [0; 0]);
@@ -238,9 +325,29 @@ mod tests {
     }
 
     #[test]
+    fn a_consumer_is_waited_for_while_it_advances() {
+        let cut_off_at_s = |kind, advances_until: u64| {
+            let mut shutdown = Shutdown::with_successors([1].into()).awaiting([(2, kind)]);
+            (0..100).find(|second| {
+                let elapsed = Duration::from_secs(*second);
+                let senders = [Sender { pid: 2, backlog: 1, read: advances_until.min(*second) }];
+                shutdown.watch_consumers(elapsed, &senders);
+                assert_eq!(
+                    shutdown.step(elapsed, Activity::Idle, Transfer::None, true),
+                    Step::Wait
+                );
+                shutdown.needless(elapsed, &senders, true) == [2]
+            })
+        };
+        assert_eq!(cut_off_at_s(Consumer::Physical, 20), Some(23));
+        assert_eq!(cut_off_at_s(Consumer::Logical, 20), Some(51));
+        assert_eq!(cut_off_at_s(Consumer::Logical, 100), Some(75));
+    }
+
+    #[test]
     fn a_disconnected_successor_has_not_been_served() {
         let (shutdown, _) = laggards(&[(1, false), (2, true)]);
-        assert!(!shutdown.has_served_successor(&[Sender { pid: 1, has_backlog: false }]));
+        assert!(!shutdown.has_served_successor(&[Sender { pid: 1, backlog: 0, read: 0 }]));
         assert!(shutdown.has_served_successor(&[]));
     }
 

@@ -76,8 +76,13 @@ impl Switchover {
             )));
         }
 
+        let wait = match report.details.consumers {
+            0 => String::new(),
+            1 => "; writes pause until its outside consumer has all WAL".to_owned(),
+            count => format!("; writes pause until its {count} outside consumers have all WAL"),
+        };
         let action =
-            Action::new(format!("Switching over from {primary} to {to}")).request(self.bid());
+            Action::new(format!("Switching over from {primary} to {to}{wait}")).request(self.bid());
         let action = action.disrupts(Disruption::Server {
             service: id.clone(),
             node: primary.to_owned(),

@@ -14,6 +14,7 @@ use nix::fcntl::{Flock, FlockArg};
 use crate::config::Place;
 use crate::directory::{Marker, space, system, write_file};
 use crate::untrusted;
+use crate::wal::Wal;
 
 /// Saving must not take the space that the server needs to run.
 const FREE_MIN: u64 = 128 << 20;
@@ -79,10 +80,13 @@ impl Spool {
     }
 
     pub(super) fn save_skipped(&self, name: &str) -> anyhow::Result<()> {
-        if self.wal.join(name).try_exists()? {
+        let timeline = timeline_of(name).context("this is no history file")?;
+        let wal = Wal::list(self.wal.parent().context("pg_wal is in a directory")?, 1)?;
+        if wal.history(timeline).fork().is_some() {
             return self.save(name);
         }
-        write_file(&self.directory.join(name), crate::wal::SKIPPED)
+        write_file(&self.directory.join(name), &wal.history_of_unused(timeline)?)?;
+        self.mark_done(name)
     }
 
     pub(super) fn hand_over(&self, name: &str) -> anyhow::Result<()> {

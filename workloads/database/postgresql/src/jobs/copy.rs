@@ -70,6 +70,10 @@ impl Work {
             conninfo,
         };
 
+        if self.source.position.is_some() && !Marker::read(&self.config.place)?.is_unusable {
+            crate::archive::save_pending(&self.config.place)?;
+            self.save_diverged(Repair::Copy)?;
+        }
         let marker = self.copy(&source)?;
         self.finish_copy(marker)
     }

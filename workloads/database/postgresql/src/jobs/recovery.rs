@@ -13,13 +13,12 @@ use nix::sys::signal::Signal;
 
 use super::Work;
 use super::restore::spawn_logged;
-use crate::directory::{Control, STANDBY_SIGNAL, write_file};
+use crate::directory::{Control, RECOVERY_SIGNAL, STANDBY_SIGNAL, write_file};
 use crate::installation::Installation;
 use crate::settings::{self, AUTO_FILE, RECOVERY_TARGETS};
 use crate::wal::Wal;
 use crate::{processes, untrusted};
 
-const RECOVERY_SIGNAL: &str = "recovery.signal";
 /// What the restore command may have set, apart from the managed settings.
 const RECOVERY_COMMANDS: [&str; 3] =
     ["archive_cleanup_command", "recovery_end_command", "restore_command"];

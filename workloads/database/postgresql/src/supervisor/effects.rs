@@ -6,9 +6,11 @@ use std::time::Instant;
 
 use anyhow::Context;
 use database_replication::{Action, Job, OUTSIDE, Position, Quorum, Repair, Report, Role};
-use database_replication::{Server, Shared};
+use database_replication::{Record, Server, Shared};
 
 use super::{Event, Supervisor, setup};
+use crate::directory::Marker;
+use crate::histories::Comparison;
 use crate::inspection::Inspection;
 use crate::jobs::Work;
 use crate::maintenance::Checked;
@@ -48,7 +50,13 @@ impl Supervisor {
             }
             Action::Forget => {
                 self.journal.note("the database follows an outside primary from now on");
-                self.directory.update(|marker| marker.record = None)?;
+                self.comparison = Comparison::default();
+                self.directory.update(|marker| {
+                    let record: Option<Record> =
+                        marker.record.take().and_then(|text| text.parse().ok());
+                    marker.own_timelines =
+                        record.into_iter().flat_map(|record| record.stamps.into_keys()).collect();
+                })?;
             }
             Action::Start(role) => {
                 self.journal.note(&format!("starting the server as {role:?}"));
@@ -107,7 +115,7 @@ impl Supervisor {
             Action::Begin(job) => {
                 self.journal.note(&format!("{job:?} begins"));
                 let source = match &job {
-                    Job::Repair(Repair::Rewind, node) if node == OUTSIDE => self.outside_history(),
+                    Job::Repair(_, node) if node == OUTSIDE => self.outside_history(),
                     Job::Repair(_, node) => report(node),
                     _ => Report::default(),
                 };
@@ -147,8 +155,11 @@ impl Supervisor {
         Ok(())
     }
 
-    /// What a rewind needs to know of the outside primary, from the history file that the server has fetched.
+    /// What a repair needs to know of the outside primary: its answer, or the history file that the server has fetched.
     fn outside_history(&self) -> Report {
+        if let Some(source) = self.comparison.diverged_source() {
+            return source;
+        }
         let Some((timeline, history)) = self.observer.fork.clone() else {
             return Report::default();
         };
@@ -164,6 +175,8 @@ impl Supervisor {
         }
         former::save(&self.config)?;
         settings::clean_auto_file(&self.config.place.data)?;
+        settings::inherit_restore_command(&self.config)?;
+        self.comparison = Comparison::default();
         crate::mounts::remember(&self.config.place).unwrap_or_else(|error| self.failed(&error));
         setup::integrate(&self.config, self.installation.version, &self.journal);
         self.write_settings(false)?;
@@ -198,12 +211,23 @@ impl Supervisor {
     }
 
     fn begin(&mut self, job: Job, source: Report) {
+        let mut config = self.config.clone();
+        if matches!(job, Job::Repair(Repair::Copy, _)) {
+            let is_complete = Marker::read(&config.place).is_ok_and(|marker| !marker.is_unusable);
+            if self.has_unproven_copy && is_complete {
+                self.journal.note("the result of copy_command could not stream, so pg_basebackup is used this time");
+                config.copy_command = None;
+            }
+            self.has_unproven_copy = config.copy_command.is_some();
+        }
+
         let work = Work {
-            config: self.config.clone(),
+            config,
             installation: self.installation.clone(),
             journal: self.journal.clone(),
             node: self.node.clone(),
             source,
+            diverges_at: self.comparison.lineage().diverges_at(),
             end: self.end,
             restore_command: self.restore_command.clone(),
             signals: Arc::default(),

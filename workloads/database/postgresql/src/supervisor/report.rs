@@ -49,6 +49,7 @@ impl Supervisor {
             kept_data: self.kept_data.iter().map(|path| path.display().to_string()).collect(),
             is_hands_off: self.cluster.is_hands_off,
             slot_errors: Some(self.slots.errors.clone()),
+            consumers: self.observer.consumers.len(),
             outside_standbys: Some(self.observer.outside_senders.len()),
             resigned_timeline: self.config.policy.resigned_timeline,
             ends_in_shutdown: self.outside.ends_in_shutdown,

@@ -59,6 +59,11 @@ impl Supervisor {
             self.refusals.pause();
         }
 
+        if matches!(server, Server::Standby { is_streaming: true, .. }) {
+            self.has_unproven_copy = false;
+        }
+        self.comparison.update(&self.config, &self.installation, server);
+
         // A stream may come from a standby of the other site, so a quiet one is examined too.
         let follows = self.config.outside.is_some();
         let is_quiet = |log: &Log| is_detached || self.last.position == Some(log.position);
@@ -94,6 +99,7 @@ impl Supervisor {
             symptoms.read_error = diagnosis::read_error(&self.config.place.data);
         }
 
+        symptoms.lineage = self.comparison.lineage();
         symptoms.refusals = self.refusals.count;
         symptoms.storage_stall = self.watchdog.storage_stall();
         symptoms.rejection = self.watchdog.rejection();

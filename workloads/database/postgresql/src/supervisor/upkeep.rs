@@ -40,7 +40,8 @@ impl Supervisor {
                 removed.join(", ")
             ));
         }
-        self.write_settings(!removed.is_empty())?;
+        let has_inherited = settings::inherit_restore_command(&self.config)?;
+        self.write_settings(has_inherited || !removed.is_empty())?;
 
         let Some(sql) = &self.sql else { return Ok(()) };
         if needs_role {

@@ -8,11 +8,16 @@ use std::time::Duration;
 
 use super::standby::STALL_TIME;
 use super::{Action, Member, Next, View};
-use crate::{Data, Job, Local, OUTSIDE, Rejoin, Repair, Replay, Reports, Role, Server, State};
+use crate::{
+    Data, Job, Lineage, Local, OUTSIDE, Rejoin, Repair, Replay, Reports, Role, Server, State,
+};
 
 /// How long a member tries to connect to another one, and then to the outside primary again. It covers a connection
 /// timeout and a retry.
 const ATTEMPT_TIME: Duration = Duration::from_secs(3);
+
+/// How long it waits for that primary's history. A server may need a stream before it can tell its own position.
+const COMPARISON_TIME: Duration = Duration::from_secs(10);
 
 /// The state of a member that follows. Those that have lost the outside primary exchange their log, so that any of
 /// them can be promoted.
@@ -22,8 +27,10 @@ pub(super) struct Following {
     alive_at: Duration,
     /// No other member is tried before this time.
     next_attempt: Duration,
-    /// The server was stopped for a rewind, so it no longer shows the fork.
-    needs_rewind: bool,
+    /// The server was stopped for this repair, so it no longer shows the fork.
+    needs: Option<Repair>,
+    /// Since when it has waited for the outside primary's history.
+    compares_since: Option<Duration>,
 }
 
 impl Member {
@@ -59,12 +66,16 @@ impl Member {
         }
 
         let upstream = self.choose_source(view, reports);
+        let awaits_history = self.awaits_history(view);
         match local.server {
             Server::Down if now < self.starts.next => {
                 Next::Wait(format!("the server does not start: {}", self.starts.reason))
             }
             Server::Down => Next::Do(Action::Start(Role::Standby)),
             _ if self.wants_restart => Next::Do(Action::Stop),
+            _ if awaits_history => {
+                Next::Wait(format!("it compares its history with that of {OUTSIDE}"))
+            }
             _ if local.upstream.as_ref() != Some(&upstream) => {
                 Next::Do(Action::Follow(Some(upstream)))
             }
@@ -88,16 +99,33 @@ impl Member {
         }
     }
 
-    /// The next step of a rewind, if the outside primary's timeline forks before the end of this member's log.
+    /// A stream of a timeline with the same number would overwrite log that has to be saved.
+    fn awaits_history(&mut self, View { now, local, .. }: View<'_>) -> bool {
+        let is_repaired = local.files().is_some_and(|files| files.unfinished.is_some());
+        if local.symptoms.lineage != Lineage::Unknown
+            || is_repaired
+            || local.upstream.as_deref() == Some(OUTSIDE)
+        {
+            self.following.compares_since = None;
+            return false;
+        }
+        now < *self.following.compares_since.get_or_insert(now) + COMPARISON_TIME
+    }
+
+    /// The next step of a repair, if the outside primary's timeline forks before the end of this member's log.
     fn rewind_to_outside(&mut self, view: View<'_>) -> Option<Next> {
         let View { now, local, .. } = view;
         let position = local.server.log().map(|log| log.position).unwrap_or_default();
         self.standby.track_stall(view, position, 0);
 
         let has_forked = local.symptoms.has_forked && self.standby.has_stalled_for(now, STALL_TIME);
-        if !has_forked && !self.following.needs_rewind {
-            return None;
-        }
+        let is_running = local.server.log().is_some();
+        let repair = match local.symptoms.lineage {
+            Lineage::Ambiguous { .. } if is_running => Repair::Copy,
+            Lineage::Forked { .. } if is_running => Repair::Rewind,
+            _ if has_forked => Repair::Rewind,
+            _ => self.following.needs?,
+        };
 
         let may_rewind = self.standby.may_retry_rewind()
             && self.policy.rejoin != Rejoin::Copy
@@ -105,7 +133,7 @@ impl Member {
             && !local.is_replaced;
         let reason = self.reason_to_spare(local, true);
         if reason.is_some() || !may_rewind {
-            self.following.needs_rewind = false;
+            self.following.needs = None;
             return Some(self.spare(view, reason.unwrap_or("cannot be rewound")));
         }
 
@@ -119,11 +147,11 @@ impl Member {
             )));
         }
         if local.server != Server::Down {
-            self.following.needs_rewind = true;
+            self.following.needs = Some(repair);
             return Some(Next::Do(Action::Stop));
         }
-        self.following.needs_rewind = false;
-        Some(Next::Do(Action::Begin(Job::Repair(Repair::Rewind, OUTSIDE.to_owned()))))
+        self.following.needs = None;
+        Some(Next::Do(Action::Begin(Job::Repair(repair, OUTSIDE.to_owned()))))
     }
 
     /// The outside primary, or a member that has lost it too and has received more.

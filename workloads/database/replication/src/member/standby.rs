@@ -108,7 +108,8 @@ impl Standby {
             Server::Standby { is_streaming: false, .. } | Server::Starting(Role::Standby)
         );
         // A server only connects once it has replayed what it has.
-        let is_held_back = symptoms.replay == Replay::Delayed || symptoms.is_paused;
+        let is_held_back =
+            matches!(symptoms.replay, Replay::Delayed | Replay::Held) || symptoms.is_paused;
         if !is_detached || is_held_back || upstream.is_none() {
             self.stall = None;
             return;
@@ -656,6 +657,13 @@ impl Member {
                 Next::Steady
             }
             Server::Standby { .. } if local.symptoms.replay == Replay::Delayed => Next::Steady,
+            Server::Standby { .. }
+                if local.symptoms.replay == Replay::Held && !local.symptoms.is_paused =>
+            {
+                Next::Wait(format!(
+                    "it is not streaming from {node} until the query that holds up its replay has ended"
+                ))
+            }
             Server::Standby { .. } => {
                 let is_stalled = self.standby.has_stalled_for(now, 2 * STALL_TIME);
                 // A server that was following an abandoned timeline only discovers the new one at startup.
