@@ -27,7 +27,8 @@ const WELL_KNOWN: [(&str, &str); 7] = [
     ("azure-events", ""),              // azure-events, azure-events-az
 ];
 /// Blocks of cluster properties that belong to agents, or to the nodes during a rolling reboot.
-const WELL_KNOWN_BLOCKS: [&str; 5] = [
+const WELL_KNOWN_BLOCKS: [&str; 6] = [
+    "systole-deleted-volumes",
     "mysql_replication",
     "redis_replication",
     "SAPHanaSR",

@@ -14,7 +14,7 @@ use crm_procedures::kinds::Work;
 pub use volume_workload::definition::FileSystem;
 use volume_workload::definition::{self, Definition, SECRET, disk_id};
 pub use volume_workload::job::Backing;
-use volume_workload::procedures::{Delete, Replace, Replacement, Resize};
+use volume_workload::procedures::{Delete, Promote, Reclaim, Replace, Replacement, Resize};
 use volume_workload::resources;
 pub use volume_workload::size;
 
@@ -200,4 +200,49 @@ pub fn delete(
     let result = run(cluster, Work::new(Delete::new(name)), policy, on_step)?;
     keep_secret(cluster, name, None)?;
     Ok(result)
+}
+
+/// Continues with the only copy that is left.
+///
+/// # Errors
+/// If it is refused or fails.
+pub fn promote(
+    cluster: &mut Cluster,
+    name: &str,
+    accepts_loss: bool,
+    on_step: ProgressFn<'_>,
+) -> anyhow::Result<String> {
+    cluster.ensure_live()?;
+    find(&cluster.cib()?, name)?;
+    run(
+        cluster,
+        Work::new(Promote::new(name, accepts_loss, random::number()?)),
+        DisruptionPolicy::NOW,
+        on_step,
+    )
+}
+
+/// Takes a deleted volume back.
+///
+/// # Errors
+/// If it is refused or fails.
+pub fn reclaim(
+    cluster: &mut Cluster,
+    name: &str,
+    on_step: ProgressFn<'_>,
+) -> anyhow::Result<String> {
+    cluster.ensure_live()?;
+    definition::check_name(name).map_err(|reason| ErrorKind::Usage.error(reason))?;
+    let work = Work::new(Reclaim::new(name, random::number()?));
+    let objections = procedure::objections(cluster, &work, DisruptionPolicy::NOW)?;
+    if !objections.is_empty() {
+        return Err(crate::disruption::refusal(&objections));
+    }
+
+    keep_secret(
+        cluster,
+        name,
+        Some(Secret::new(random::password()?).map_err(anyhow::Error::msg)?),
+    )?;
+    run(cluster, work, DisruptionPolicy::NOW, on_step)
 }

@@ -528,7 +528,11 @@ fn a_volume_opens_whole_and_gives_drbd_the_same_configuration() {
 
         let secrets = &backup.private.as_ref().unwrap().secrets;
         let secret = secrets.iter().find(|secret| secret.place.resource() == "data-disk").unwrap();
-        let text = drbd_config::text(&volume, secret.value.as_ref().unwrap().expose(), false);
+        let text = drbd_config::text(
+            &volume,
+            secret.value.as_ref().unwrap().expose(),
+            drbd_config::Extras::default(),
+        );
         assert_eq!(text.unwrap(), read(recorded.join("drbd.res")));
     }
 }

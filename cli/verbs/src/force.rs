@@ -34,7 +34,7 @@ pub(crate) fn described(parent: Command) -> Command {
             ("quorum", "expect") => force.help("Accept the loss of quorum"),
             ("sbd", "create" | "enable") => force.help("Overwrite other data on the disks"),
             ("ticket" | "quorum" | "sbd", _)
-            | ("volume", "resize")
+            | ("volume", "resize" | "promote" | "reclaim")
             | ("procedure", "follow")
             | ("stonith", "history" | "confirm") => force.hide(true),
             (_, name) if UNUSED.split(' ').any(|unused| unused == name) => force.hide(true),

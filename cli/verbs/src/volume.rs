@@ -32,6 +32,19 @@ pub(crate) enum Verb {
     },
     /// Replace a lost copy, or move one to another disk or node; the old disk is kept
     Replace(Replace),
+    /// Continue with the only copy that is left, although the other may have later writes
+    Promote {
+        /// The volume
+        name: String,
+        /// Give up those writes
+        #[arg(long)]
+        accept_data_loss: bool,
+    },
+    /// Take a deleted volume back, with its data
+    Reclaim {
+        /// The volume
+        name: String,
+    },
     /// Remove a volume from the cluster; its data is kept
     Delete {
         /// The volume
@@ -190,6 +203,10 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
                 volume::replace(session, &args.name, &args.node, &args.request()?, consent, tell)?;
             ("changed", &args.name, result)
         }
+        Verb::Promote { name, accept_data_loss } => {
+            ("changed", name, volume::promote(session, name, *accept_data_loss, tell)?)
+        }
+        Verb::Reclaim { name } => ("created", name, volume::reclaim(session, name, tell)?),
         Verb::Delete { name } => ("deleted", name, volume::delete(session, name, consent, tell)?),
     };
     print_done(json, outcome, &[name], &sentence(&single_line(&result)));
@@ -258,6 +275,7 @@ fn status(session: &mut Session, name: Option<&str>) -> anyhow::Result<()> {
 fn print_status(volume: &Volume) {
     let mut facts = vec![volume.state.to_owned()];
     facts.extend(volume.size_bytes.map(size::show));
+    facts.extend(volume.free_bytes.map(|free| format!("{} free", size::show(free))));
     facts.extend(
         volume
             .file_system

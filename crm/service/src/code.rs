@@ -86,6 +86,7 @@ codes! {
         StandbyLagging = "standby-lagging",
         VolumeDegraded = "volume-degraded",
         VolumeDiskFailed = "volume-disk-failed",
+        VolumeFull = "volume-full",
         NoFailover = "no-failover",
         NoSuccessor = "no-successor",
         ResourceUnmanaged = "resource-unmanaged",

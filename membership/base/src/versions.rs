@@ -44,6 +44,8 @@ features! {
     SHARED_DISKS since 15;
     /// A live migration to or from a remote node fails before it begins, and the resource is restarted.
     REMOTE_MIGRATION since 15;
+    /// `volume promote` and `volume reclaim` are refused.
+    VOLUME_RESCUE since 15;
 }
 
 /// An inclusive range of supported protocol versions.

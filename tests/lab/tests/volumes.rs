@@ -7,6 +7,7 @@ mod comparison;
 mod faults;
 mod life_cycle;
 mod recipes;
+mod second_year;
 mod shared_disk;
 mod watchdog;
 

@@ -20,6 +20,8 @@ pub struct Volume {
     pub state: &'static str,
     /// The size of the file system, or else of the DRBD device.
     pub size_bytes: Option<u64>,
+    /// The free space of the file system, while it is mounted.
+    pub free_bytes: Option<u64>,
     /// The DRBD device. This and the next three are missing if DRBD was configured by hand.
     pub device: Option<String>,
     /// The TCP port for replication.
@@ -104,6 +106,10 @@ fn describe(cluster: &ClusterState, service: &Service) -> Volume {
         name: name.to_owned(),
         state,
         size_bytes: definition.as_ref().map(|own| own.bytes).or(of_device),
+        free_bytes: copies
+            .primary()
+            .and_then(|(_, state)| state.mount)
+            .map(|mount| mount.free_bytes),
         device: definition.as_ref().map(|own| drbd_device(own.minor)),
         port: definition.as_ref().map(|own| own.port),
         file_system: mount.map(|(_, kind)| kind.name()),

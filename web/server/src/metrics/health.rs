@@ -30,10 +30,12 @@ fn register_volumes(to: &mut Registry, cluster: &ClusterState) {
     let mut missing = Vec::new();
     let mut counts = Vec::new();
 
+    let mut free = Vec::new();
     for volume in admin_ops::volume::all(cluster) {
         let name = ("volume", volume.name.clone());
         let current = volume.copies.iter().filter(|copy| copy.state == "current");
         counts.push((vec![name.clone()], current.count() as f64));
+        free.extend(volume.free_bytes.map(|bytes| (vec![name.clone()], bytes as f64)));
 
         for copy in &volume.copies {
             let node = ("node", copy.node.clone());
@@ -49,6 +51,7 @@ fn register_volumes(to: &mut Registry, cluster: &ClusterState) {
         "The copies that have every acknowledged write",
         counts,
     );
+    many(to, "systole_volume_free_bytes", "The free space of the file system", free);
     many(to, "systole_volume_copy", "The state of each copy; always 1", states);
     many(to, "systole_volume_out_of_sync_bytes", "What a running sync has yet to copy", missing);
 }

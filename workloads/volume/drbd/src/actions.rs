@@ -8,13 +8,13 @@ use common_fs::durable::{self, Access};
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 use resource_agents_agents::print;
 use volume_workload::definition::{Definition, SECRET, check_name};
-use volume_workload::drbd_config::{self, split_brain_marker};
-use volume_workload::job::{Host, check_identity, staging_directory};
-use volume_workload::report::{Link, Report};
+use volume_workload::drbd_config::{self, Extras, split_brain_marker};
+use volume_workload::job::{Host, Signature, check_identity, staging_directory};
+use volume_workload::report::{Link, Report, Writing};
 
 use crate::host::{self, ThisHost};
-use crate::module;
 use crate::programs::run;
+use crate::{file_system, module, superblock};
 
 const FILE_MAX: u64 = 64 << 10;
 
@@ -32,8 +32,20 @@ fn marker(context: &Context, name: &str) -> PathBuf {
     context.state_dir().join(format!("systole-volume-{name}"))
 }
 
+/// A running DRBD is asked first, because its disk may have failed.
+fn node_ids(volume: &Definition) -> [u32; 2] {
+    let node = host::name();
+    let running = ThisHost.drbd(&volume.name).ok().flatten().and_then(|state| state.node_id);
+    let stored = running.or_else(|| superblock::node_id(&volume.disk_on(&node)?.device));
+    drbd_config::node_ids(volume, &node, stored)
+}
+
 fn config_text(context: &Context, volume: &Definition) -> Result<String, Failure> {
-    drbd_config::text(volume, context.required(SECRET)?, module::is_drbd_9())
+    let extras = Extras {
+        node_ids: module::is_drbd_9().then(|| node_ids(volume)),
+        verify_algorithm: context.parameter("verify_alg"),
+    };
+    drbd_config::text(volume, context.required(SECRET)?, extras)
         .map_err(|reason| Failure::new(ExitCode::Configured, reason))
 }
 
@@ -88,6 +100,8 @@ pub(crate) fn start(context: &Context) -> Result<(), Failure> {
     })?;
     write_config(context, &volume)?;
     check_identity(&mut ThisHost, &volume, disk).map_err(Failure::generic)?;
+    // The disk's node id may have been unreadable before.
+    write_config(context, &volume)?;
 
     let marker = marker(context, &volume.name);
     std::fs::create_dir_all(staging_directory(&volume.name))
@@ -115,7 +129,9 @@ pub(crate) fn monitor(context: &Context) -> Result<(), Failure> {
     }
 
     // DRBD's handlers need the file. A failure here would restart the volume's users, which repairs nothing.
-    if let Err(Failure { reason: Some(reason), .. }) = apply(context) {
+    if let Err(Failure { reason: Some(reason), .. }) =
+        apply(context).and_then(|()| recover(context))
+    {
         eprintln!("{reason}");
     }
     Ok(())
@@ -127,8 +143,31 @@ pub(crate) fn reload(context: &Context) -> Result<(), Failure> {
     monitor(context)
 }
 
+/// The file system's own monitor sees only that it is mounted. A new mount replays the journal, and so ends an abort.
+fn recover(context: &Context) -> Result<(), Failure> {
+    let Definition { name, minor, .. } = definition(context)?;
+    if file_system::observe(&name, minor).is_some_and(|mount| mount.writing == Writing::Fails) {
+        run("crm_resource", &["--fail", "--resource", &name, "--node", &host::name()])
+            .map_err(Failure::generic)?;
+    }
+    Ok(())
+}
+
 fn apply(context: &Context) -> Result<(), Failure> {
     let volume = definition(context)?;
+
+    // A replacement stops the copy first. Any other change of its disk would skip the check of its identity.
+    let present = common_fs::bounded::read_to_string(drbd_config::path(&volume.name), FILE_MAX);
+    if let (Ok(present), Some(disk)) = (present, volume.disk_on(&host::name()))
+        && !drbd_config::has_disk(&present, disk)
+        && superblock::signature(&disk.device).ok().flatten() != Some(Signature::drbd(disk.mark))
+    {
+        let device = &disk.device;
+        return Err(Failure::generic(format!(
+            "{device} is not this node's copy of the volume, and is not attached; undo that change"
+        )));
+    }
+
     if write_config(context, &volume)?
         && ThisHost.drbd(&volume.name).map_err(Failure::generic)?.is_some()
     {
@@ -150,6 +189,9 @@ pub(crate) fn observe(context: &Context) -> Result<(), Failure> {
         match state.link {
             Link::Connected => remove(&marker)?,
             Link::Connecting | Link::StandAlone => state.has_split_brain = marker.exists(),
+        }
+        if let Some(minor) = state.minor.filter(|_| Path::new(&staging_directory(name)).exists()) {
+            state.mount = file_system::observe(name, minor);
         }
         reports.insert(id, Report::State(state).encode());
     }

@@ -40,6 +40,12 @@ pub(crate) fn perform(act: Act<'_>) -> Result<(), String> {
         Act::Mark { minor, device, mark } => {
             drbdmeta(minor, device, &["write-dev-uuid", &format!("{mark:X}")])
         }
+        Act::ChangeMark { device, mark } => superblock::set_uuid(device, mark)
+            .map_err(|error| format!("cannot mark {device}: {error}")),
+        Act::DeclareCurrent { name } => {
+            drbdadm(&["primary", "--force", name])?;
+            drbdadm(&["secondary", name])
+        }
         Act::TrackMetadata { name, minor } => {
             run("drbdadm", &["check-resize", name])?;
             sync(&format!("{DRBD_STATE}/drbd-minor-{minor}.lkbd"))?;

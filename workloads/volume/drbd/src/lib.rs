@@ -7,6 +7,7 @@
 
 mod actions;
 mod acts;
+mod file_system;
 mod host;
 mod listings;
 mod metadata;

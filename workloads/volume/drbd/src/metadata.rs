@@ -37,6 +37,14 @@ pub(crate) const METADATA: Metadata = Metadata {
         )
         .required()
         .reloadable(),
+        Parameter::new(
+            "verify_alg",
+            Kind::Text,
+            None,
+            "Hash for comparisons",
+            "The hash with which 'drbdadm verify' compares the copies, such as sha256.",
+        )
+        .reloadable(),
     ],
     actions: &[
         Action::new("start", 90),

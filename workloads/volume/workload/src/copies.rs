@@ -71,6 +71,16 @@ pub struct Copies {
 }
 
 impl Copies {
+    /// The only node that runs DRBD, if its copy is whole but not known to be current.
+    pub fn lone_doubtful(&self) -> Option<&str> {
+        let (node, state) = self.states.first_key_value()?;
+        let is_alone =
+            self.states.len() == 1 && self.unknown.is_empty() && state.link != Link::Connected;
+        let is_whole =
+            matches!(state.disk, DiskState::UpToDate | DiskState::Consistent | DiskState::Outdated);
+        (is_alone && is_whole && !state.is_primary && !self.is_current(node)).then_some(node)
+    }
+
     pub fn read(cib: &Doc, service: &Replicated) -> Copies {
         let mut copies = Copies {
             unknown: service.running.clone(),

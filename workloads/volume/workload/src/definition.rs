@@ -130,6 +130,25 @@ pub fn check_word(word: &str) -> Result<(), String> {
     Err(format!("{word:?} is not a valid name: use letters, digits and '-_.+'"))
 }
 
+/// What a disk's mark says about it. An older configuration may name a disk that is no longer in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Standing {
+    InUse,
+    Replaced,
+    Deleted,
+}
+
+impl Disk {
+    pub fn mark_when(&self, standing: Standing) -> u64 {
+        match standing {
+            Standing::InUse => self.mark,
+            Standing::Replaced => self.mark ^ (1 << 60),
+            Standing::Deleted => self.mark ^ (1 << 61),
+        }
+    }
+}
+
 impl fmt::Display for Disk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Disk { node, address, device, group, mark } = self;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use crm_api::exit::NOSUCH;
 
-use crate::definition::{Definition, Disk, clone_id, drbd_id};
+use crate::definition::{Definition, Disk, check_word, clone_id, drbd_id};
 use crate::resources::FENCE_PREFIX;
 
 /// The handler creates a file here for each split brain. `ha_cluster_exporter` has the same convention.
@@ -32,6 +32,13 @@ pub fn handler(volume: &Definition, is_drbd_9: bool) -> String {
     let Definition { name, minor, .. } = volume;
     let clone = clone_id(&drbd_id(name));
     let suffix = handler_suffix(is_drbd_9);
+    let is_frozen = if is_drbd_9 {
+        format!(
+            "drbdsetup events2 --now {name} | grep -q '^exists resource .* suspended:[^ ]*fencing'"
+        )
+    } else {
+        format!("grep -q '^ *{minor}: .* ro:Primary/Unknown ds:[^ ]* . s' /proc/drbd")
+    };
 
     format!(
         r#"# Written by Systole, which overwrites any change.
@@ -42,7 +49,7 @@ fence() {{
 }}
 
 fence
-while sleep 1; grep -q '^ *{minor}: .* ro:Primary/Unknown ds:[^ ]* . s' /proc/drbd; do
+while sleep 1; {is_frozen}; do
     cibadmin --query --xpath "//rsc_location[@rsc='{clone}'][starts-with(@id,'{FENCE_PREFIX}')]" >/dev/null 2>&1
     [ $? != {NOSUCH} ] || fence
 done
@@ -59,6 +66,27 @@ pub fn split_brain_marker(name: &str) -> String {
     format!("{SPLIT_BRAINS}/drbd-split-brain-detected-{name}-0")
 }
 
+/// What the file has beyond the definition.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Extras<'a> {
+    /// For DRBD 9: the node ids of the two copies.
+    pub node_ids: Option<[u32; 2]>,
+    /// Peers that disagree about it do not connect, so it is no default.
+    pub verify_algorithm: Option<&'a str>,
+}
+
+/// A copy's id is its position. But DRBD refuses a disk that has stored another one, which release 0.3.0 let it derive
+/// from the addresses.
+pub fn node_ids(volume: &Definition, node: &str, stored: Option<u32>) -> [u32; 2] {
+    let position = u32::from(volume.disks[1].node == node);
+    if stored == Some(1 - position) { [1, 0] } else { [0, 1] }
+}
+
+/// Whether a file has a node's disk.
+pub fn has_disk(text: &str, disk: &Disk) -> bool {
+    text.contains(&format!("on \"{}\" {{ disk \"{}\";", disk.node, disk.device))
+}
+
 /// Every setting that safety depends on is stated, because the host's `common` section could change its default.
 ///
 /// With the default `ping-timeout` of 0.5 s, a busy host loses the link. The 3 s here are part of each failover.
@@ -71,10 +99,16 @@ pub fn split_brain_marker(name: &str) -> String {
 ///
 /// # Errors
 /// If the secret cannot be written in the file.
-pub fn text(volume: &Definition, secret: &str, is_drbd_9: bool) -> Result<String, String> {
+pub fn text(volume: &Definition, secret: &str, extras: Extras<'_>) -> Result<String, String> {
     if !(16..64).contains(&secret.len()) || !secret.chars().all(|c| c.is_ascii_alphanumeric()) {
         return Err("the secret must consist of 16 to 63 letters and digits".to_owned());
     }
+    extras.verify_algorithm.map(check_word).transpose()?;
+    let verify = extras
+        .verify_algorithm
+        .map(|name| format!("\n        verify-alg \"{name}\";"))
+        .unwrap_or_default();
+    let is_drbd_9 = extras.node_ids.is_some();
 
     let Definition { name, minor, .. } = volume;
     let clone = clone_id(&drbd_id(name));
@@ -107,7 +141,7 @@ resource "{name}" {{
         after-sb-1pri disconnect;
         after-sb-2pri disconnect;
         cram-hmac-alg sha256;
-        shared-secret "{secret}";{net_fencing}
+        shared-secret "{secret}";{net_fencing}{verify}
     }}
     handlers {{
         fence-peer "/bin/sh {handler}";
@@ -116,14 +150,22 @@ resource "{name}" {{
     }}
 "#
     );
-    for Disk { node, address, device, .. } in &volume.disks {
+    if is_drbd_9 {
+        // A mount by hand must not promote.
+        text += "    options { auto-promote no; }\n";
+    }
+    for (position, Disk { node, address, device, .. }) in volume.disks.iter().enumerate() {
+        let id =
+            extras.node_ids.map(|ids| format!(" node-id {};", ids[position])).unwrap_or_default();
         let address = match address {
             IpAddr::V4(address) => address.to_string(),
             IpAddr::V6(address) => format!("ipv6 [{address}]"),
         };
         let port = volume.port;
-        let _ =
-            writeln!(text, "    on \"{node}\" {{ disk \"{device}\"; address {address}:{port}; }}");
+        let _ = writeln!(
+            text,
+            "    on \"{node}\" {{ disk \"{device}\"; address {address}:{port};{id} }}"
+        );
     }
     Ok(text + "}\n")
 }
@@ -135,15 +177,22 @@ mod tests {
 
     #[test]
     fn both_kinds_of_address_are_written() {
-        let text = text(&example(), "0123456789abcdef", false).unwrap();
+        let text = text(&example(), "0123456789abcdef", Extras::default()).unwrap();
         assert!(text.contains(r#"on "alpha" { disk "/dev/vg/data"; address 10.0.0.1:7788; }"#));
         assert!(text.contains("address ipv6 [fd00::2]:7788; }\n}\n"));
     }
 
     #[test]
+    fn an_existing_copy_keeps_its_node_id() {
+        let ids = |node, stored| node_ids(&example(), node, stored);
+        assert_eq!([ids("alpha", None), ids("alpha", Some(0)), ids("beta", Some(1))], [[0, 1]; 3]);
+        assert_eq!([ids("alpha", Some(1)), ids("beta", Some(0))], [[1, 0]; 2]);
+    }
+
+    #[test]
     fn a_secret_cannot_add_settings() {
         for secret in ["", "lrm://", "0123456789abcdef\"; protocol A; #"] {
-            assert!(text(&example(), secret, false).is_err());
+            assert!(text(&example(), secret, Extras::default()).is_err());
         }
     }
 }

@@ -15,7 +15,7 @@ pub use self::host::{
     Act, Configured, Device, Directory, Group, Host, LogicalVolume, Signature, Survey,
 };
 pub use self::inspection::{Backing, Findings, Inspection, Role};
-use crate::definition::{Disk, FileSystem};
+use crate::definition::{Disk, FileSystem, Standing};
 
 /// The agent's action that runs a job, and its parameter with the job as JSON.
 pub const ACTION: &str = "job";
@@ -39,6 +39,15 @@ pub enum Job {
     /// The reverse.
     Discard {
         target: Target,
+    },
+    /// Marks a disk that DRBD does not use.
+    SetStanding {
+        disk: Disk,
+        standing: Standing,
+    },
+    /// See [`Act::DeclareCurrent`].
+    DeclareCurrent {
+        name: String,
     },
     /// Declares two blank disks equal, which saves the first sync.
     DeclareInSync {
@@ -91,6 +100,8 @@ impl Job {
             Job::Inspect(_) => "inspect",
             Job::Prepare { .. } => "prepare",
             Job::Discard { .. } => "discard",
+            Job::SetStanding { .. } => "mark",
+            Job::DeclareCurrent { .. } => "promote",
             Job::DeclareInSync { .. } => "declare",
             Job::Format { .. } => "format",
             Job::Fill { .. } => "fill",
@@ -114,6 +125,8 @@ impl Job {
             }
             Job::Prepare { minor, target } => disks::prepare(host, *minor, target),
             Job::Discard { target } => disks::discard(host, target),
+            Job::SetStanding { disk, standing } => disks::set_standing(host, disk, *standing),
+            Job::DeclareCurrent { name } => disks::declare_current(host, name),
             Job::DeclareInSync { name } => disks::declare_in_sync(host, name),
             Job::Format { minor, file_system, bytes } => {
                 files::format(host, *minor, *file_system, *bytes)

@@ -14,6 +14,7 @@
 mod access;
 pub mod copies;
 pub mod definition;
+pub mod deleted;
 pub mod drbd_config;
 pub mod job;
 pub mod placement;
@@ -54,6 +55,8 @@ const OBSERVE_TIMEOUT_S: u64 = 60;
 const KINDS: &[Reader] = &[
     Reader::of::<procedures::Create>(),
     Reader::of::<procedures::Delete>(),
+    Reader::of::<procedures::Promote>(),
+    Reader::of::<procedures::Reclaim>(),
     Reader::of::<procedures::Replace>(),
     Reader::of::<procedures::Resize>(),
 ];

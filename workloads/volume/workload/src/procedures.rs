@@ -2,6 +2,8 @@
 
 mod create;
 mod delete;
+mod promote;
+mod reclaim;
 mod replace;
 mod resize;
 
@@ -12,12 +14,14 @@ use crm_procedures::edit;
 use crm_procedures::kinds::{NEVER, write};
 use crm_procedures::observation::Observation;
 use crm_procedures::pause::Pause;
-use crm_procedures::step::{Cause, Failure, Step};
+use crm_procedures::step::{Age, Cause, Failure, Step};
 use crm_procedures::task::{Call, Task};
 use serde::{Deserialize, Serialize};
 
 pub use self::create::{Candidate, Create, Order};
 pub use self::delete::Delete;
+pub use self::promote::Promote;
+pub use self::reclaim::Reclaim;
 pub use self::replace::{Replace, Replacement};
 pub use self::resize::Resize;
 use crate::copies::Copies;
@@ -27,6 +31,7 @@ use crate::resources;
 
 /// The time for a job, or for the cluster's actions. It covers a reboot of a node.
 const STEP_S: u64 = 900;
+const OPTIONAL_JOB_S: u64 = 60;
 /// The time for a copy of existing data.
 const COPY_S: u64 = 86_400;
 /// How often a procedure goes back because a node or the link has failed during a job.
@@ -103,6 +108,13 @@ impl Jobs {
         Ok(wait)
     }
 
+    /// Whether a job that need not succeed is still worth waiting for. Its disk may hang.
+    fn is_awaited(&self, seen: &Observation<'_>, age: Age, (node, job): &(&str, Job)) -> bool {
+        seen.online.contains(*node)
+            && age.elapsed.as_secs() < OPTIONAL_JOB_S
+            && self.result(seen, node, job).is_none()
+    }
+
     /// The findings of an inspection; `None` until it has ended.
     fn findings(
         &self,
@@ -169,6 +181,16 @@ fn is_primary(seen: &Observation<'_>, name: &str, node: &str) -> bool {
         .instances_of(&drbd_id(name))
         .any(|one| one.node == node && one.is_up && one.is_promoted);
     is_promoted && copies(seen, name).primary().is_some_and(|(primary, _)| primary == node)
+}
+
+fn await_mount(seen: &Observation<'_>, name: &str) -> Step {
+    match seen.instances_of(name).find(|mount| mount.is_up) {
+        Some(mount) => Step::Done(format!("{name} is mounted on {}", mount.node)),
+        None => Step::wait(
+            STEP_S / 3,
+            &format!("{name} was not mounted (see 'systole explain {name}')"),
+        ),
+    }
 }
 
 fn are_stopped(seen: &Observation<'_>, ids: &[String]) -> bool {

@@ -30,6 +30,33 @@ pub struct State {
     pub out_of_sync_bytes: u64,
     /// The split brain handler has run since it was last connected.
     pub has_split_brain: bool,
+    /// Known only on the node itself.
+    #[serde(skip)]
+    pub minor: Option<u32>,
+    /// Under DRBD 9, with one peer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_id: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mount: Option<Mount>,
+}
+
+/// The file system of a volume, where it is mounted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mount {
+    pub writing: Writing,
+    /// For users other than root.
+    pub free_bytes: u64,
+    pub free_percent: u64,
+    pub free_inodes_percent: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Writing {
+    #[default]
+    Works,
+    Fails,
+    Hangs,
 }
 
 /// DRBD's disk states, the worst first.
@@ -146,6 +173,10 @@ fn state(objects: &[Object<'_>]) -> State {
         bytes: total("device", "size"),
         out_of_sync_bytes: total("peer-device", "out-of-sync"),
         has_split_brain: false,
+        minor: all("device").find_map(|device| device.get("minor").parse().ok()),
+        node_id: all("connection")
+            .find_map(|peer| 1_u32.checked_sub(peer.get("peer-node-id").parse().ok()?)),
+        mount: None,
     }
 }
 
@@ -168,6 +199,7 @@ exists -
     fn each_resource_has_the_worst_state_of_its_devices() {
         let all = read_events(SYNCING).unwrap();
         let expected = State {
+            minor: Some(0),
             is_primary: true,
             disk: DiskState::UpToDate,
             link: Link::Connected,

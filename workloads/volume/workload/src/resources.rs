@@ -106,6 +106,15 @@ pub(crate) fn keepers(cib: &Doc, primitive: &str) -> Option<BTreeSet<String>> {
     (!nodes.is_empty()).then_some(nodes)
 }
 
+/// The constraint that the fence handler would place, and that it removes after a sync.
+pub(crate) fn place_fence(name: &str, keeper: &str) -> Operation {
+    let [_, drbd] = clones(name);
+    add(
+        "constraints",
+        &only_on(&format!("{FENCE_PREFIX}-{name}-{drbd}"), &drbd, &[keeper], Some("Promoted")),
+    )
+}
+
 pub(crate) fn lift_fence(cib: &Doc, name: &str) -> Operation {
     edit::all(fence_constraints(cib, &drbd_id(name)).map(delete))
 }
@@ -238,7 +247,18 @@ pub(crate) fn add_mount(
         [("device", device.as_str()), ("directory", directory), ("fstype", kind.name())];
     // It does not move back when a node returns.
     let meta = [RETRY, ("resource-stickiness", "100")];
-    let mount = primitive(id, ["heartbeat", "Filesystem"], &parameters, &meta, MOUNT_OPS);
+    let mut mount = primitive(id, ["heartbeat", "Filesystem"], &parameters, &meta, MOUNT_OPS);
+
+    // An idle shell ignores SIGTERM, and would be killed only after half of the timeout. Older agents lack the parameter.
+    let stop_id = format!("{id}-stop-interval-0s");
+    if let Some(stop) = mount.root().find_id(&stop_id).map(|op| op.id()) {
+        append_pairs(
+            &mut mount,
+            (stop, &stop_id),
+            "instance_attributes",
+            &[("term_signals", "TERM HUP")],
+        );
+    }
 
     let with = format!("{id}-with-{drbd}");
     let after = format!("{id}-after-{drbd}");

@@ -6,8 +6,11 @@ use crm_service::{Code, Freshness, Member, Problem, Service, Writes};
 
 use crate::copies::{Condition, Copies};
 use crate::definition::Definition;
-use crate::report::{DiskState, Link, State};
-use crate::resources;
+use crate::report::{DiskState, Link, State, Writing};
+use crate::{resources, size};
+
+/// With less free space or fewer free inodes, health warns.
+const FREE_PERCENT_MIN: u64 = 10;
 
 pub(crate) fn summarize(cib: &Doc, replicated: &Replicated) -> Service {
     let copies = Copies::read(cib, replicated);
@@ -24,7 +27,10 @@ pub(crate) fn summarize(cib: &Doc, replicated: &Replicated) -> Service {
         leader: copies.primary().map(|(node, _)| node.to_owned()),
         lack_of_copies: subject.lack_of_copies().map(|problem| problem.of(&replicated.id)),
         problems: Vec::from_iter(
-            subject.blocked_writes().map(|problem| problem.of(&replicated.id)),
+            subject
+                .blocked_writes()
+                .or_else(|| subject.file_system())
+                .map(|problem| problem.of(&replicated.id)),
         ),
         code_if_unchecked: Some(Code::ResourceUnchecked),
         ..Service::default()
@@ -101,6 +107,44 @@ impl Subject<'_> {
         Some(Problem::new(Code::WritesBlocked, cause, remedy).on(node))
     }
 
+    fn file_system(&self) -> Option<Problem> {
+        let (node, state) = self.copies.primary()?;
+        let (name, mount) = (self.name, state.mount?);
+        let problem = match mount.writing {
+            Writing::Fails => Problem::new(
+                Code::WritesBlocked,
+                format!("The file system of the volume {name} on {node} refuses writes"),
+                format!(
+                    "The cluster mounts it again within a minute. See the kernel's log on {node} for the cause"
+                ),
+            ),
+            Writing::Hangs => Problem::new(
+                Code::WritesBlocked,
+                format!("Writes to the volume {name} on {node} hang"),
+                "Check both disks, and whether a backup has left the file system frozen ('fsfreeze --unfreeze')",
+            ),
+            Writing::Works
+                if mount.free_percent.min(mount.free_inodes_percent) >= FREE_PERCENT_MIN =>
+            {
+                return None;
+            }
+            Writing::Works => {
+                let larger = 2 * self.definition.as_ref()?.bytes / size::MIB;
+                Problem::new(
+                    Code::VolumeFull,
+                    format!(
+                        "The volume {name} is running full: {} ({} %) and {} % of its inodes are free",
+                        size::show(mount.free_bytes),
+                        mount.free_percent,
+                        mount.free_inodes_percent
+                    ),
+                    format!("Delete files, or run 'systole volume resize {name} --size {larger}M'"),
+                )
+            }
+        };
+        Some(problem.on(node))
+    }
+
     fn lack_of_copies(&self) -> Option<Problem> {
         let Subject { name, copies, .. } = self;
         // Nothing is known, or nothing runs. Both are problems of the resource.
@@ -154,6 +198,13 @@ impl Subject<'_> {
         let is_connected = copies.states.values().all(|state| state.link == Link::Connected);
         let remedy = if is_syncing {
             format!("Wait for the sync; see 'systole volume status {name}'")
+        } else if let (Some(node), Some(survivor), Some(_)) =
+            (with(Condition::Stopped), copies.lone_doubtful(), &self.definition)
+        {
+            format!(
+                "Bring {node} online. If it is lost, 'systole volume promote {name} --accept-data-loss' continues on \
+                 {survivor}, without any writes that only {node} has"
+            )
         } else if let Some(node) = with(Condition::Stopped) {
             format!(
                 "Bring {node} online. If it or its disk is lost: {}",

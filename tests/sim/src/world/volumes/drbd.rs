@@ -482,6 +482,7 @@ impl Drbd {
             bytes,
             out_of_sync_bytes: bytes * sync_left_ms.unwrap_or(0) / self.sync_ms.max(1),
             has_split_brain: device.has_split_brain,
+            ..State::default()
         })
     }
 }

@@ -212,7 +212,10 @@ impl Host for View<'_> {
                 let medium = self.detached(device)?;
                 medium.metadata = Some(Metadata::blank(medium.bytes));
             }
-            Act::Mark { device, mark, .. } => {
+            Act::DeclareCurrent { .. } => {
+                return Err("no simulated operator gives up data".to_owned());
+            }
+            Act::Mark { device, mark, .. } | Act::ChangeMark { device, mark } => {
                 self.detached(device)?.metadata.as_mut().ok_or("no metadata")?.mark = mark
             }
             Act::TrackMetadata { .. } => self.track_metadata()?,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::host::{Act, Device, Host, LogicalVolume, Signature};
 use super::inspection::{Findings, named_group};
-use crate::definition::{Definition, Disk};
+use crate::definition::{Definition, Disk, Standing};
 use crate::report::{DiskState, Link};
 use crate::size;
 
@@ -150,6 +150,17 @@ pub fn check_identity(host: &mut dyn Host, volume: &Definition, disk: &Disk) -> 
         return Ok(());
     }
 
+    if has_standing(&found, disk, Standing::Deleted) {
+        return Err(format!(
+            "the volume {name} was deleted; to use {device} again, run 'systole volume reclaim {name}'"
+        ));
+    }
+    if has_standing(&found, disk, Standing::Replaced) {
+        return Err(lost(
+            "has been replaced, so this configuration is outdated: restore a later one",
+        ));
+    }
+
     // The metadata is not at the end of a device that has grown. If it is not found elsewhere, it is lost.
     let has_other_metadata = found.signatures.iter().any(|signature| signature.kind == own.kind);
     if !has_other_metadata
@@ -159,6 +170,44 @@ pub fn check_identity(host: &mut dyn Host, volume: &Definition, disk: &Disk) -> 
         return Ok(());
     }
     Err(lost(&format!("is not this node's copy of the volume {name}")))
+}
+
+fn has_standing(found: &Device, disk: &Disk, standing: Standing) -> bool {
+    found.signatures.contains(&Signature::drbd(disk.mark_when(standing)))
+}
+
+pub(super) fn set_standing(
+    host: &mut dyn Host,
+    disk: &Disk,
+    standing: Standing,
+) -> Result<(), String> {
+    let device = disk.device.as_str();
+    if disk.group.is_some() && host.device(device)?.is_none() {
+        host.act(Act::ActivateLogical { device })?;
+    }
+    let found = existing(host, device)?;
+    if has_standing(&found, disk, standing) {
+        return Ok(());
+    }
+
+    let before = if standing == Standing::InUse { Standing::Deleted } else { Standing::InUse };
+    if !has_standing(&found, disk, before) {
+        return Err(format!("{device} has been replaced or overwritten"));
+    }
+    if found.is_busy {
+        return Err(format!("{device} is in use"));
+    }
+    host.act(Act::ChangeMark { device, mark: disk.mark_when(standing) })
+}
+
+pub(super) fn declare_current(host: &mut dyn Host, name: &str) -> Result<(), String> {
+    let state = host.drbd(name)?.ok_or("DRBD is down")?;
+    match state.disk {
+        _ if state.link == Link::Connected => Err("the other copy has returned".to_owned()),
+        DiskState::UpToDate => Ok(()),
+        DiskState::Consistent | DiskState::Outdated => host.act(Act::DeclareCurrent { name }),
+        _ => Err("the copy is incomplete".to_owned()),
+    }
 }
 
 pub(super) fn declare_in_sync(host: &mut dyn Host, name: &str) -> Result<(), String> {

@@ -136,6 +136,14 @@ pub enum Act<'a> {
         device: &'a str,
         mark: u64,
     },
+    ChangeMark {
+        device: &'a str,
+        mark: u64,
+    },
+    /// Makes a lone secondary's copy the current one.
+    DeclareCurrent {
+        name: &'a str,
+    },
     /// Notes where the metadata is. If the device has grown while DRBD was down, moves it to the new end.
     TrackMetadata {
         name: &'a str,

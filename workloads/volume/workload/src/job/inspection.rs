@@ -93,8 +93,8 @@ impl Inspection {
     fn check_programs(&self, host: &mut dyn Host) -> Result<(), String> {
         let mut needed = vec![
             ("drbdadm", "drbd-utils"),
-            ("/usr/lib/drbd/crm-fence-peer.sh", "drbd-utils"),
-            ("/usr/lib/ocf/resource.d/linbit/drbd", "drbd-utils"),
+            ("/usr/lib/drbd/crm-fence-peer.sh", "drbd-utils (on RHEL: drbd-pacemaker)"),
+            ("/usr/lib/ocf/resource.d/linbit/drbd", "drbd-utils (on RHEL: drbd-pacemaker)"),
             ("/usr/lib/ocf/resource.d/heartbeat/Filesystem", "resource-agents"),
             ("fuser", "psmisc"),
             ("wipefs", "util-linux"),

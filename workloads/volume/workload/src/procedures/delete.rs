@@ -1,15 +1,20 @@
-//! Stops a volume, and removes its resources. Its disks are not touched.
+//! Stops a volume, and removes its resources. Its disks keep their data, and are marked as deleted.
 
 use cib_xml::Doc;
 use crm_api::Request;
 use crm_procedures::claims::Claims;
+use crm_procedures::edit;
 use crm_procedures::kinds::Stored;
 use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
+use crm_procedures::task::Task;
 use serde::{Deserialize, Serialize};
 
 use super::create::staging_id;
-use super::{STEP_S, are_stopped, copies, ensure_managed, find, pause};
+use super::{Jobs, STEP_S, are_stopped, copies, ensure_managed, find, pause};
+use crate::definition::{Disk, Standing};
+use crate::deleted::Deleted;
+use crate::job::Job;
 use crate::resources;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +23,9 @@ pub struct Delete {
     phase: Phase,
     /// Says where the data is.
     farewell: String,
+    /// The disks to mark, once the resources are removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    marking: Option<(Jobs, [Disk; 2])>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +38,7 @@ enum Phase {
 
 impl Delete {
     pub fn new(name: &str) -> Delete {
-        Delete { name: name.to_owned(), phase: Phase::New, farewell: String::new() }
+        Delete { name: name.to_owned(), phase: Phase::New, farewell: String::new(), marking: None }
     }
 
     /// A creation that could not be undone leaves its staging mount.
@@ -38,6 +46,28 @@ impl Delete {
         let mut all = resources::tops(cib, &self.name);
         all.push(staging_id(&self.name));
         all
+    }
+
+    fn current_jobs(&self) -> Vec<(&str, Job)> {
+        let disks = self.marking.iter().flat_map(|(_, disks)| disks);
+        disks
+            .map(|disk| {
+                (&*disk.node, Job::SetStanding { disk: disk.clone(), standing: Standing::Deleted })
+            })
+            .collect()
+    }
+
+    fn remove(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
+        let cib = &seen.facts.cib;
+        self.ensure_unused(cib)?;
+        let mut operations = vec![resources::remove(cib, &self.resources(cib))];
+        if let Some(deleted) = Deleted::describe(cib, &self.name) {
+            operations.push(deleted.keep(cib));
+            self.marking = Some((Jobs::new(&self.name, seen.facts.now_ms), deleted.volume.disks));
+        }
+
+        self.phase = Phase::Removed;
+        Ok(Action::new("Removing the resources").edit(edit::all(operations)).into())
     }
 
     fn ensure_unused(&self, cib: &Doc) -> Result<(), Failure> {
@@ -97,22 +127,23 @@ impl Kind for Delete {
     }
 
     fn is_new(&self) -> bool {
-        self.phase == Phase::New
+        self.phase == Phase::New && self.marking.is_none()
     }
 
-    fn step(&mut self, seen: &Observation<'_>, _: Age) -> Result<Step, Failure> {
+    fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
         let cib = &seen.facts.cib;
         match self.phase {
             Phase::New => self.begin(seen),
             Phase::Stopping if seen.is_in_flux || !are_stopped(seen, &self.resources(cib)) => {
                 Ok(Step::wait(STEP_S, "the volume did not stop"))
             }
-            Phase::Stopping => {
-                self.ensure_unused(cib)?;
-                self.phase = Phase::Removed;
-                Ok(Action::new("Removing the resources")
-                    .edit(resources::remove(cib, &self.resources(cib)))
-                    .into())
+            Phase::Stopping => self.remove(seen),
+            Phase::Removed
+                if self.marking.as_ref().is_some_and(|(jobs, _)| {
+                    self.current_jobs().iter().any(|job| jobs.is_awaited(seen, age, job))
+                }) =>
+            {
+                Ok(Step::wait(STEP_S, "the disks were not marked"))
             }
             Phase::Removed => Ok(Step::Done(self.farewell.clone())),
             Phase::Restarted => Err(Cause::Failed.because("it is being undone")),
@@ -135,6 +166,10 @@ impl Kind for Delete {
                     .into())
             }
         }
+    }
+
+    fn tasks(&self) -> Vec<Task> {
+        self.marking.iter().flat_map(|(jobs, _)| jobs.tasks(self.current_jobs())).collect()
     }
 
     fn is_applied(&self) -> bool {

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Jobs, STEP_S, copies, ensure_managed, find, is_primary, unavailable};
 use crate::copies::Condition;
-use crate::definition::{Definition, Disk, check_word, disk_id};
+use crate::definition::{Definition, Disk, Standing, check_word, disk_id};
 use crate::job::{Backing, Inspection, Job, Role, Target};
 use crate::report::DiskState;
 use crate::resources;
@@ -110,6 +110,11 @@ impl Replace {
             (Phase::Inspecting, _) => Job::Inspect(before.inspection.clone()),
             (Phase::Preparing, Some(target)) => Job::Prepare { minor: before.volume.minor, target },
             (Phase::Discarding, Some(target)) => Job::Discard { target },
+            (Phase::Syncing { .. }, _) => {
+                let job =
+                    Job::SetStanding { disk: before.old.clone(), standing: Standing::Replaced };
+                return vec![(&before.old.node, job)];
+            }
             _ => return Vec::new(),
         };
         vec![(&self.order.new_node, job)]
@@ -308,6 +313,12 @@ impl Replace {
         for disk in volume.disks.iter_mut().filter(|disk| disk.node == before.old.node) {
             *disk = target.disk.clone();
         }
+        // The new disk takes its position as its node id, so the survivor's position has to be the id that it has.
+        let kept_id =
+            copies(seen, name).states.get(&before.survivor).and_then(|state| state.node_id);
+        if kept_id.is_some_and(|id| (id == 0) != (volume.disks[0].node == before.survivor)) {
+            volume.disks.reverse();
+        }
 
         let mut operations = vec![resources::redefine(cib, &volume), self.ban().end];
         if copies(seen, name).keepers.is_some_and(|keepers| !keepers.contains(&before.survivor)) {
@@ -334,7 +345,8 @@ impl Replace {
         let name = &self.jobs.volume;
         let node = &target.disk.node;
         let copies = copies(seen, name);
-        if copies.is_current(node) && copies.is_current(&before.survivor) {
+        let is_marking = self.current_jobs().iter().any(|job| self.jobs.is_awaited(seen, age, job));
+        if copies.is_current(node) && copies.is_current(&before.survivor) && !is_marking {
             let mut result = format!("{name} has current copies on {} and {node}", before.survivor);
             if (&before.old.node, &before.old.device) != (node, &target.disk.device) {
                 result += &format!(

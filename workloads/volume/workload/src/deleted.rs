@@ -1,0 +1,81 @@
+//! The definitions of deleted volumes, which the CIB keeps so that their disks can be taken back.
+
+use cib_store::Operation;
+use cib_xml::Doc;
+use crm_procedures::edit;
+use serde::{Deserialize, Serialize};
+
+use crate::definition::{Definition, FileSystem, check_path};
+use crate::resources;
+
+/// The id of their block of cluster properties.
+const BLOCK: &str = "systole-deleted-volumes";
+/// The oldest are forgotten.
+const KEPT_MAX: usize = 32;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deleted {
+    pub volume: Definition,
+    pub directory: String,
+    pub file_system: FileSystem,
+    /// The only node whose copy may be promoted, if the fence handler had barred the other.
+    pub keeper: Option<String>,
+}
+
+fn id(name: &str) -> String {
+    format!("systole-deleted-volume-{name}")
+}
+
+fn remove(id: &str) -> Operation {
+    Operation::DeleteAll {
+        xpath: format!("/cib/configuration/crm_config/cluster_property_set/nvpair[@id='{id}']"),
+    }
+}
+
+impl Deleted {
+    /// What is to be kept of a configured volume.
+    pub(crate) fn describe(cib: &Doc, name: &str) -> Option<Deleted> {
+        let (directory, file_system) = resources::mount(cib, name)?;
+        let keeper = resources::keepers(cib, &crate::definition::drbd_id(name))
+            .and_then(|mut nodes| nodes.pop_first());
+        Some(Deleted {
+            volume: Definition::of(cib, name).ok()?,
+            directory: directory.to_owned(),
+            file_system,
+            keeper,
+        })
+    }
+
+    /// The last volume of this name.
+    pub fn find(cib: &Doc, name: &str) -> Option<Deleted> {
+        let found: Deleted =
+            serde_json::from_str(cib.root().find_id(&id(name))?.attr("value")?).ok()?;
+
+        // Whoever may set properties could have written it.
+        let parameters = found.volume.parameters();
+        Definition::read(|wanted| Some(&parameters.iter().find(|(name, _)| *name == wanted)?.1))
+            .ok()?;
+        check_path(&found.directory).ok()?;
+        (found.volume.name == name).then_some(found)
+    }
+
+    pub(crate) fn keep(&self, cib: &Doc) -> Operation {
+        let id = id(&self.volume.name);
+        let value = serde_json::to_string(self).expect("all keys are strings");
+        let mut block = Doc::with_attrs("cluster_property_set", &[("id", BLOCK)]);
+        block.append_with(
+            block.root_id(),
+            "nvpair",
+            &[("id", &id), ("name", &id), ("value", &value)],
+        );
+
+        let kept = cib.root().find_id(BLOCK).into_iter().flat_map(|block| block.children());
+        let kept: Vec<&str> = kept.filter_map(|pair| pair.attr("id")).collect();
+        let surplus = kept.into_iter().rev().skip(KEPT_MAX - 1).map(remove);
+        edit::all(surplus.chain([edit::modify("crm_config", &block, true)]))
+    }
+
+    pub(crate) fn forget(&self) -> Operation {
+        remove(&id(&self.volume.name))
+    }
+}
