@@ -17,6 +17,7 @@ mod logins;
 mod mounts;
 mod names;
 mod networks;
+mod on_demand;
 mod options;
 mod others;
 mod payload;
@@ -46,6 +47,7 @@ use service::Service;
 pub use sources::compose_files;
 use variables::{Values, Variables};
 
+pub use self::on_demand::OneOff;
 use super::file;
 use super::state::{ImportState, REPLICAS_MAX};
 use super::yaml::{self, YamlNode};
@@ -67,6 +69,7 @@ pub struct Options {
     pub project: Option<String>,
     /// The files that override the first one, in order; by default, the override file of one with a usual name.
     pub overrides: Option<Vec<PathBuf>>,
+    pub one_off: Option<OneOff>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -275,6 +278,7 @@ fn read_with(
 
     let mut source = Source { name: project.name.clone(), ..Source::default() };
     let mut services = services(&project, listed, notes)?;
+    on_demand::mark(&mut services, options.one_off.as_ref(), notes)?;
     service::link(&project, &mut services, notes)?;
     storage::place(&project, &mut services, &mut source)?;
     for service in &mut services {
@@ -376,7 +380,7 @@ fn services(
         let service = match ensure_available(project, name)
             .and_then(|()| Service::read(project, name, part))
         {
-            Ok(service) if service.replicas == 0 => {
+            Ok(service) if service.replicas == 0 && project.purpose != Purpose::Deploy => {
                 skip("it has no replicas");
                 continue;
             }

@@ -2,6 +2,7 @@
 //! [`application_workload::deployment`].
 
 mod command;
+mod handover;
 mod plan;
 mod preview;
 mod revive;
@@ -23,7 +24,7 @@ use crm_api::secret::Change;
 use crm_procedures::kinds::Work;
 use crm_procedures::{Progress, State};
 
-pub use self::command::{Command, Ended, Stream, Target, run_command};
+pub use self::command::{Command, Ended, Stream, Streams, Target, node_of_command, run_command};
 pub use self::plan::{Plan, Settings};
 pub use self::start_stop::{start, stop};
 pub use self::state::{

@@ -58,12 +58,8 @@ fn primitives(cib: &Doc) -> impl Iterator<Item = Node<'_>> {
     all.filter(|element| element.name() == "primitive")
 }
 
-/// A parameter of a primitive, or else of its template.
 fn parameter(primitive: Node<'_>, name: &str) -> Option<String> {
-    let template = primitive.attr("template").and_then(|id| primitive.doc().root().find_id(id));
-    let owners = std::iter::once(primitive).chain(template);
-    let mut pairs = owners.flat_map(|owner| pairs_of(owner, "instance_attributes"));
-    pairs.find(|(known, _)| known == name).map(|(_, value)| value)
+    cib_model::parameter(primitive, name).map(str::to_owned)
 }
 
 /// The names of all databases.

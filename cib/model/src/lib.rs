@@ -30,6 +30,7 @@ pub mod moves;
 pub mod not_ready;
 mod nvpair;
 mod options;
+mod parameter;
 pub mod reachability;
 mod reader;
 pub mod redaction;
@@ -75,6 +76,7 @@ pub use model::{
 };
 pub use nvpair::{Block, Blocks, Nvpair};
 pub use options::{NoQuorumPolicy, OPTIONS, OptionDef, Options, Part, preserves_options};
+pub use parameter::parameter;
 pub use reader::Note;
 pub use resource::{
     AgentClass, BundleDef, Mount, OpDef, PortMapping, ResourceDef, ResourceKind, capabilities,

@@ -1,6 +1,8 @@
 //! `systole app`: applications from Compose files.
 
 mod command;
+mod first_run;
+mod ssh;
 mod status;
 
 use std::path::PathBuf;
@@ -86,7 +88,8 @@ pub(crate) enum Verb {
     },
     /// Run a command in the container of a service, on whichever node that is
     ///
-    /// The command gets no input and no terminal, and may write 64 KiB. Exit status: that of the command.
+    /// Input, a terminal and more than 64 KiB of output need root, on that node or with ssh to it. Exit status: that
+    /// of the command.
     Exec {
         #[command(flatten)]
         options: command::Options,
@@ -99,10 +102,19 @@ pub(crate) enum Verb {
     },
     /// Run a command in a new container with the image, environment, volumes and networks of a service
     ///
-    /// The command gets no input and no terminal, and may write 64 KiB. Exit status: that of the command.
+    /// Input, a terminal and more than 64 KiB of output need root, on that node or with ssh to it. Exit status: that
+    /// of the command.
     Run {
         #[command(flatten)]
         options: command::Options,
+        /// Run this program instead of the service's entrypoint
+        #[arg(long, value_name = "PROGRAM")]
+        entrypoint: Option<String>,
+        /// Remove the container afterwards, which is always done
+        #[arg(long)]
+        rm: bool,
+        #[command(flatten)]
+        first_run: first_run::Options,
         /// The program and its arguments (default: the service's command)
         #[arg(trailing_var_arg = true, value_name = "COMMAND")]
         words: Vec<String>,
@@ -183,10 +195,11 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
             Ok(report(session, "started", "Started", &ids))
         }
         Verb::Exec { options, replica, words } => {
-            command::run(session, &options, Target::Replica(replica), &words)
+            command::run(session, &options, Target::Replica(replica), None, &words)
         }
-        Verb::Run { options, words } => {
-            command::run(session, &options, Target::NewContainer, &words)
+        Verb::Run { options, entrypoint, rm: _, first_run, words } => {
+            first_run::provide(session, &options.name, &options.service, first_run)?;
+            command::run(session, &options, Target::NewContainer, entrypoint.as_deref(), &words)
         }
         Verb::Rollback { name, to, options } => {
             let before = session.cib()?;

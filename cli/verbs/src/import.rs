@@ -58,6 +58,7 @@ impl Compose {
             volumes: self.volumes.clone(),
             project: self.project.clone(),
             overrides: None,
+            one_off: None,
         }
     }
 }

@@ -8,7 +8,6 @@ mod ignored_settings;
 mod library_clients;
 mod load;
 mod own_bmc;
-mod preflight;
 mod readiness;
 mod reboot_worker;
 mod requests;
@@ -55,7 +54,6 @@ use crate::storage::last_standing::LastStandingFile;
 use crate::{Options, ipc};
 use ignored_settings::IgnoredSettings;
 use load::LoadMeter;
-use preflight::Preflight;
 use reboot_worker::RebootWorker;
 use slow_steps::Step;
 use vip_watcher::Vips;
@@ -104,7 +102,6 @@ struct Daemon {
     incidents: Incidents,
     agents: Agents,
     vips: Vips,
-    preflights: Vec<Preflight>,
     readiness: readiness::ReadinessJobs,
     remote_nodes: RemoteNodes,
     clock: Clock,
@@ -214,9 +211,6 @@ impl Daemon {
         self.last_standing.refresh();
         self.reboot_worker.update(&self.node);
         self.check_health();
-        for preflight in &mut self.preflights {
-            preflight.update(&self.node);
-        }
 
         let beat = self.beat_interval();
         let wait = self.node.poll_timeout().map_or(beat, |at| at.since(self.clock.now()).min(beat));

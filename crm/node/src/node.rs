@@ -9,8 +9,8 @@ mod effects;
 mod emergency_stop;
 mod fence_waits;
 mod health;
-mod images;
 mod incidents;
+mod jobs;
 mod last_standing;
 mod log;
 mod lost_state;
@@ -31,6 +31,7 @@ mod self_fence;
 mod shared_disks;
 mod tasks;
 mod timeouts;
+mod trials;
 mod unconfirmed;
 mod update;
 mod vote_wait;
@@ -59,6 +60,7 @@ use self::ping::Pings;
 use self::remote::Remotes;
 use self::voting::Voters;
 use crate::host_waits::{self, HostWaits};
+use crate::preparations::Preparations;
 use crate::restarts::Restarts;
 use crate::secrets::Secrets;
 use crate::watchdog::Watchdogs;
@@ -159,7 +161,8 @@ pub struct Node {
     observations: Observations,
     host_waits: HostWaits,
     restarts: Restarts,
-    images: images::Images,
+    trials: crm_procedures::demands::Requests,
+    preparations: Preparations,
     tasks: tasks::Tasks,
     /// See [`Node::end_inherited_waits`].
     may_inherit_waits: bool,
@@ -246,7 +249,8 @@ impl Node {
             observations: Observations::default(),
             host_waits: HostWaits::default(),
             restarts: Restarts::default(),
-            images: images::Images::default(),
+            trials: Default::default(),
+            preparations: Preparations::default(),
             tasks: tasks::Tasks::default(),
             may_inherit_waits: true,
             readiness: None,
@@ -391,7 +395,7 @@ impl Node {
             }
             Input::Observed(observed) => self.observed(observed),
             Input::ChecksListed(checks) => {
-                self.images.preparations.set_checks(now, &checks);
+                self.preparations.set_checks(now, &checks);
                 self.readiness_input(now, crm_readiness::Input::Listed(checks))
             }
             Input::Checked(id, verdict) => {
@@ -431,7 +435,7 @@ impl Node {
         self.watch_remotes(now);
         self.host_waits.handle_timeout(now);
         self.restarts.handle_timeout(now);
-        self.images.preparations.handle_timeout(now);
+        self.preparations.handle_timeout(now);
         self.controller.handle_timeout(now);
         self.with_secrets(now, Secrets::handle_timeout);
         self.readiness_timeout(now);
@@ -472,7 +476,7 @@ impl Node {
             self.remote_watch.poll_timeout(),
             self.host_waits.poll_timeout(),
             self.restarts.poll_timeout(),
-            self.images.preparations.poll_timeout(),
+            self.preparations.poll_timeout(),
             self.controller.poll_timeout(),
             self.secrets.poll_timeout(),
             self.readiness.as_ref().and_then(crm_readiness::Checker::poll_timeout),
@@ -537,10 +541,7 @@ impl Node {
 
     /// Operations that were requested from this node and have not been reported yet.
     pub fn pending_operations(&self) -> impl Iterator<Item = &crm_executor::Operation> {
-        self.executor
-            .pending()
-            .filter(|operation| !images::is_own(operation) && !tasks::is_own(operation))
-            .filter(|operation| !host_waits::is_check(operation))
+        self.executor.pending().filter(|operation| !jobs::is_job(operation))
     }
 
     /// Number of queued and in-flight alert agent calls.
@@ -740,6 +741,7 @@ impl Node {
                     self.save_attributes();
                     self.observations.is_stale = true;
                     self.may_inherit_waits = true;
+                    self.note_questions(now);
                 }
             }
             Ok(Message::Fencer(message)) => {
@@ -843,8 +845,8 @@ impl Node {
                 self.executor_effect(now, effect);
             } else if let Some((node, effect)) = self.remotes.poll_effect() {
                 self.remote_effect(now, node, effect);
-            } else if let Some((host, operation)) = self.images.preparations.poll_effect() {
-                self.prepare_host(now, host, operation);
+            } else if let Some((host, operation)) = self.preparations.poll_effect() {
+                self.run_job(now, host.as_deref(), operation);
             } else if let Some((place, effect)) = self.host_waits.poll_effect() {
                 self.host_wait_effect(now, place, effect);
             } else if let Some((place, effect)) = self.restarts.poll_effect() {

@@ -39,12 +39,20 @@ const MOVES_AFTER: u32 = 8;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Whether the container should await its restart here, rather than take other services to another node.
-    Stay(bool),
+    /// Where the container should be restarted; `None` once it no longer awaits that.
+    Stay(Option<NextTry>),
     /// Set or delete the node attribute.
     Publish(Option<Tally>),
     /// A pause has ended: call [`Restarts::decide`].
     Due,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NextTry {
+    /// It has exited by itself, which is no reason to take other services to another node.
+    Here,
+    /// The node may be at fault.
+    ElsewhereIfPossible,
 }
 
 /// The state of the cluster at the end of a pause.
@@ -73,7 +81,7 @@ enum Phase {
 
 struct Entry {
     tally: Tally,
-    stays: bool,
+    stays: Option<NextTry>,
     phase: Phase,
 }
 
@@ -119,7 +127,12 @@ impl Restarts {
             "start" if is_of_service(operation) => {
                 let failures = self.count(&place, 0, Phase::Stopping).failures;
                 let may_move = failures >= MOVES_AFTER && failures.is_power_of_two();
-                self.set_stays(&place, outcome.code == code::NOT_RUNNING && !may_move);
+                let next_try = if outcome.code == code::NOT_RUNNING && !may_move {
+                    NextTry::Here
+                } else {
+                    NextTry::ElsewhereIfPossible
+                };
+                self.set_stays(&place, Some(next_try));
                 return true;
             }
             "monitor" if operation.interval_ms > 0 && is_of_service(operation) => {
@@ -135,7 +148,7 @@ impl Restarts {
         match (action, entry.phase) {
             ("start", _) => {
                 entry.phase = Phase::Remembering { until: now + STABLE_AFTER };
-                self.set_stays(place, false);
+                self.set_stays(place, None);
             }
             ("stop", Phase::Stopping) => {
                 let until = now + backoff(entry.tally, PAUSE_MIN, PAUSE_MAX);
@@ -146,7 +159,7 @@ impl Restarts {
     }
 
     fn count(&mut self, place: &Place, crashes: u32, phase: Phase) -> Tally {
-        let new = Entry { tally: Tally::default(), stays: false, phase };
+        let new = Entry { tally: Tally::default(), stays: None, phase };
         let entry = self.entries.entry(place.clone()).or_insert(new);
         entry.phase = phase;
         entry.tally.failures = entry.tally.failures.saturating_add(1);
@@ -156,7 +169,7 @@ impl Restarts {
         entry.tally
     }
 
-    fn set_stays(&mut self, place: &Place, stays: bool) {
+    fn set_stays(&mut self, place: &Place, stays: Option<NextTry>) {
         if let Some(entry) = self.entries.get_mut(place).filter(|entry| entry.stays != stays) {
             entry.stays = stays;
             self.effects.push_back((place.clone(), Effect::Stay(stays)));
@@ -184,7 +197,7 @@ impl Restarts {
 
     /// Forgets a container, and clears nothing.
     pub(crate) fn end(&mut self, place: &Place) {
-        self.set_stays(place, false);
+        self.set_stays(place, None);
         if self.entries.remove(place).is_some() {
             self.effects.push_back((place.clone(), Effect::Publish(None)));
         }
@@ -270,7 +283,7 @@ mod tests {
                 while let Some((place, effect)) = self.machine.poll_effect() {
                     match effect {
                         Effect::Publish(tally) => self.published = tally,
-                        Effect::Stay(stays) => self.stays = stays,
+                        Effect::Stay(stays) => self.stays = stays == Some(NextTry::Here),
                         Effect::Due if self.machine.decide(self.now, &place, situation) => {
                             return Some(self.now.since(began).as_secs());
                         }

@@ -1,6 +1,6 @@
 //! What the procedures and records in a CIB ask of each node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use cib_xml::Doc;
 use crm_api::secret::Place;
@@ -8,7 +8,6 @@ use crm_api::secret::Place;
 use crate::kinds::Work;
 use crate::record;
 use crate::task::Task;
-use crate::update::image::Image;
 use crate::workload::Workloads;
 
 fn in_progress(workloads: Workloads, cib: &Doc) -> impl Iterator<Item = Work> {
@@ -17,8 +16,6 @@ fn in_progress(workloads: Workloads, cib: &Doc) -> impl Iterator<Item = Work> {
 
 #[derive(Debug, Default)]
 pub struct Requests {
-    /// By key, each with its timeout in milliseconds.
-    pub pulls: BTreeMap<String, (Image, u32)>,
     /// The bundles whose starts are no longer wanted.
     pub withdrawn: BTreeSet<String>,
     /// See [`Kind::on_trial`](crate::step::Kind::on_trial).
@@ -28,7 +25,6 @@ pub struct Requests {
 pub fn requests(workloads: Workloads, cib: &Doc) -> Requests {
     let mut requests = Requests::default();
     for work in in_progress(workloads, cib) {
-        requests.pulls.extend(work.kind().pulls());
         requests.withdrawn.extend(work.kind().stopping().map(str::to_owned));
         requests.on_trial.extend(work.kind().on_trial().map(str::to_owned));
     }

@@ -83,15 +83,9 @@ fn is_plain(block: &Node<'_>) -> bool {
     block.child("rule").is_none() && block.attr("id").is_some()
 }
 
-/// The value that [`set_in_resource`] would replace or override: the resource's own, or else its template's.
+/// [`cib_model::parameter`] of the resource with this id.
 pub fn parameter<'a>(cib: &'a Doc, id: &str, name: &str) -> Option<&'a str> {
-    let primitive = resource(cib, id)?;
-    let template = primitive.attr("template").and_then(|id| resource(cib, id));
-
-    let owners = std::iter::once(primitive).chain(template);
-    let blocks =
-        owners.flat_map(|owner| owner.children_named("instance_attributes")).filter(is_plain);
-    blocks.flat_map(Node::children).find(|pair| pair.attr("name") == Some(name))?.attr("value")
+    cib_model::parameter(resource(cib, id)?, name)
 }
 
 /// Updates a name-value pair of a resource in place, or adds it to the first block of this kind. An empty value

@@ -52,3 +52,30 @@ pub fn shares_its_node(cib: &Doc, container: &str) -> bool {
             && sides.into_iter().all(is_bundle)
     })
 }
+
+/// Whether a container is one of several replicas that all run with the other services of their network. The other
+/// replicas would keep those services on their node, so it could only move alone, and would then reach none of them.
+pub fn is_bound_to_its_node(cib: &Doc, container: &str) -> bool {
+    let Some(bundle) = bundle_of(container).and_then(|id| resource(cib, id)) else { return false };
+    let count = |name: &str| -> u32 {
+        bundle.children().find_map(|runtime| runtime.attr(name)?.parse().ok()).unwrap_or(1)
+    };
+    (2..=count("replicas-per-host")).contains(&count("replicas")) && shares_its_node(cib, container)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_gathered_replicas_are_bound_to_their_node() {
+        for (replicas, per_host, is_bound) in [(2, 2, true), (1, 1, false), (2, 1, false)] {
+            let cib = Doc::parse(&format!(
+                "<cib><configuration><resources><bundle id='db'/><bundle id='web'>
+                 <podman replicas='{replicas}' replicas-per-host='{per_host}'/></bundle></resources><constraints>
+                 <rsc_colocation id='c' rsc='web' with-rsc='db' score='100'/></constraints></configuration></cib>"
+            ));
+            assert_eq!(is_bound_to_its_node(&cib.unwrap(), "web-podman-0"), is_bound);
+        }
+    }
+}

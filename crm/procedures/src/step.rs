@@ -15,7 +15,6 @@ use crate::edit::NOTHING;
 use crate::guard::Disruption;
 use crate::observation::Observation;
 use crate::task::Task;
-use crate::update::image::Image;
 
 const RESEND_AFTER: Duration = Duration::from_secs(10);
 const RESENDS_MAX: u32 = 5;
@@ -61,11 +60,6 @@ pub trait Kind {
     /// Measurements for the client, by name.
     fn figures(&self) -> BTreeMap<String, u64> {
         BTreeMap::new()
-    }
-
-    /// The pulls that it waits for: by key, each with its timeout in milliseconds.
-    fn pulls(&self) -> Vec<(String, (Image, u32))> {
-        Vec::new()
     }
 
     /// The tasks that it waits for.

@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 
 /// A node publishes a result in the private node attribute with this prefix and the task's key.
 pub const ATTRIBUTE: &str = "#task-";
+/// The same for [`Reply::Line`].
+pub const LINE_ATTRIBUTE: &str = "#update-image-";
+/// Begins such a line if the call has failed. The reason follows.
+pub const FAILED: &str = "failed: ";
 
 /// The outputs of the tasks that have ended, by node and key. An error is the reason for the agent's failure.
 pub type Results = BTreeMap<(String, String), Result<String, String>>;
@@ -21,7 +25,7 @@ pub struct Call {
 ///
 /// The node makes the call once it has quorum, and again after a restart of its daemon. So the call must be
 /// idempotent, and must check for itself that it destroys nothing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Task {
     pub node: String,
     /// Identifies the result. No other task may ever have the same.
@@ -29,6 +33,54 @@ pub struct Task {
     /// The tasks with the same queue run one after another.
     pub queue: String,
     pub call: Call,
+    pub reply: Reply,
+}
+
+/// The private node attribute in which a node publishes a result. The previous release reads all of these forms.
+#[derive(Clone, Copy, Debug)]
+pub enum Reply {
+    /// [`ATTRIBUTE`], with the result as JSON.
+    Json,
+    /// [`LINE_ATTRIBUTE`], with one line of text.
+    Line,
+    /// The answer to a client's question.
+    Answer(Preflight),
+}
+
+impl Reply {
+    /// The attribute's name is this, followed by the task's key.
+    pub fn prefix(self) -> &'static str {
+        match self {
+            Reply::Json => ATTRIBUTE,
+            Reply::Line => LINE_ATTRIBUTE,
+            Reply::Answer(preflight) => preflight.answer_prefix,
+        }
+    }
+
+    pub fn encode(self, result: Result<String, String>) -> String {
+        const LINE_MAX: usize = 1024;
+
+        match self {
+            Reply::Json => encode(&result),
+            Reply::Line => {
+                let text = result.unwrap_or_else(|reason| format!("{FAILED}{reason}"));
+                text.chars().filter(|c| !c.is_control()).take(LINE_MAX).collect()
+            }
+            Reply::Answer(preflight) => result.unwrap_or_else(|reason| {
+                (preflight.failure)(format!("the agent failed: {reason}"))
+            }),
+        }
+    }
+}
+
+impl Task {
+    /// The name under which the node makes the call, and keeps its log. No configured resource can have it.
+    pub fn resource(&self) -> String {
+        match self.reply {
+            Reply::Line => format!("#pull-{}", self.queue),
+            Reply::Json | Reply::Answer(_) => format!("{ATTRIBUTE}{}", self.queue),
+        }
+    }
 }
 
 /// The recurring call with which every node reports on a workload's services. Its output is a JSON object with the
@@ -57,3 +109,36 @@ pub fn encode(result: &Result<String, String>) -> String {
 pub fn decode(value: &str) -> Option<Result<String, String>> {
     serde_json::from_str(value).ok()
 }
+
+/// How a client asks a node whether it could run a service. The action `survey` of a built-in agent answers.
+#[derive(Clone, Copy, Debug)]
+pub struct Preflight {
+    pub agent: &'static str,
+    /// The private node attribute with the question.
+    pub question: &'static str,
+    /// The private node attribute with the answer has this prefix and the number of the question.
+    pub answer_prefix: &'static str,
+    pub read_question: fn(&str) -> Option<Question>,
+    /// The answer for an agent that has failed with this error.
+    pub failure: fn(String) -> String,
+}
+
+impl Preflight {
+    /// The task that answers the value of the attribute [`Preflight::question`].
+    pub fn task(self, node: &str, question: &str) -> Option<Task> {
+        let (number, resource, mut parameters) = (self.read_question)(question)?;
+        // This names the resource, and gives the call its secrets.
+        parameters.push((cib_model::container::BUNDLE.to_owned(), resource));
+
+        Some(Task {
+            node: node.to_owned(),
+            key: number.to_string(),
+            queue: format!("{}-survey", self.agent),
+            call: Call { agent: self.agent, action: "survey", parameters, timeout_s: 20 },
+            reply: Reply::Answer(self),
+        })
+    }
+}
+
+/// Its number, the id of the resource, and the agent's parameters.
+pub type Question = (u64, String, Vec<(String, String)>);

@@ -14,6 +14,7 @@ use crm_service::Service;
 use crate::kinds::{self, RawWork, Reader, Work};
 use crate::replicated::Replicated;
 use crate::task::Observer;
+pub use crate::task::Preflight;
 
 /// A kind of service with its own commands and state. One that only needs an agent is not a workload.
 pub trait Workload: Sync {
@@ -85,22 +86,6 @@ pub trait Access {
     /// The part of a private attribute's value that the user may see.
     fn visible(&self, name: &str, value: &str) -> Option<String>;
 }
-
-/// How a client asks a node whether it could run a service. The action `survey` of a built-in agent answers.
-#[derive(Clone, Copy)]
-pub struct Preflight {
-    pub agent: &'static str,
-    /// The private node attribute with the question.
-    pub question: &'static str,
-    /// The private node attribute with the answer has this prefix and the number of the question.
-    pub answer_prefix: &'static str,
-    pub read_question: fn(&str) -> Option<Question>,
-    /// The answer for an agent that has failed with this error.
-    pub failure: fn(String) -> String,
-}
-
-/// Its number, the id of the resource, and the agent's parameters.
-pub type Question = (u64, String, Vec<(String, String)>);
 
 /// The workloads of a program.
 #[derive(Clone, Copy)]

@@ -46,6 +46,8 @@ features! {
     REMOTE_MIGRATION since 15;
     /// `volume promote` and `volume reclaim` are refused.
     VOLUME_RESCUE since 15;
+    /// Services without replicas, and commands with `--env`, `--workdir` or `--entrypoint`, are refused.
+    ONE_OFF_COMMANDS since 15;
 }
 
 /// An inclusive range of supported protocol versions.

@@ -6,6 +6,7 @@ mod command;
 mod config;
 mod dependents;
 mod exits;
+mod handover;
 mod health;
 mod host;
 pub(crate) mod image;

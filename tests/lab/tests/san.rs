@@ -80,7 +80,9 @@ impl San {
     }
 
     fn readiness(&self) -> Vec<Value> {
-        let said = self.guests.ask(self.members[0], "systole --json stonith readiness 2>/dev/null");
+        let said = self
+            .guests
+            .ask(self.members[0], "systole --json stonith readiness 2>/dev/null || true");
         let all: Vec<Value> = serde_json::from_str(&said.unwrap_or_default()).unwrap_or_default();
         all.iter().map(|node| node["state"].clone()).collect()
     }
@@ -246,7 +248,9 @@ fn the_keys_of_pacemaker_keep_working_after_a_takeover() {
              <nvpair id='h' name='pcmk_host_list' value='node1 node2'/></instance_attributes>
              <meta_attributes id='m'><nvpair id='u' name='provides' value='unfencing'/></meta_attributes></primitive>
              <primitive id='writer' class='ocf' provider='lab' type='writer'/></resources>\"
-             crm_attribute -n load-threshold -v 4000%; crm_resource --wait; crm_attribute -n maintenance-mode -v true"
+             crm_attribute -n load-threshold -v 4000%
+             crm_resource --wait --timeout 140s || {{ crm_mon -1; tail -40 /var/log/pacemaker/pacemaker.log; false; }}
+             crm_attribute -n maintenance-mode -v true"
         ),
     );
     let writer = san.writer();

@@ -262,7 +262,7 @@ impl Writer<'_> {
         };
         let settings = [
             ("image", image),
-            ("replicas", &replicas),
+            ("replicas", if service.is_on_demand { "0" } else { &replicas }),
             ("replicas-per-host", &per_host),
             ("network", service.network_mode.as_deref().unwrap_or_default()),
             ("options", &joined(&options)),

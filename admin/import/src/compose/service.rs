@@ -29,6 +29,8 @@ pub(super) struct Service {
     pub(super) pull: Pull,
     pub(super) command: Vec<String>,
     pub(super) replicas: u32,
+    /// Set by `on_demand`.
+    pub(super) is_on_demand: bool,
     /// Arguments for `podman run`.
     pub(super) options: Vec<String>,
     /// Replaces the networks.

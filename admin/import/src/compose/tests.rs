@@ -548,6 +548,14 @@ fn a_bundle_with_a_resource_inside_is_left_alone() {
 }
 
 #[test]
+fn a_service_without_replicas_is_kept_for_commands() {
+    let text = "services: {web: {image: x, depends_on: [tool]}, tool: {image: x, scale: 0}}";
+    let shop = deployed(text);
+    assert!(shop.service("tool").is_on_demand() && shop.service("web").needs().is_empty());
+    shop.warns(&["web does not wait for tool"]);
+}
+
+#[test]
 fn too_many_containers_are_refused() {
     for count in ["1001", "1000000", "99999999999999"] {
         let text = format!("services: {{a: {{image: x, deploy: {{replicas: {count}}}}}}}");

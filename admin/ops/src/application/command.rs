@@ -15,6 +15,7 @@ use resource_agents_agents::container_spec::{
     COMMAND_SETTINGS, CommandSettings, OUTPUT_MAX, Piece,
 };
 
+use super::handover::Handover;
 use super::plan::{container_params, eligible_nodes};
 use super::select;
 use crate::disruption::DisruptionPolicy;
@@ -32,7 +33,40 @@ pub struct Command<'a> {
     /// For a new container, empty means the service's own command.
     pub words: &'a [String],
     pub user: Option<&'a str>,
+    /// Each as `NAME=VALUE`.
+    pub environment: &'a [String],
+    pub directory: Option<&'a str>,
+    pub entrypoint: Option<&'a str>,
     pub timeout: Duration,
+    pub streams: Streams,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Streams {
+    /// The command gets no input, and the cluster passes on the beginning of its output.
+    Relayed,
+    /// The command gets the streams of this process, which must be root's, on the command's node.
+    Attached { has_input: bool, has_terminal: bool },
+}
+
+impl Command<'_> {
+    fn runtime_options(&self) -> Vec<String> {
+        let mut options: Vec<String> =
+            self.environment.iter().map(|variable| format!("--env={variable}")).collect();
+        options.extend(self.directory.map(|directory| format!("--workdir={directory}")));
+        if let Streams::Attached { has_input, has_terminal } = self.streams {
+            options.extend(has_input.then(|| "--interactive".to_owned()));
+            options.extend(has_terminal.then(|| "--tty".to_owned()));
+        }
+        options
+    }
+}
+
+/// # Errors
+/// If the command could not run now.
+pub fn node_of_command(cluster: &mut Cluster, command: &Command<'_>) -> anyhow::Result<String> {
+    cluster.ensure_live()?;
+    Ok(order(cluster, command)?.node)
 }
 
 #[derive(Clone, Copy)]
@@ -61,6 +95,16 @@ pub fn run_command(
 ) -> anyhow::Result<Ended> {
     cluster.ensure_live()?;
     let mut reader = Reader { order: order(cluster, command)?, next: 0, missing: None };
+    let mut handover = None;
+    if command.streams != Streams::Relayed {
+        let node = &reader.order.node;
+        anyhow::ensure!(
+            *node == cluster.info()?.name,
+            "the service has moved to {node}; try again"
+        );
+        handover = Some(Handover::listen(&reader.order.id).context("cannot wait for the agent")?);
+    }
+
     let work = Work::new(command::Command::new(reader.order.clone()));
     let follower = Follower { on_step: &mut |_| {}, is_enough: &|_| true, timeout: Duration::ZERO };
     let mut progress = procedure::run(cluster, work, policy, follower)?;
@@ -74,8 +118,17 @@ pub fn run_command(
             return Err(ErrorKind::Timeout.error(reason));
         }
         std::thread::sleep(POLL_INTERVAL);
+        if let Some(waiting) = &handover
+            && waiting.run_if_asked().context("cannot run the container runtime")?
+        {
+            handover = None;
+        }
+
         // In this order, the last read has all output.
         progress = procedure_list::find(cluster, &progress.id).context(continues)?;
+        if command.streams != Streams::Relayed {
+            continue;
+        }
         let has_answered = reader.read(cluster, on_output).context(continues)?;
         if progress.state.has_ended() && !has_answered {
             reader.missing = Some(format!("{} did not send all output", reader.order.node));
@@ -84,6 +137,12 @@ pub fn run_command(
 
     if let Some(cause) = progress.cause {
         return Err(procedure::error(cause.because(progress.summary)));
+    }
+    if handover.is_some() {
+        reader.missing = Some(
+            "it had no input or output; restart the daemon, which is older than this program"
+                .to_owned(),
+        );
     }
     let status = progress.figures.get(EXIT_STATUS).context("the node reported no exit status")?;
     Ok(Ended {
@@ -127,11 +186,16 @@ fn order(cluster: &mut Cluster, command: &Command<'_>) -> anyhow::Result<Order> 
         user: command.user.map(str::to_owned),
         timeout_s,
         needs: needed_primitives(&view, service),
+        options: command.runtime_options(),
+        entrypoint: command.entrypoint.map(str::to_owned),
+        is_attached: command.streams != Streams::Relayed,
     };
     params.push((COMMAND_ID.to_owned(), id.clone()));
     params.push((COMMAND_SETTINGS.to_owned(), serde_json::to_string(&settings)?));
     let title = format!("command{program} in {place}");
-    Ok(Order { id, title, node, claimed, timeout_s, params })
+    let has_overrides =
+        !command.environment.is_empty() || command.directory.or(command.entrypoint).is_some();
+    Ok(Order { id, title, node, claimed, timeout_s, params, has_overrides })
 }
 
 /// The container and its node.
@@ -249,7 +313,8 @@ impl Reader {
             if piece.stream == Stream::Omitted {
                 let limit = OUTPUT_MAX >> 10;
                 self.missing = Some(format!(
-                    "the output beyond {limit} KiB was dropped; have the command write it to a volume"
+                    "the output beyond {limit} KiB was dropped; run it as root on {}, without --json",
+                    self.order.node
                 ));
             } else {
                 on_output(piece.stream, &piece.bytes);

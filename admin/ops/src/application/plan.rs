@@ -214,7 +214,8 @@ fn images(
     let view = status::view_of(after.clone());
     let mut images = Vec::new();
 
-    for service in &wanted.services {
+    // A command pulls the image of a service without replicas when it needs it.
+    for service in wanted.services.iter().filter(|service| !service.is_on_demand()) {
         let earlier = previous.get(&service.id);
         let name = service.image();
         let is_local = service.parameter("allow_pull").as_deref() == Some("false");

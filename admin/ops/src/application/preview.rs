@@ -21,7 +21,7 @@ pub(super) fn changes(previous: &Definition, wanted: &Definition, source: &Sourc
     for service in &wanted.services {
         let id = &service.id;
         match previous.get(id) {
-            None if service.is_job() => {
+            None if service.is_job() && !service.is_on_demand() => {
                 lines.push(format!("+ {id}: a job with {}", service.image()))
             }
             None => lines.push(format!("+ {id}: {} of {}", replicas(service), service.image())),

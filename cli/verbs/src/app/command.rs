@@ -5,25 +5,77 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use admin_ops::ErrorKind;
-use admin_ops::application::{self, Command, Stream, Target};
+use admin_ops::application::{self, Command, Stream, Streams, Target};
 use clap::Args;
 use nix::poll::{PollFd, PollFlags, poll};
+use nix::unistd::{geteuid, getpgrp, tcgetpgrp};
 
+use super::ssh;
 use crate::print_json;
 use crate::session::Session;
 
 #[derive(Args)]
 pub(crate) struct Options {
     /// Name of the application
-    name: String,
+    pub(super) name: String,
     /// Name of the service
-    service: String,
+    pub(super) service: String,
     /// Run the command as this user of the container
-    #[arg(long, value_name = "USER[:GROUP]")]
+    #[arg(short, long, value_name = "USER[:GROUP]")]
     user: Option<String>,
     /// Kill the command after this time
     #[arg(long, value_name = "TIME", default_value = "1h")]
     timeout: String,
+    /// Set a variable; without a value, pass on that of this shell
+    #[arg(short, long = "env", value_name = "NAME[=VALUE]")]
+    environment: Vec<String>,
+    /// Run the command in this directory of the container
+    #[arg(short, long, value_name = "DIRECTORY")]
+    workdir: Option<String>,
+    /// Give the command no terminal (default: one if standard input and output are terminals)
+    #[arg(short = 'T', long = "no-tty", alias = "no-TTY")]
+    no_tty: bool,
+    /// Fail if the command cannot have a terminal
+    #[arg(short, long, conflicts_with = "no_tty")]
+    tty: bool,
+    /// Fail if the command cannot have standard input
+    #[arg(short, long)]
+    interactive: bool,
+    /// Another node has passed the command on over ssh.
+    #[arg(long, hide = true)]
+    here: bool,
+}
+
+impl Options {
+    fn variables(&self) -> anyhow::Result<Vec<String>> {
+        let mut variables = Vec::new();
+        for given in &self.environment {
+            if given.contains('=') {
+                variables.push(given.clone());
+                continue;
+            }
+            let value = std::env::var(given).map_err(|_| {
+                ErrorKind::Usage
+                    .error(format!("--env {given}: this shell exports no such variable"))
+            })?;
+            variables.push(format!("{given}={value}"));
+        }
+        Ok(variables)
+    }
+
+    fn attached_streams(&self) -> anyhow::Result<Streams> {
+        let input = std::io::stdin();
+        // A job in the background would be stopped for reading its terminal.
+        let has_input = !input.is_terminal() || tcgetpgrp(&input) == Ok(getpgrp());
+        let is_at_terminal = has_input && input.is_terminal();
+        if self.tty && !is_at_terminal {
+            return Err(ErrorKind::Usage.error("standard input is not a terminal; leave out --tty"));
+        }
+
+        // A terminal would change the line ends of a dump.
+        let is_usual = is_at_terminal && std::io::stdout().is_terminal() && !self.no_tty;
+        Ok(Streams::Attached { has_input, has_terminal: self.tty || is_usual })
+    }
 }
 
 /// How long a program before this one in a pipeline has to write its first byte. Every call with an idle
@@ -45,34 +97,55 @@ pub(super) fn run(
     session: &mut Session,
     options: &Options,
     target: Target,
+    entrypoint: Option<&str>,
     words: &[String],
 ) -> anyhow::Result<i32> {
-    if has_input() {
-        return Err(ErrorKind::Usage.error(
-            "standard input has data, but the command would not get it, so nothing was run; put the data on a \
-             volume of the service, or add </dev/null",
-        ));
-    }
-
     let timeout_ms = cib_model::parse_ms(&options.timeout).and_then(|ms| u64::try_from(ms).ok());
     let timeout_ms = timeout_ms.ok_or_else(|| {
         ErrorKind::Usage
             .error(format!("--timeout {} is not a time, such as 10min", options.timeout))
     })?;
-    let command = Command {
+    let environment = options.variables()?;
+    let mut command = Command {
         application: &options.name,
         service: &options.service,
         target,
         words,
         user: options.user.as_deref(),
         timeout: Duration::from_millis(timeout_ms),
+        environment: &environment,
+        directory: options.workdir.as_deref(),
+        entrypoint,
+        streams: options.attached_streams()?,
     };
 
+    let node = application::node_of_command(session, &command)?;
+    if geteuid().is_root() && !session.json {
+        let info = session.info()?;
+        if node == info.name || options.here {
+            return follow(session, &command);
+        }
+        if let Some(host) = ssh::reach(&info, &node) {
+            return ssh::pass_on(&host, &command, session.force);
+        }
+    }
+
+    if options.interactive || options.tty || has_input() {
+        return Err(ErrorKind::Usage.error(format!(
+            "nothing was run, because the command would not get its input or terminal. Run it as root, without \
+             --json, on {node} or on a node whose root can log in there with an ssh key; or add </dev/null"
+        )));
+    }
+    command.streams = Streams::Relayed;
+    follow(session, &command)
+}
+
+fn follow(session: &mut Session, command: &Command<'_>) -> anyhow::Result<i32> {
     let json = session.json;
     let policy = session.consent(Duration::ZERO);
     let mut stdout = Vec::new();
     let mut stderr = Vec::new();
-    let ended = application::run_command(session, &command, policy, &mut |stream, bytes| {
+    let ended = application::run_command(session, command, policy, &mut |stream, bytes| {
         // A closed pipe does not end the command, so its exit status is still awaited.
         let _ = match (json, stream) {
             (true, Stream::Errors) => stderr.write_all(bytes),

@@ -15,7 +15,6 @@ use tracing::{info, warn};
 use super::full_disk::Storage;
 use super::ignored_settings::IgnoredSettings;
 use super::load::LoadMeter;
-use super::preflight::Preflight;
 use super::readiness::ReadinessJobs;
 use super::reboot_worker::RebootWorker;
 use super::vip_watcher::Vips;
@@ -179,12 +178,6 @@ impl Daemon {
             reboot_worker: RebootWorker::new(options.run_dir.clone(), options.state_dir.clone()),
             readiness: ReadinessJobs::new(agents.clone(), sender.inputs()),
             incidents,
-            preflights: options
-                .workloads
-                .iter()
-                .filter_map(|workload| workload.preflight())
-                .map(|protocol| Preflight::new(protocol, agents.clone(), sender.inputs()))
-                .collect(),
             agents,
             vips,
             remote_nodes,

@@ -306,6 +306,10 @@ impl Node {
 
     pub(super) fn executor_effect(&mut self, now: Instant, effect: crm_executor::Effect) {
         use crm_executor::Effect as E;
+        if let Some(report) = super::jobs::report(&effect) {
+            return self.job_ended(now, None, report);
+        }
+
         match effect {
             E::Run { run, mut operation, keep } => {
                 // During an emergency stop, the other nodes recover this node's resources.
@@ -328,11 +332,6 @@ impl Node {
                 self.effects.push_back(Effect::KeepStarted { resource, with });
             }
             E::Kill { run } => self.effects.push_back(Effect::KillAgent { run }),
-            E::Report(report) | E::Unchanged(report) | E::Retired(report)
-                if super::tasks::is_own(&report.operation) =>
-            {
-                self.task_ended(&report)
-            }
             // `AllStopped` occurs only during an emergency stop, which handles it itself.
             E::AllStopped { .. } | E::Unchanged(_) => {}
             E::Tolerated(report) => {
@@ -340,14 +339,8 @@ impl Node {
                 self.note_tolerated(now, &node, &report);
             }
             E::Retired(report) => self.alert_result(now, self.name().to_owned(), &report),
-            E::Report(report) if super::images::is_own(&report.operation) => {
-                self.image_operation_ended(now, None, &report)
-            }
             E::Report(mut report) => {
                 let node = self.name().to_owned();
-                if host_waits::is_check(&report.operation) {
-                    return self.host_checked(now, &node, &report);
-                }
                 self.renew_report(now, &report.operation);
                 self.note_lack(now, &node, &mut report);
                 self.end_tolerated(&node, &report);
@@ -391,7 +384,7 @@ impl Node {
             E::Connected { node, started, calls } => {
                 self.host_waits.abandon(&node);
                 self.restarts.abandon(&node);
-                self.images.preparations.abandon(now, &node);
+                self.preparations.abandon(now, &node);
                 self.may_inherit_waits = true;
                 self.note_silence(now, &node, false);
                 self.remotes.connect(node, started, calls);
@@ -400,7 +393,7 @@ impl Node {
             E::Disconnected { node } => {
                 self.host_waits.abandon(&node);
                 self.restarts.abandon(&node);
-                self.images.preparations.abandon(now, &node);
+                self.preparations.abandon(now, &node);
                 self.note_silence(now, &node, false);
                 self.remotes.disconnect(&node);
             }

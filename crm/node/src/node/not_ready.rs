@@ -5,7 +5,7 @@ use cib_model::not_ready::{ATTRIBUTE, Lack};
 use cib_model::{EXIT_REASON_MAX, RecordedNode};
 use crm_attributes::{Change, Update};
 use crm_controller::Level;
-use crm_executor::{Input, Report};
+use crm_executor::Report;
 use crm_procedures::restarts;
 use membership_base::Instant;
 
@@ -39,11 +39,6 @@ impl Node {
         reason.push_str(remedy);
     }
 
-    pub(super) fn host_checked(&mut self, now: Instant, node: &str, report: &Report) {
-        let can_clean_up = self.can_clean_up();
-        self.host_waits.checked(now, node, &report.operation, &report.outcome, can_clean_up);
-    }
-
     /// Quorum is not needed: `no-quorum-policy` decides whether the resource then starts.
     pub(super) fn can_clean_up(&self) -> bool {
         self.is_synced() && self.dc().is_some() && self.attributes.agreed().is_some()
@@ -56,10 +51,10 @@ impl Node {
             Effect::Check(_) if self.can_clean_up() && !self.has_failure(&place) => {
                 self.host_waits.end(&place)
             }
-            Effect::Check(check) if place.node == self.name() => {
-                self.executor.handle(now, Input::Execute(*check))
+            Effect::Check(check) => {
+                let remote_node = (place.node != self.name()).then_some(place.node.as_str());
+                self.run_job(now, remote_node, *check);
             }
-            Effect::Check(check) => self.remotes.handle(now, &place.node, Input::Execute(*check)),
             Effect::CleanUp => {
                 let Place { node, resource } = place;
                 let text = match self.forget(Some(node.clone()), Some(resource.clone())) {

@@ -46,7 +46,7 @@ impl Node {
     /// Call when the cluster options may have changed.
     pub(super) fn note_procedures(&mut self, now: Instant) {
         self.note_update(now);
-        self.note_images(now);
+        self.note_trials(now);
         self.note_tasks(now);
         if record::blocks(self.cib()).next().is_some() {
             self.procedures.tick_at.get_or_insert(now);
@@ -70,7 +70,6 @@ impl Node {
             return;
         }
         self.procedures.tick_at = Some(now + TICK);
-        self.pull_images(now);
         self.begin_tasks(now);
 
         if !self.drives_procedures() {

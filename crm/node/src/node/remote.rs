@@ -153,6 +153,10 @@ impl Node {
         effect: crm_executor::Effect,
     ) {
         use crm_executor::Effect as E;
+        if let Some(report) = super::jobs::report(&effect) {
+            return self.job_ended(now, Some(node), report);
+        }
+
         match effect {
             // All members already know the start parameters from the request.
             E::Run { run, mut operation, .. } => {
@@ -175,12 +179,6 @@ impl Node {
                 self.effects.push_back(Effect::RunRemotely { node, run, operation });
             }
             E::Kill { run } => self.effects.push_back(Effect::KillRemotely { node, run }),
-            E::Report(report) if super::images::is_own(&report.operation) => {
-                self.image_operation_ended(now, Some(node), &report)
-            }
-            E::Report(report) if host_waits::is_check(&report.operation) => {
-                self.host_checked(now, &node, &report)
-            }
             E::Report(mut report) => {
                 self.note_lack(now, &node, &mut report);
                 self.end_tolerated(&node, &report);

@@ -5,13 +5,13 @@ use cib_model::container::{STAYS_ATTRIBUTE, bundle_of};
 use crm_attributes::{Change, Update};
 use crm_controller::Level;
 use crm_executor::{Operation, code};
-use crm_procedures::restarts::{ATTRIBUTE, Tally, shares_its_node};
+use crm_procedures::restarts::{ATTRIBUTE, Tally, is_bound_to_its_node, shares_its_node};
 use membership_base::Instant;
 
 use super::Node;
 use crate::Message;
 use crate::host_waits::Place;
-use crate::restarts::{Effect, Situation, is_of_service};
+use crate::restarts::{Effect, NextTry, Situation, is_of_service};
 
 impl Node {
     /// Tells the start of a service's container what only the cluster knows.
@@ -34,7 +34,7 @@ impl Node {
     }
 
     pub(super) fn is_on_trial(&self, container: &str) -> bool {
-        bundle_of(container).is_some_and(|id| self.images.on_trial.contains(id))
+        bundle_of(container).is_some_and(|id| self.trials.on_trial.contains(id))
     }
 
     pub(super) fn restart_effect(&mut self, now: Instant, place: Place, effect: Effect) {
@@ -43,10 +43,17 @@ impl Node {
                 let change = tally.map_or(Change::Delete, |tally| Change::Set(tally.to_string()));
                 self.publish_for(&place, ATTRIBUTE, change);
             }
-            Effect::Stay(true) if shares_its_node(self.cib(), &place.resource) => {
-                self.publish_for(&place, STAYS_ATTRIBUTE, Change::Set("true".to_owned()))
+            Effect::Stay(next_try) => {
+                let stays = match next_try {
+                    Some(NextTry::Here) => shares_its_node(self.cib(), &place.resource),
+                    Some(NextTry::ElsewhereIfPossible) => {
+                        is_bound_to_its_node(self.cib(), &place.resource)
+                    }
+                    None => false,
+                };
+                let change = if stays { Change::Set("true".to_owned()) } else { Change::Delete };
+                self.publish_for(&place, STAYS_ATTRIBUTE, change);
             }
-            Effect::Stay(_) => self.publish_for(&place, STAYS_ATTRIBUTE, Change::Delete),
             Effect::Due => {
                 let situation = self.situation_of(&place);
                 if self.restarts.decide(now, &place, situation) {

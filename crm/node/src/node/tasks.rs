@@ -6,7 +6,8 @@ use cib_model::base_name;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Agent, Input, Operation, Report, Status, code};
 use crm_procedures::demands;
-use crm_procedures::task::{self, Call, Observer, Task};
+use crm_procedures::task::{self, Call, Observer, Reply, Task};
+use crm_procedures::update::image::{self, Pulls};
 use membership_base::Instant;
 
 use super::Node;
@@ -17,14 +18,31 @@ const TASK: &str = "#task-";
 const OBSERVER: &str = "#observer-";
 /// Maximum length of a result, in bytes. It is sent to all nodes.
 const RESULT_MAX: usize = 32 << 10;
+/// A host pulls at most so many images at once. The limit on procedures bounds the other tasks.
+const PULLS_MAX: usize = 3;
 
 #[derive(Default)]
 pub(super) struct Tasks {
-    wanted: Vec<Task>,
-    /// Those that have begun, by key, with their encoded results once they have ended.
-    begun: BTreeMap<String, Option<String>>,
+    /// In the order in which they begin.
+    wanted: Vec<(Task, Phase)>,
     /// By the prefix of their reports.
     observers: BTreeMap<&'static str, Observing>,
+}
+
+#[derive(PartialEq, Eq)]
+enum Phase {
+    Waiting,
+    Running,
+    /// With the encoded result.
+    Ended(String),
+}
+
+fn tag(task: &Task) -> String {
+    format!("{TASK}{}", task.key)
+}
+
+fn is_answer(task: &Task) -> bool {
+    matches!(task.reply, Reply::Answer(_))
 }
 
 struct Observing {
@@ -87,19 +105,49 @@ fn result_of(report: &Report) -> Result<String, String> {
 impl Node {
     /// Call when the configuration may have changed.
     pub(super) fn note_tasks(&mut self, now: Instant) {
-        self.tasks.wanted = demands::tasks(self.setup.workloads, self.cib(), self.name());
-
-        let Tasks { wanted, begun, .. } = &mut self.tasks;
-        let keys: BTreeSet<&String> = wanted.iter().map(|task| &task.key).collect();
-        let known = begun.len();
-        begun.retain(|key, _| keys.contains(key));
-        if begun.len() < known {
-            self.publish_results();
+        let mut tasks = demands::tasks(self.setup.workloads, self.cib(), self.name());
+        if let Some(record) = self.active_update().filter(|record| !record.state.has_failed()) {
+            for (index, image) in record.images.iter().enumerate() {
+                let pulls = image.tasks(&image::key(&record.id, index), record.policy.deadline_ms);
+                tasks.extend(pulls.into_iter().filter(|task| task.node == self.name()));
+            }
         }
+        self.replace_tasks(|task| !is_answer(task), tasks);
 
         for workload in self.setup.workloads.replicating() {
             let observer = workload.observer(self.cib());
             self.set_observer(now, workload.report_prefix(), observer);
+        }
+    }
+
+    /// Call when the node attributes have changed.
+    pub(super) fn note_questions(&mut self, now: Instant) {
+        let mut tasks = Vec::new();
+        for preflight in self.setup.workloads.iter().filter_map(|workload| workload.preflight()) {
+            let question = self.attributes.get(self.name(), preflight.question);
+            tasks.extend(question.and_then(|question| preflight.task(self.name(), question)));
+        }
+
+        let is_asked = !tasks.is_empty();
+        self.replace_tasks(is_answer, tasks);
+        if is_asked {
+            self.begin_tasks(now);
+        }
+    }
+
+    /// A task that is still wanted keeps its phase. The results of the others are withdrawn.
+    fn replace_tasks(&mut self, is_replaced: fn(&Task) -> bool, tasks: Vec<Task>) {
+        let wanted = &mut self.tasks.wanted;
+        let mut earlier: Vec<(Task, Phase)> =
+            wanted.extract_if(.., |(task, _)| is_replaced(task)).collect();
+
+        for task in tasks {
+            let known = earlier.iter().position(|(known, _)| known.key == task.key);
+            let phase = known.map_or(Phase::Waiting, |at| earlier.swap_remove(at).1);
+            wanted.push((task, phase));
+        }
+        for (task, _) in earlier {
+            self.publish_results(task.reply.prefix());
         }
     }
 
@@ -133,7 +181,7 @@ impl Node {
         let once =
             operation(&observer.call, observer_resource(prefix), format!("{OBSERVER}{prefix}"));
         let recurring = Operation { interval_ms: observer.interval_ms, ..once };
-        self.executor.handle(now, Input::Execute(recurring));
+        self.run_job(now, None, recurring);
     }
 
     fn observing(&mut self, operation: &Operation) -> Option<(&'static str, &mut Observing)> {
@@ -167,19 +215,23 @@ impl Node {
 
     /// Call regularly while there is a record.
     pub(super) fn begin_tasks(&mut self, now: Instant) {
-        // Otherwise the record may be outdated.
-        if !self.is_synced() || !self.view.quorate {
-            return;
-        }
+        let is_record_current = self.is_synced() && self.view.quorate;
+        let is_pull = |task: &Task| task.call.action == image::PULL;
+        let running = self.tasks.wanted.iter().filter(|(_, phase)| *phase == Phase::Running);
+        let mut pulls = running.filter(|(task, _)| is_pull(task)).count();
 
-        let Tasks { wanted, begun, .. } = &mut self.tasks;
-        for Task { key, queue, call, .. } in wanted.iter() {
-            if begun.contains_key(key) {
+        let mut jobs = Vec::new();
+        for (task, phase) in &mut self.tasks.wanted {
+            let may_begin = is_record_current || is_answer(task);
+            if *phase != Phase::Waiting || !may_begin || (is_pull(task) && pulls >= PULLS_MAX) {
                 continue;
             }
-            begun.insert(key.clone(), None);
-            let operation = operation(call, format!("{TASK}{queue}"), format!("{TASK}{key}"));
-            self.executor.handle(now, Input::Execute(operation));
+            *phase = Phase::Running;
+            pulls += usize::from(is_pull(task));
+            jobs.push(operation(&task.call, task.resource(), tag(task)));
+        }
+        for job in jobs {
+            self.run_job(now, None, job);
         }
     }
 
@@ -188,10 +240,9 @@ impl Node {
         if report.outcome.status == Status::Cancelled {
             return;
         }
-        let tag = &report.operation.tag;
         let result = result_of(report);
 
-        if let Some(prefix) = tag.strip_prefix(OBSERVER) {
+        if let Some(prefix) = report.operation.tag.strip_prefix(OBSERVER) {
             let mut all = self.tasks.observers.iter_mut();
             let Some((prefix, observing)) = all.find(|(known, _)| **known == prefix) else {
                 return;
@@ -201,17 +252,33 @@ impl Node {
             return self.observed(vec![published]);
         }
 
-        if let Some(known) = tag.strip_prefix(TASK).and_then(|key| self.tasks.begun.get_mut(key)) {
-            *known = Some(task::encode(&result));
-            self.publish_results();
+        let mut wanted = self.tasks.wanted.iter_mut();
+        if let Some((task, phase)) = wanted.find(|(task, _)| tag(task) == report.operation.tag) {
+            *phase = Phase::Ended(task.reply.encode(result));
+            let prefix = task.reply.prefix();
+            self.publish_results(prefix);
         }
     }
 
-    fn publish_results(&mut self) {
-        let begun = self.tasks.begun.iter();
-        let values =
-            begun.filter_map(|(key, result)| Some((key.clone(), result.clone()?))).collect();
-        self.observed(vec![Observed { prefix: task::ATTRIBUTE, private: true, values }]);
+    fn publish_results(&mut self, prefix: &'static str) {
+        let mut values = BTreeMap::new();
+        for (task, phase) in &self.tasks.wanted {
+            if let Phase::Ended(result) = phase
+                && task.reply.prefix() == prefix
+            {
+                values.insert(task.key.clone(), result.clone());
+            }
+        }
+        self.observed(vec![Observed { prefix, private: true, values }]);
+    }
+
+    /// The results that all members have published as a [`Reply::Line`].
+    pub(super) fn pull_results(&self) -> Pulls {
+        let results = self.attributes.all().filter_map(|(name, node, value)| {
+            let key = name.strip_prefix(task::LINE_ATTRIBUTE)?;
+            Some(((node.to_owned(), key.to_owned()), value.to_owned()))
+        });
+        results.collect()
     }
 
     /// The results of all members' tasks.

@@ -89,7 +89,7 @@ impl Node {
             return;
         }
         if self.is_synced() {
-            self.pull_images(now);
+            self.begin_tasks(now);
             self.check_current_instance(now);
         }
         let (drives, view, version) =

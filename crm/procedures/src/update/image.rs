@@ -1,5 +1,5 @@
 //! The container images of an update or deployment. Each eligible node pulls them, and reports the result in a
-//! private node attribute.
+//! private node attribute: the image's id, its digests if it is from a registry, and warnings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,15 +9,10 @@ use crm_api::secret::MARK;
 use serde::{Deserialize, Serialize};
 
 pub use crate::facts::Pulls;
+use crate::task::{Call, FAILED, Reply, Task};
 
-/// Prefix of the node attributes with the results; a [`key`] follows.
-pub const ATTRIBUTE: &str = "#update-image-";
-/// Prefix of the result of a failed pull; the reason follows. Any other result is the output of the container
-/// agent's `pull` action: the image's id, its digests if it is from a registry, and warnings.
-pub const FAILED: &str = "failed: ";
-
-/// Prefix of the resource names and tags of pulls, which no configured resource can have.
-pub const RESOURCE_PREFIX: &str = "#pull-";
+/// The action of the container agent.
+pub const PULL: &str = "pull";
 
 /// Precedes each warning in a result.
 const WARNING: &str = " ; ";
@@ -50,14 +45,6 @@ pub struct Image {
     pub is_local: bool,
     /// More parameters for the agent: the registry's login, or all those of an application's service.
     pub params: Vec<(String, String)>,
-    /// Another action of the agent that the nodes run instead of `pull`, and report in the same way.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub action: Option<String>,
-}
-
-/// The name under which a node runs the pull with this [`key`], and keeps its log.
-pub fn resource(key: &str) -> String {
-    format!("{RESOURCE_PREFIX}{key}")
 }
 
 /// An image's name and tag.
@@ -82,6 +69,24 @@ impl Image {
             Some(digest) if !self.name.contains('@') => format!("{}@{digest}", self.name),
             _ => self.name.clone(),
         }
+    }
+
+    /// The pull on each node.
+    pub fn tasks(&self, key: &str, timeout_ms: u32) -> Vec<Task> {
+        let call = Call {
+            agent: "container",
+            action: PULL,
+            parameters: self.pull_params(),
+            timeout_s: timeout_ms.div_ceil(1000).into(),
+        };
+        let task = |node: &String| Task {
+            node: node.clone(),
+            key: key.to_owned(),
+            queue: key.to_owned(),
+            call: call.clone(),
+            reply: Reply::Line,
+        };
+        self.nodes.iter().map(task).collect()
     }
 
     /// The parameters of the agent's `pull` action.

@@ -174,7 +174,7 @@ impl Command {
             config.networks.first().map(|first| leases.options(first)).unwrap_or_default();
         // Docker takes only one network when it creates a container.
         let others = config.networks.get(1..).unwrap_or_default();
-        if others.is_empty() {
+        if others.is_empty() && !config.is_only_created {
             return self.create(config, &["run", "--detach"], &addresses);
         }
 
@@ -185,6 +185,9 @@ impl Command {
             arguments.extend(options.iter().map(String::as_str));
             arguments.extend([network.name.as_str(), &config.name]);
             self.call_successfully(&arguments)?;
+        }
+        if config.is_only_created {
+            return Ok(());
         }
         self.resume(&config.name)
     }

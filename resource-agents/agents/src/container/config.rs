@@ -54,6 +54,8 @@ pub(super) struct Config {
     pub(super) reuse: bool,
     pub(super) drop_in_dependency: bool,
     pub(super) is_service: bool,
+    /// A client starts the container, so that it misses none of the output.
+    pub(super) is_only_created: bool,
     pub(super) completion: Completion,
     pub(super) exits: Option<Exits>,
     pub(super) grace_period: Option<Duration>,
@@ -174,6 +176,7 @@ impl Config {
     fn identity(context: &Context, name: String) -> Config {
         Config {
             started_mark: context.state_dir().join(format!("container-{name}.started")),
+            is_only_created: false,
             is_service: context.parameter(APPLICATION).is_some(),
             exits: Exits::of(context, &name),
             name,

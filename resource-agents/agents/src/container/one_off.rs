@@ -1,7 +1,7 @@
 //! The internal action `command`: runs a command in a service's container, or in a new container like it.
 //!
 //! The action succeeds if the command has run, and prints its exit status. Its output goes to a file, from which
-//! the daemon serves it as the action's log.
+//! the daemon serves it as the action's log, unless a client on this host takes over the streams.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
@@ -17,6 +17,7 @@ use common_fs::durable::{self, Access, Staged};
 use super::command::kill_marked;
 use super::config::{Config, configured};
 use super::dependents::{self, Entries};
+use super::handover;
 use super::payload::PROGRAMS;
 use super::runtime::{Runtime, State};
 use super::spec::{COMMAND_SETTINGS, CommandSettings, OUTPUT_MAX, Piece, Stream};
@@ -108,14 +109,18 @@ fn execute(
     let mut process = runtime.process();
     process.args(["exec", "--env", &mark]);
     process.args(settings.user.iter().map(|user| format!("--user={user}")));
-    process.arg(&config.name).args(&settings.words);
+    process.args(&settings.options).arg(&config.name).args(&settings.words);
 
-    let status = output.collect(process, Duration::from_secs(settings.timeout_s))?;
-    status.ok_or_else(|| {
-        // The command outlives the runtime's client.
-        kill_marked(&mark);
-        too_slow(settings)
-    })
+    let timeout = Duration::from_secs(settings.timeout_s);
+    let status = if settings.is_attached {
+        handover::run(id, &process, timeout)
+    } else {
+        output.collect(process, timeout)
+    };
+    // The command outlives the runtime's client.
+    status
+        .and_then(|status| status.ok_or_else(|| too_slow(settings)))
+        .inspect_err(|_| kill_marked(&mark))
 }
 
 fn run_in_new(
@@ -127,13 +132,18 @@ fn run_in_new(
     let mut config = config_of_new(context, id)?;
     withdraw_from_clients(&mut config);
     config.run_opts.extend(settings.user.iter().map(|user| format!("--user={user}")));
-    if !settings.words.is_empty() {
+    config.run_opts.extend_from_slice(&settings.options);
+    config
+        .run_opts
+        .extend(settings.entrypoint.iter().map(|program| format!("--entrypoint={program}")));
+    config.is_only_created = settings.is_attached;
+    if !settings.words.is_empty() || settings.entrypoint.is_some() {
         config.run_cmd.clone_from(&settings.words);
     }
 
     let entries = Entries::of(&config, &settings.needs);
     entries.add(&config)?;
-    let mut status = follow_new(context, &mut config, settings, output);
+    let mut status = follow_new(context, id, &mut config, settings, output);
     if let Some(resource) = entries.stopped() {
         status = Err(Failure::generic(format!(
             "The command was killed, because {resource} was stopped"
@@ -179,6 +189,7 @@ fn withdraw_from_clients(config: &mut Config) {
 
 fn follow_new(
     context: &Context,
+    id: &str,
     config: &mut Config,
     settings: &CommandSettings,
     output: &mut Output,
@@ -192,6 +203,14 @@ fn follow_new(
 
     let runtime = config.command()?;
     let mut process = runtime.process();
+    if settings.is_attached {
+        process.args(["start", "--attach"]);
+        process.args(settings.options.iter().filter(|option| *option == "--interactive"));
+        process.arg(&config.name);
+        let status = handover::run(id, &process, timeout.saturating_sub(began.elapsed()))?;
+        return status.ok_or_else(|| too_slow(settings));
+    }
+
     process.args(["logs", "--follow", &config.name]);
     output.collect(process, timeout.saturating_sub(began.elapsed()))?;
 

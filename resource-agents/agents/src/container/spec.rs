@@ -92,6 +92,18 @@ pub struct CommandSettings {
     pub timeout_s: u64,
     /// The primitives, such as its storage, that a new container must not outlast on its node.
     pub needs: Vec<String>,
+    /// More options of the runtime's `exec` or `create`, each as one word.
+    pub options: Vec<String>,
+    /// Replaces both the entrypoint and the command of a new container.
+    pub entrypoint: Option<String>,
+    /// Whether a client waits at [`handover_socket`].
+    pub is_attached: bool,
+}
+
+/// Where root, on the command's node, waits to run the runtime's client itself, with its own streams and terminal.
+/// The agent sends the command line as a JSON array, and is sent the exit status. Each ends with a newline.
+pub fn handover_socket(id: &str) -> Option<std::path::PathBuf> {
+    Some(format!("{}.socket", cib_model::container::command_output(id)?).into())
 }
 
 /// The internal action that ends the one-off containers which need the resource that it is called for.

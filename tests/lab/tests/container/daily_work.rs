@@ -23,6 +23,14 @@ fn commands_find_the_node_of_a_service(runtime: Runtime) {
     shop.write("node1", "production.yaml", OVERRIDE).unwrap();
     let app = |words: &str| shop.run("node1", &format!("systole app {words}"));
     let engine = runtime.name();
+
+    // Before the first deployment, a command starts only what its service depends on.
+    let first = format!(
+        "run --rm -f compose.yaml -f production.yaml --engine {engine} shop migrate echo hello"
+    );
+    assert_eq!(app(&first).unwrap().lines().find(|line| *line == "hello"), Some("hello"));
+    assert_eq!(shop.follow("node2", &format!("{engine} ps --quiet")).lines().count(), 1);
+
     app(&format!(
         "deploy -f compose.yaml -f production.yaml --yes --healthy-time 1s --engine {engine}"
     ))
@@ -58,6 +66,8 @@ fn commands_find_the_node_of_a_service(runtime: Runtime) {
             .contains("would not get it")
     );
 
+    streams_are_handed_over(&shop);
+
     let containers = || shop.follow("node2", &format!("{engine} ps --quiet")).lines().count();
     app("stop shop web").unwrap();
     assert_eq!(containers(), 1);
@@ -84,6 +94,34 @@ fn commands_find_the_node_of_a_service(runtime: Runtime) {
     };
     exec_as("ann").unwrap();
     assert!(exec_as("eve").unwrap_err().contains("not permitted"));
+}
+
+/// On the container's own node.
+fn streams_are_handed_over(shop: &Shop) {
+    for verb in ["exec", "run"] {
+        let command = format!("systole app {verb}");
+        shop.follow(
+            "node2",
+            &format!("{command} -T shop db cat </bin/busybox | cmp - /bin/busybox"),
+        );
+
+        let settings =
+            format!("{command} -e A=b -w /bin shop db sh -c 'echo $A $PWD; exit 3' || echo $?");
+        assert_eq!(shop.follow("node2", &settings), "b /bin\n3\n");
+        shop.follow(
+            "node2",
+            &format!("sleep 5 | script -qec '{command} -it shop db test -t 1' /dev/null"),
+        );
+
+        shop.follow("node2", &format!(
+            "{command} shop db sleep 986 >/dev/null 2>&1 & until pgrep -xf 'sleep 986'; do sleep 0.2; done; kill $!"
+        ));
+        shop.wait("the command ends with its client", || {
+            shop.sh("node2", "pgrep -xf 'sleep 986'").is_err()
+                && shop.sh("node2", &format!("{command} shop db true")).is_ok()
+        });
+    }
+    assert_eq!(shop.follow("node2", "systole app run --entrypoint echo shop migrate"), "\n");
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! The procedure of `systole app exec` and `run`. The node runs the command as it runs a deployment's pull: the
-//! record asks for it, and a node attribute has the result. The output does not pass through the CIB.
+//! The procedure of `systole app exec` and `run`. The node runs the command as a task, whose result is the exit
+//! status. Input and output do not pass through the CIB.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use crm_procedures::claims::Claims;
 use crm_procedures::kinds::Stored;
 use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
-use crm_procedures::update::image::{self, Image};
+use crm_procedures::task::{Call, FAILED, Reply, Task};
+use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
 /// The figure with the command's exit status.
@@ -33,6 +34,9 @@ pub struct Order {
     pub timeout_s: u64,
     /// The agent's parameters.
     pub params: Vec<(String, String)>,
+    /// Whether they change the service's environment, directory or entrypoint.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_overrides: bool,
 }
 
 impl Order {
@@ -42,7 +46,27 @@ impl Order {
 
     /// The resource whose log has the output.
     pub fn log(&self) -> String {
-        image::resource(&self.key())
+        self.task().resource()
+    }
+
+    fn agent_timeout_s(&self) -> u64 {
+        self.timeout_s.min(TIMEOUT_MAX_S) + CLEANUP_S
+    }
+
+    fn task(&self) -> Task {
+        let call = Call {
+            agent: "container",
+            action: COMMAND,
+            parameters: self.params.clone(),
+            timeout_s: self.agent_timeout_s(),
+        };
+        Task {
+            node: self.node.clone(),
+            key: self.key(),
+            queue: self.key(),
+            call,
+            reply: Reply::Line,
+        }
     }
 }
 
@@ -64,22 +88,18 @@ impl Command {
         Command { order, phase: Phase::New }
     }
 
-    fn agent_timeout_s(&self) -> u64 {
-        self.order.timeout_s.min(TIMEOUT_MAX_S) + CLEANUP_S
-    }
-
     fn await_result(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
         let node = &self.order.node;
         let Some(result) = seen.facts.pulls.get(&(node.clone(), self.order.key())) else {
             if !seen.online.contains(node) && !seen.is_in_flux {
                 return Err(Cause::Failed.because(format!("{node} has left the cluster")));
             }
-            let limit_s = self.agent_timeout_s() + CLEANUP_S;
+            let limit_s = self.order.agent_timeout_s() + CLEANUP_S;
             return Ok(Step::wait(limit_s, &format!("{node} did not report a result")));
         };
 
         let Ok(status) = result.parse() else {
-            let reason = result.strip_prefix(image::FAILED).unwrap_or(result);
+            let reason = result.strip_prefix(FAILED).unwrap_or(result);
             return Err(Cause::Failed.because(format!("{node}: {reason}")));
         };
         self.phase = Phase::Exited(status);
@@ -146,24 +166,11 @@ impl Kind for Command {
         }
     }
 
-    fn pulls(&self) -> Vec<(String, (Image, u32))> {
-        if self.phase != Phase::Running {
-            return Vec::new();
-        }
+    fn feature(&self) -> Option<Feature> {
+        self.order.has_overrides.then_some(Feature::ONE_OFF_COMMANDS)
+    }
 
-        let value = |wanted: &str| {
-            let found = self.order.params.iter().find(|(name, _)| name == wanted);
-            found.map(|(_, value)| value.clone()).unwrap_or_default()
-        };
-        let request = Image {
-            name: value("image"),
-            runtime: value("runtime"),
-            nodes: vec![self.order.node.clone()],
-            params: self.order.params.clone(),
-            action: Some(COMMAND.to_owned()),
-            ..Image::default()
-        };
-        let timeout_ms = u32::try_from(self.agent_timeout_s() * 1000).unwrap_or(u32::MAX);
-        vec![(self.order.key(), (request, timeout_ms))]
+    fn tasks(&self) -> Vec<Task> {
+        Vec::from_iter((self.phase == Phase::Running).then(|| self.order.task()))
     }
 }

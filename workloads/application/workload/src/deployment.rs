@@ -24,6 +24,7 @@ use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use crm_procedures::update::image::{self, Image};
 use crm_procedures::update::{Policy, stored};
+use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
 use self::images::Pins;
@@ -590,17 +591,26 @@ impl Kind for Deployment {
         self.phase == Phase::Committed
     }
 
-    fn pulls(&self) -> Vec<(String, (Image, u32))> {
+    fn feature(&self) -> Option<Feature> {
+        self.order
+            .wanted
+            .services
+            .iter()
+            .any(Service::is_on_demand)
+            .then_some(Feature::ONE_OFF_COMMANDS)
+    }
+
+    fn tasks(&self) -> Vec<crm_procedures::task::Task> {
         let Phase::Pulling(id) = &self.phase else {
-            let obsolete = self.obsolete.iter().cloned();
-            return obsolete.map(|(key, image)| (key, (image, PRUNING_MS))).collect();
+            return self
+                .obsolete
+                .iter()
+                .flat_map(|(key, image)| image.tasks(key, PRUNING_MS))
+                .collect();
         };
+        let deadline_ms = self.order.policy.deadline_ms;
         let images = self.order.images.iter().enumerate();
-        images
-            .map(|(index, image)| {
-                (image::key(id, index), (image.clone(), self.order.policy.deadline_ms))
-            })
-            .collect()
+        images.flat_map(|(index, image)| image.tasks(&image::key(id, index), deadline_ms)).collect()
     }
 
     fn stopping(&self) -> Option<&str> {

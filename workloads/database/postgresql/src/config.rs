@@ -24,6 +24,12 @@ pub(super) struct Place {
 pub(super) fn id(context: &Context) -> &str {
     let name = context.instance().split(':').next().unwrap_or_default();
 
+    // A survey is a task of the node, and is told which resource it is about.
+    let owner = context.variable(&format!("OCF_RESKEY_{}", cib_model::container::BUNDLE));
+    if let Some(id) = owner.filter(|_| name.starts_with('#')) {
+        return id;
+    }
+
     // A check of the host runs under a name of its own.
     match name.split_once('.') {
         Some((cib_model::not_ready::CHECK, id)) if context.earlier_lack().is_some() => id,

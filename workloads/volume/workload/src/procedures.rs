@@ -15,7 +15,7 @@ use crm_procedures::kinds::{NEVER, write};
 use crm_procedures::observation::Observation;
 use crm_procedures::pause::Pause;
 use crm_procedures::step::{Age, Cause, Failure, Step};
-use crm_procedures::task::{Call, Task};
+use crm_procedures::task::{Call, Reply, Task};
 use serde::{Deserialize, Serialize};
 
 pub use self::create::{Candidate, Create, Order};
@@ -69,7 +69,13 @@ impl Jobs {
                 parameters: vec![(job::PARAMETER.to_owned(), json)],
                 timeout_s: limit_s(&job),
             };
-            Task { node: node.to_owned(), key: self.key(&job), queue: self.volume.clone(), call }
+            Task {
+                node: node.to_owned(),
+                key: self.key(&job),
+                queue: self.volume.clone(),
+                call,
+                reply: Reply::Json,
+            }
         };
         jobs.into_iter().map(task).collect()
     }

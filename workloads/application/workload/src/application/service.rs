@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::container::{COMPLETION, JOB, VOLUMES, host_paths, option_values};
+pub use cib_model::parameter;
 use cib_xml::{Doc, Node, NodeId};
 use crm_api::secret::{MARK, Place};
 use crm_procedures::edit::{self, set_in_resource};
@@ -17,11 +18,6 @@ const REFERENCES: [&str; 4] = ["rsc", "with-rsc", "first", "then"];
 /// The id of a service's floating address.
 pub fn address_id(bundle: &str) -> String {
     format!("{bundle}-address")
-}
-
-/// A parameter of a resource.
-pub fn parameter<'a>(resource: Node<'a>, name: &str) -> Option<&'a str> {
-    pair(resource, "instance_attributes", name)
 }
 
 fn pair<'a>(resource: Node<'a>, kind: &str, name: &str) -> Option<&'a str> {
@@ -141,6 +137,11 @@ impl Service {
 
     pub fn is_job(&self) -> bool {
         self.parameter(COMPLETION).as_deref() == Some(JOB)
+    }
+
+    /// A service without replicas is kept as a job that only `systole app run` starts.
+    pub fn is_on_demand(&self) -> bool {
+        self.is_job() && self.replicas() == 0
     }
 
     pub fn is_disabled(&self) -> bool {

@@ -65,7 +65,7 @@ pub fn plan(previous: &Definition, wanted: &Definition, purpose: Purpose) -> Vec
     }
 
     for service in due {
-        let goal = if service.is_job() && purpose == Purpose::Deploy {
+        let goal = if service.is_job() && !service.is_on_demand() && purpose == Purpose::Deploy {
             Goal::Complete
         } else {
             goal_at_rest(service)
