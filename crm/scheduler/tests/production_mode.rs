@@ -331,15 +331,18 @@ fn a_remote_node_that_shuts_down_is_not_fenced_because_its_router_is_lost() {
 }
 
 #[test]
-fn only_connections_are_migrated_to_and_from_remote_nodes() {
+fn a_resource_migrates_from_a_remote_node_whose_connection_moves() {
     let plan = running(
         "node a\nnode b\nnode far remote\nagent far ocf:pacemaker:remote\nprimitive far\n\
          primitive vm allow-migrate=true\nrunning far a\nrunning vm far\nlocation l1 vm b 100\n\
          location l2 far b 100",
     );
     let has = |wanted: &str| plan.iter().any(|(key, _)| key == wanted);
-    assert!(has("far_migrate_to_0 a") && has("vm_stop_0 far") && has("vm_start_0 b"), "{plan:?}");
-    assert!(!has("vm_migrate_to_0 far"), "{plan:?}");
+    assert!(
+        has("far_migrate_to_0 a") && has("vm_stop_0 far") && has("vm_migrate_from_0 b"),
+        "{plan:?}"
+    );
+    assert!(has("vm_migrate_to_0 far"), "{plan:?}");
 }
 
 #[test]

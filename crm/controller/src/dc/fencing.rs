@@ -155,7 +155,7 @@ impl Dc {
             }
         }
         // A plan that is being made, or has yet to reach its fence, would repeat it.
-        if !requested || !was_awaited {
+        if !requested || (action.cuts_off() && !was_awaited) {
             self.want("a node was fenced");
         }
         let text = match action {

@@ -116,6 +116,7 @@ async fn remote_agent_metadata_precedes_its_first_result() {
     assert_eq!(nodes.act(&operation("far", "monitor", port)).await.code, code::NOT_RUNNING);
     assert_eq!(nodes.act(&operation("far", "start", port)).await, done);
     assert_eq!(nodes.act(&operation("far", "monitor", port)).await, done);
+    assert!(matches!(next(&mut receiver).await, Input::RemoteBootMark { .. }));
     nodes.run("far", RunId(7), operation("web", "start", 0));
     let described = next(&mut receiver).await;
     assert!(matches!(described, Input::RemoteMetadata { agent, .. } if agent.name == "Dummy"));
@@ -137,7 +138,7 @@ async fn lost_connection_is_reported_once_and_fails_later_calls() {
     nodes.run("far", RunId(1), operation("web", "stop", 0));
     let lost = loop {
         match next(&mut receiver).await {
-            Input::RemoteMetadata { .. } => {}
+            Input::RemoteBootMark { .. } | Input::RemoteMetadata { .. } => {}
             other => break other,
         }
     };
@@ -156,7 +157,7 @@ async fn lost_connection_is_reported_once_and_fails_later_calls() {
     assert!(outcome.reason.contains("lost the connection to far"), "{outcome:?}");
 }
 
-/// A remote node that answers only the registration, with this version and start state.
+/// A remote node that accepts only the registration, with this version and start state.
 async fn registers(
     stream: TcpStream,
     access: Access,
@@ -170,7 +171,12 @@ async fn registers(
     let body = Body::Registered { token, protocol, uptime_s: None, start_state };
     let reply = Reply { to: request.id, call: 0, result: 0, body };
     connection.send(&Answer::Reply(reply).to_xml()).unwrap();
-    let _ = connection.next().await;
+
+    while let Ok(message) = connection.next().await {
+        let to = Request::parse(&message).unwrap().id;
+        let reply = Reply { to, call: 0, result: -19, body: Body::Empty };
+        connection.send(&Answer::Reply(reply).to_xml()).unwrap();
+    }
 }
 
 /// Versions with the same major number are compatible.
@@ -192,7 +198,12 @@ async fn start_state_is_reported_unless_the_connection_migrates() {
         let connects = Operation { timeout_ms: 60_000, ..operation("far", action, port) };
         assert_eq!(nodes.act(&connects).await, Outcome::done(code::OK), "{version}");
     }
-    let publisher = next(&mut receiver).await;
+    let publisher = loop {
+        match next(&mut receiver).await {
+            Input::RemoteBootMark { .. } => {}
+            other => break other,
+        }
+    };
     assert!(matches!(publisher, Input::RemoteStartState { node, standby: true } if node == "far"));
 }
 
