@@ -1,5 +1,7 @@
 //! What would fail next: the present problems, failover readiness, fencing, the host and the configuration.
 
+mod units;
+
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -8,6 +10,7 @@ use cib_xml::Doc;
 use crm_health::ClusterState;
 use crm_health::failover::risks;
 use crm_health::status::Status;
+use crm_health::status::health::causes;
 use crm_scheduler::disruption::unreadable;
 use crm_service::{Code, Problem, Severity};
 use membership_conf::Config;
@@ -48,22 +51,28 @@ struct Input<'a> {
 ///
 /// # Errors
 /// If ACLs restrict the user; others as [`Cluster::ask`].
-pub fn run(cluster: &mut Cluster, host: &Host) -> anyhow::Result<Report> {
-    Ok(Report::of(&readiness::read(cluster)?, host))
+pub fn run(cluster: &mut Cluster, mut host: Host) -> anyhow::Result<Report> {
+    let state = readiness::read(cluster)?;
+    if state.is_live {
+        host.problems.extend(units::enabled_at_boot(&state));
+    }
+    Ok(Report::of(&state, &host))
 }
 
 impl Report {
     pub(crate) fn of(cluster: &ClusterState, host: &Host) -> Report {
-        let known = Status::of(cluster).health.problems;
-        let input = Input { cluster, known: &known, host };
+        let status = Status::of(cluster);
+        let input = Input { cluster, known: &status.health.problems, host };
         let mut problems: Vec<Problem> = CHECKS.iter().flat_map(|check| check(&input)).collect();
 
         // The health and the verification find some errors of the configuration alike.
         let mut seen = BTreeSet::new();
         problems.retain(|problem| seen.insert((problem.code, problem.cause.clone())));
         problems.sort_by_key(|problem| Reverse(problem.severity));
+        causes::link(cluster, &status, &mut problems);
 
-        let serious = problems.iter().filter(|problem| problem.severity > Severity::Notice).count();
+        let causes = problems.iter().filter(|problem| problem.caused_by.is_none());
+        let serious = causes.filter(|problem| problem.severity > Severity::Notice).count();
         let summary = match (serious, problems.len()) {
             (0, 0) => "No problem was found.".to_owned(),
             (0, _) => "No problem was found, apart from these notices.".to_owned(),
@@ -113,7 +122,10 @@ fn configuration(Input { cluster, known, .. }: &Input<'_>) -> Vec<Problem> {
 
     // The health has the running ones among these.
     let is_known = |id: &str| {
-        known.iter().any(|one| one.code == Code::ResourceUnmonitored && one.is_about(id))
+        known.iter().any(|one| {
+            matches!(one.code, Code::ResourceUnmonitored | Code::MonitorDisabled)
+                && one.is_about(id)
+        })
     };
     let unmonitored = Mistakes::of(&cluster.cib).unmonitored().into_iter();
     let repeated: BTreeSet<String> =

@@ -268,9 +268,35 @@ impl Command {
             }
             _ => {
                 let info = cluster.info()?;
-                transaction.apply(cluster, &mut |_, cib| self.idempotent_operation(cib, &info))
+                let mut changed = transaction
+                    .apply(cluster, &mut |_, cib| self.idempotent_operation(cib, &info))?;
+                changed.warnings.extend(self.warning_afterwards(cluster));
+                Ok(changed)
             }
         }
+    }
+
+    /// Warns of a move that has no effect for now, whether or not it has been made. A failure of this check is not the
+    /// command's.
+    pub fn warning_afterwards(&self, cluster: &mut Cluster) -> Option<String> {
+        let Command::Resource(id, ResourceAction::Move { node, .. }) = self else { return None };
+        // Only the whole CIB of a running cluster gives the real plan.
+        if !cluster.is_live() || cluster.failover_checks().ok()?.is_none() {
+            return None;
+        }
+
+        let cib = cluster.cib().ok()?;
+        let operation = self.operation(&cib, &cluster.info().ok()?).ok();
+        let after =
+            operation.and_then(|operation| crm_procedures::edit::after(&cib, &operation).ok());
+        let explanation = crate::explain::of(after.unwrap_or(cib), id, Some(node)).ok()?;
+        if explanation.nodes.iter().any(|asked| asked.chosen) {
+            return None;
+        }
+        Some(format!(
+            "{id} cannot run on {node} now, and moves there once it can; see 'systole explain {id} --node \
+             {node}', or undo the move with 'systole resource clear {id}'"
+        ))
     }
 
     /// Like [`Command::operation`], but ending a standby or maintenance that is not set changes nothing.

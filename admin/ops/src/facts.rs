@@ -5,7 +5,7 @@ use std::sync::Arc;
 use admin_base::dates::Date;
 use cib_xml::Doc;
 use crm_health::ClusterState;
-use crm_procedures::fence_waits;
+use crm_procedures::{fence_waits, reprobes};
 
 use crate::cluster::is_unavailable;
 use crate::{Cluster, now_ms, settings};
@@ -17,7 +17,18 @@ pub use crm_health::Facts;
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn state(cluster: &mut Cluster) -> anyhow::Result<ClusterState> {
-    Ok(ClusterState::of(workloads_list::ALL, read(cluster)?))
+    let facts = read(cluster)?;
+    interpret(cluster, facts)
+}
+
+fn interpret(cluster: &mut Cluster, mut facts: Facts) -> anyhow::Result<ClusterState> {
+    if cluster.is_live() {
+        let values = if_available(cluster.attributes(Some(reprobes::ATTRIBUTE.to_owned()), None))?;
+        let histories: Vec<_> =
+            values.into_iter().flatten().map(|(_, node, xml)| (node, xml)).collect();
+        reprobes::restore(Arc::make_mut(&mut facts.cib), &histories);
+    }
+    Ok(ClusterState::of(workloads_list::ALL, facts))
 }
 
 /// Facts that the user may not see, or that a remote node of a Pacemaker cluster cannot get, are left out.
@@ -70,7 +81,8 @@ fn read_fence_waits(
 /// As [`Cluster::ask`].
 pub fn for_load_balancers(cluster: &mut Cluster) -> anyhow::Result<ClusterState> {
     let cib = cluster.cib()?;
-    Ok(ClusterState::of(workloads_list::ALL, of_services(cluster, cib)?))
+    let facts = of_services(cluster, cib)?;
+    interpret(cluster, facts)
 }
 
 /// The members, and the reports of the replicated services.

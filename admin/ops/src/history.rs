@@ -30,6 +30,15 @@ pub struct Group<'a> {
 }
 
 impl Context {
+    /// A resource's id, and those of the primitives that it now contains.
+    pub fn with_members(&self, id: &str) -> BTreeSet<String> {
+        let resource = self.cib.as_ref().and_then(|cib| crm_procedures::edit::resource(cib, id));
+        let parts = resource.into_iter().flat_map(|resource| resource.descendants());
+        let members =
+            parts.filter(|part| part.name() == "primitive").filter_map(|part| part.attr("id"));
+        members.chain([id]).map(str::to_owned).collect()
+    }
+
     /// # Errors
     /// As [`Cluster::ask`].
     pub fn of(cluster: &mut Cluster) -> anyhow::Result<Context> {
@@ -140,11 +149,9 @@ pub fn hide_progress(entries: &mut Vec<Entry>) {
 }
 
 /// The fences, failures and role changes of a transition, optionally only those of one resource.
-pub fn effects(transition: &Transition, only: Option<&str>) -> Vec<String> {
-    let is_wanted = |action: &&Action| {
-        action.resource.is_empty()
-            || only.is_none_or(|id| id == cib_model::base_name(&action.resource))
-    };
+pub fn effects(transition: &Transition, only: Option<&BTreeSet<String>>) -> Vec<String> {
+    let is_wanted =
+        |action: &&Action| action.resource.is_empty() || is_among(&action.resource, only);
     let mut lines: Vec<String> = Vec::new();
     let mut stops: BTreeMap<&str, Vec<(usize, &str)>> = BTreeMap::new();
     for done in transition.actions.iter().filter(is_wanted) {
@@ -173,8 +180,18 @@ pub fn effects(transition: &Transition, only: Option<&str>) -> Vec<String> {
     lines
 }
 
+/// Whether an action's resource is one of these, or an instance or replica of one. `None` stands for all.
+pub fn is_among(resource: &str, ids: Option<&BTreeSet<String>>) -> bool {
+    let names = [Some(cib_model::base_name(resource)), cib_model::container::bundle_of(resource)];
+    ids.is_none_or(|ids| names.into_iter().flatten().any(|name| ids.contains(name)))
+}
+
 /// The first of a transition's [`effects`] in one line. Those on the fence devices of `cib` come last.
-pub fn headline(transition: &Transition, only: Option<&str>, cib: Option<&Doc>) -> String {
+pub fn headline(
+    transition: &Transition,
+    only: Option<&BTreeSet<String>>,
+    cib: Option<&Doc>,
+) -> String {
     const NAMED_MAX: usize = 3;
     let resources = cib.and_then(|cib| cib_model::section(cib.root(), "resources"));
     let devices = resources

@@ -107,7 +107,7 @@ impl State {
 #[schema(as = IncidentCause)]
 pub struct Cause {
     /// `power-loss`, `network`, `partial-fault`, `unresponsive`, `host-reset`, `daemon-crash`, `daemon-error`,
-    /// `fenced`, `resource-failed`, `unavailable`, `operation-failed` or `operation-timeout`.
+    /// `fenced`, `resource-failed`, `unavailable`, `ran-twice`, `operation-failed` or `operation-timeout`.
     pub kind: String,
     pub node: String,
     pub resource: Option<String>,
@@ -210,6 +210,19 @@ pub struct LogExcerpt {
 }
 
 impl LogExcerpt {
+    /// The last lines. A service manager ends the log with its own account of the failure, so the first of them gives
+    /// way to an earlier line that reads like the service's error.
+    pub fn most_telling(&self, count: usize) -> Vec<String> {
+        const WORDS: [&str; 5] = ["emerg", "fatal", "panic", "error", "fail"];
+
+        let (earlier, last) = self.lines.split_at(self.lines.len().saturating_sub(count));
+        let with = |word: &&str| earlier.iter().rfind(|line| line.to_lowercase().contains(word));
+        match WORDS.iter().find_map(with) {
+            Some(error) => std::iter::once(error).chain(last.iter().skip(1)).cloned().collect(),
+            None => last.to_vec(),
+        }
+    }
+
     fn of(event: &Event, resource: Option<&String>, lines: &[String]) -> Option<LogExcerpt> {
         let (node, resource, at_ms) = (event.author.clone(), resource.cloned(), event.at_ms);
         (!lines.is_empty()).then(|| LogExcerpt { node, resource, at_ms, lines: lines.to_vec() })

@@ -400,7 +400,7 @@ pub fn clear(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
     edit::delete(cib, &xpath, &what)
 }
 
-/// Clears failures and reprobes the given resources (default: all), on one node or all.
+/// Clears failures and reprobes the given resources (default: those with failures), on one node or all.
 ///
 /// # Errors
 /// If there is no such resource, or the cluster rejects the request.
@@ -411,11 +411,48 @@ pub fn clean_up(
 ) -> anyhow::Result<()> {
     let mut ids = ids.into_iter().peekable();
     if ids.peek().is_none() {
-        cluster.ask(Request::ForgetResource { node, resource: None })?;
-        return Ok(());
+        return clean_up_failed(cluster, node);
     }
     for name in tracked_names(&cluster.cib()?, ids)? {
         cluster.ask(Request::ForgetResource { node: node.clone(), resource: Some(name) })?;
+    }
+    Ok(())
+}
+
+/// Clears all failures, and probes all resources again.
+///
+/// # Errors
+/// If the cluster rejects the request.
+pub fn refresh_all(cluster: &mut Cluster, node: Option<String>) -> anyhow::Result<()> {
+    cluster.ask(Request::ForgetResource { node, resource: None }).map(drop)
+}
+
+fn clean_up_failed(cluster: &mut Cluster, only: Option<String>) -> anyhow::Result<()> {
+    let view = status::view_of(cluster.cib()?);
+    let is_meant = |name: &str| only.as_ref().is_none_or(|only| only.eq_ignore_ascii_case(name));
+    // The daemon refuses an unknown node, and releases the shutdown locks of one that is offline.
+    if !cluster.is_live() || !view.nodes.iter().any(|node| node.online && is_meant(&node.name)) {
+        return refresh_all(cluster, only);
+    }
+
+    for (at, node) in
+        view.nodes.iter().enumerate().filter(|(_, node)| node.online && is_meant(&node.name))
+    {
+        let failures = view.failed.iter().filter(|failure| failure.node == at);
+        let mut ids: BTreeSet<&str> = failures
+            .filter_map(|failure| Some(cib_model::parse_op_key(failure.op.key()?)?.0))
+            .collect();
+        for (name, _) in &node.attrs {
+            let counted = name.strip_prefix("fail-count-").and_then(|rest| rest.split('#').next());
+            ids.extend(counted.or(name.strip_prefix(cib_model::monitor_retries::ATTRIBUTE)));
+        }
+
+        for id in ids {
+            cluster.ask(Request::ForgetResource {
+                node: Some(node.name.to_string()),
+                resource: Some(id.to_owned()),
+            })?;
+        }
     }
     Ok(())
 }

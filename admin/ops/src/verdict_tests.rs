@@ -509,7 +509,6 @@ fn what_is_not_monitored_is_not_healthy() {
         ("op monitor interval=5s", true),
         ("op start timeout=90s", false),
         ("op monitor interval=0", false),
-        ("op monitor interval=5s enabled=false", false),
         ("op monitor interval=5s role=Stopped", false),
     ] {
         let facts = facts(cluster(3, &format!("primitive app ocf:x:y {operations}")));
@@ -681,4 +680,46 @@ fn a_withdrawn_request_does_not_hide_the_fence_that_made_it_needless() {
     assert_eq!(fencing.len(), 1);
     assert_eq!(fencing[0].action.name(), "off");
     assert!(fencing[0].reason.is_none());
+}
+
+#[test]
+fn a_disabled_monitor_is_only_a_notice() {
+    let facts = facts(cluster(3, "primitive app ocf:x:y op monitor interval=5s enabled=false"));
+    assert_eq!(found(&facts), ["monitor-disabled app"]);
+    assert_eq!(Status::of(&facts).health.state, State::Ok);
+}
+
+/// The code and resource of each problem that is no consequence.
+fn causes(facts: &ClusterState) -> Vec<String> {
+    let problems = Status::of(facts).health.problems.into_iter().zip(found(facts));
+    problems.filter(|(problem, _)| problem.caused_by.is_none()).map(|(_, text)| text).collect()
+}
+
+#[test]
+fn a_pulled_cord_is_one_problem() {
+    let entries = format!("{WEB}clone webs web\nprimitive bmc3 stonith:fence_x pcmk_host_list=n3");
+    let failures = ["bmc3_start_0@n1=1", "bmc3_start_0@n2=1"];
+    let off = settled(cluster(3, &entries), &[Event::NodeFail("n3")], &[]);
+    let events = failures.map(|text| Event::Result(OpResult::parse(text).unwrap()));
+    let facts = facts(settled(off, &events, &failures));
+
+    assert!(found(&facts).len() >= 3, "{:?}", found(&facts));
+    assert_eq!(causes(&facts), ["node-offline n3"]);
+}
+
+#[test]
+fn what_waits_for_a_failed_resource_is_listed_under_it() {
+    let entries = "primitive a ocf:x:y\nprimitive b ocf:x:y\norder o site then a\norder p a then b";
+    let facts = facts(settled(with(&failed_everywhere(), entries), &[], &[]));
+    assert_eq!(found(&facts).len(), 3);
+    assert_eq!(causes(&facts), ["service-down site"]);
+    assert_eq!(Status::of(&facts).attention.len(), 1);
+}
+
+#[test]
+fn a_second_copy_is_critical() {
+    let entries = format!("{WEB}location l web node=n1 score=9\ndefaults multiple-active=block");
+    let probe = Event::Result(OpResult::parse("web_monitor_0@n2=0").unwrap());
+    let found = found(&facts(settled(cluster(3, &entries), &[probe], &[])));
+    assert!(found.contains(&"runs-twice web n1 n2".to_owned()), "{found:?}");
 }

@@ -35,7 +35,7 @@ fn check(args: &Args, probes: &Probes) -> anyhow::Result<i32> {
         readiness::recheck(&mut session)?;
     }
     let host = if session.is_live() { examine_host(probes) } else { Host::default() };
-    let report = check::run(&mut session, &host)?;
+    let report = check::run(&mut session, host)?;
 
     if session.json {
         print_json(&report);

@@ -2,7 +2,7 @@
 
 use admin_ops::error::full_text;
 use admin_ops::status;
-use admin_ops::status::health::{Health, Problem, State};
+use admin_ops::status::health::{Group, Health, Problem, State, grouped};
 use common_text::single_line;
 
 use crate::options::Options;
@@ -35,17 +35,20 @@ fn print(health: &Health) {
     out!("{}", lines(&health.problems));
 }
 
-/// Two lines for each problem: its cause, and its remedy.
+/// Two lines for each problem, with its cause and its remedy, and one more for each of its consequences.
 pub(crate) fn lines<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> String {
+    let title = |problem: &Problem| format!("{} {}", problem.severity.name(), problem.code.name());
+
     let mut text = String::new();
-    for Problem { severity, code, cause, remedy, .. } in problems {
-        text += &format!(
-            "{} {}: {}\n  {}\n",
-            severity.name(),
-            code.name(),
-            plain(cause),
-            plain(remedy)
-        );
+    for Group { cause, consequences } in grouped(problems) {
+        text += &format!("{}: {}\n  {}\n", title(cause), plain(&cause.cause), plain(&cause.remedy));
+        for problem in consequences {
+            text += &format!(
+                "  - as a result, {}: {}\n",
+                title(problem),
+                plain(&problem.as_consequence())
+            );
+        }
     }
     text
 }
@@ -53,4 +56,35 @@ pub(crate) fn lines<'a>(problems: impl IntoIterator<Item = &'a Problem>) -> Stri
 /// Monitoring programs read what follows a '|' as performance data.
 fn plain(text: &str) -> String {
     single_line(text).replace('|', "/")
+}
+
+#[cfg(test)]
+mod tests {
+    use admin_ops::status::health::Command;
+
+    #[test]
+    fn every_remedy_is_a_valid_command_line() {
+        let name = || "a".to_owned();
+        for remedy in [
+            Command::CleanUp { resource: name() },
+            Command::CleanUpNode { node: name() },
+            Command::Manage { resource: name() },
+            Command::Monitor { resource: name(), is_promoted: true, is_disabled: true },
+            Command::EndClusterMaintenance,
+            Command::EndNodeMaintenance { node: name() },
+            Command::EndResourceMaintenance { resource: name() },
+            Command::Unstandby { node: name() },
+            Command::Recheck,
+            Command::ConfirmChange,
+            Command::Takeover,
+            Command::DismissLoss,
+            Command::Unblock,
+            Command::ExpectVotes(1),
+            Command::ConfirmDown { node: name() },
+        ] {
+            if let Err(error) = crate::command().try_get_matches_from(remedy.words()) {
+                panic!("{remedy}: {error}");
+            }
+        }
+    }
 }

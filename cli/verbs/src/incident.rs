@@ -85,8 +85,11 @@ fn print(incident: &Incident, is_full: bool) {
         section("Timeline", &incident.timeline.iter().map(step).collect::<Vec<_>>(), usize::MAX);
     }
     for log in incident.logs.iter().take(max(1)) {
-        let last = &log.lines[log.lines.len().saturating_sub(max(5))..];
-        section(&format!("Last log lines of {}", log.source()), last, usize::MAX);
+        section(
+            &format!("Last log lines of {}", log.source()),
+            &log.most_telling(max(5)),
+            usize::MAX,
+        );
     }
     if !is_full {
         outln!("Details: systole incident show {}", incident.id);

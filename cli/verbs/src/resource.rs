@@ -196,8 +196,11 @@ pub(crate) enum Verb {
     /// Clear failures and probe the resources' current state again
     #[command(visible_alias = "refresh")]
     Cleanup {
-        /// Only these resources
+        /// These resources (default: those with failures)
         ids: Vec<String>,
+        /// All resources; 'refresh' without a resource implies this
+        #[arg(long, conflicts_with = "ids", overrides_with = "all")]
+        all: bool,
         /// Only on this node
         #[arg(long)]
         node: Option<String>,
@@ -434,10 +437,14 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Ban { id, node, limits } => ban(session, id, node, &limits),
         Verb::Clear { id } => session.command(&Command::Resource(id, ResourceAction::Clear)),
-        Verb::Cleanup { ids, node } => {
+        Verb::Cleanup { ids, all, node } => {
             let which = if ids.is_empty() { "all resources".to_owned() } else { ids.join(", ") };
             let on = node.clone().unwrap_or_else(|| "all nodes".to_owned());
-            resource::clean_up(session, &ids, node)?;
+            if all {
+                resource::refresh_all(session, node)?;
+            } else {
+                resource::clean_up(session, &ids, node)?;
+            }
             session.report(&format!("Cleared the failures of {which} on {on}."));
             Ok(())
         }
@@ -594,26 +601,15 @@ fn make(session: &mut Session, create: &Create) -> anyhow::Result<()> {
 
 fn move_to(session: &mut Session, id: &str, node: &str, limits: &Limits) -> anyhow::Result<()> {
     let action = ResourceAction::Move { node: node.to_owned(), scope: limits.scope()? };
-    session.command(&Command::Resource(id.to_owned(), action))?;
+    let command = Command::Resource(id.to_owned(), action);
+    session.command(&command)?;
 
-    // The move has been made, so a failure of this check is not the command's.
-    if is_ruled_out(session, id, node).unwrap_or(false) {
-        session.warn(&format!(
-            "{id} cannot run on {node} now, and moves there once it can; see 'systole explain {id} --node \
-             {node}', or undo the move with 'systole resource clear {id}'"
-        ));
+    if !session.is_dry_run()
+        && let Some(warning) = command.warning_afterwards(session)
+    {
+        session.warn(&warning);
     }
     Ok(())
-}
-
-fn is_ruled_out(session: &mut Session, id: &str, node: &str) -> anyhow::Result<bool> {
-    // Only the whole CIB of a running cluster, with the move in it, gives the real plan.
-    if !session.is_live() || session.is_dry_run() || session.failover_checks()?.is_none() {
-        return Ok(false);
-    }
-
-    let explanation = admin_ops::explain::of(session.cib()?, id, Some(node))?;
-    Ok(!explanation.nodes.iter().any(|asked| asked.chosen))
 }
 
 fn ban(

@@ -485,6 +485,10 @@ fn details(event: &Event) -> Vec<(&'static str, String)> {
             ("rc", i32::from(!over).to_string()),
             ("desc", problem.cause.clone()),
             ("remedy", problem.remedy.clone()),
+            (
+                "caused_by",
+                problem.caused_by.as_ref().map_or("", |cause| cause.code.name()).to_owned(),
+            ),
         ],
     }
 }

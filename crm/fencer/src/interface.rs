@@ -220,6 +220,10 @@ pub enum Input {
     },
     /// Sets the device verification interval; `None` disables verification.
     VerifyEvery(Option<Duration>),
+    /// The start or monitor of a device's resource has failed on some member.
+    DeviceFailed {
+        device: String,
+    },
     /// What each node has last announced.
     Disks(BTreeMap<String, SharedDisks>),
     Standing(Standing),

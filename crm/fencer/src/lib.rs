@@ -292,6 +292,7 @@ impl Fencer {
                 self.check_power(now, &target, power::Wait::GracePeriod, left);
             }
             Input::Finished { run, result } => self.finished(now, run, result),
+            Input::DeviceFailed { device } => self.verify_again(now, &device),
             Input::VerifyEvery(every) => self.verify_every(now, every),
             Input::Disks(announced) => self.disks_announced(now, announced),
             Input::Standing(standing) => self.set_standing(standing),

@@ -216,6 +216,26 @@ impl Fencer {
         self.plan_checks(now);
     }
 
+    /// Withdraws the good results of a device, and has it checked at once.
+    pub(crate) fn verify_again(&mut self, now: Instant, device: &str) {
+        for checks in self.verifier.checks.values_mut() {
+            checks.retain(|check| check.device != device || check.problem.is_some());
+        }
+
+        let own = self.verifier.tasks.iter_mut().filter(|((id, _), _)| id == device);
+        if let Some(next) = own.map(|(_, task)| task).min_by_key(|task| task.due)
+            && next.failures == 0
+        {
+            next.due = next.due.min(now);
+        }
+        self.plan_checks(now);
+    }
+
+    /// Whether this member's last check of a device has failed.
+    pub fn fails_here(&self, device: &str) -> bool {
+        self.verifier.tasks.iter().any(|((id, _), task)| id == device && task.failures > 0)
+    }
+
     /// Sends the check results to members that may have restarted and lost them.
     pub(crate) fn send_checks(&mut self, newcomers: &[String]) {
         self.verifier.claims.retain(|_, (member, _)| !newcomers.contains(member));

@@ -13,12 +13,15 @@ mod tests;
 use serde::{Deserialize, Serialize};
 
 use crate::Reason;
-pub use active::{active_on, monitored};
+pub use active::{active_on, is_settled_on, monitored, running_history};
 pub use replica::{BYTES_MAX, EVENTS_MAX, Effect, Input, Message, Replica, View};
 pub use serving::{Finding, PARTLY_SERVED, SERVE};
 
 /// The action of a failed [`Operation`] without a resource: a running node has to leave, for the failure's reason.
 pub const HOST: &str = "host";
+
+/// The action of a failed [`Operation`] for a probe that has found a second copy. Its reason names the other node.
+pub const SECOND_COPY: &str = "second-copy";
 
 /// Maximum number of log lines of each source in an event.
 pub const LINES_MAX: usize = 30;

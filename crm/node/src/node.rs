@@ -3,6 +3,7 @@
 mod alerts;
 mod barrier;
 mod client;
+mod devices;
 mod disk_faults;
 mod edits;
 mod effects;
@@ -19,6 +20,7 @@ mod names;
 mod not_ready;
 mod observed;
 mod ping;
+mod probes;
 mod procedures;
 mod readiness;
 mod remote;
@@ -51,6 +53,7 @@ use crm_controller::{Controller, Level};
 use crm_executor::Executor;
 use crm_fencer::Fencer;
 use crm_history::{Fact, Note, incident};
+use crm_procedures::reprobes::Reprobes;
 use membership_base::{Delivered, Instant, NodeId, View};
 
 use self::barrier::Barrier;
@@ -163,6 +166,9 @@ pub struct Node {
     restarts: Restarts,
     trials: crm_procedures::demands::Requests,
     preparations: Preparations,
+    reprobes: Reprobes,
+    /// When the failures of fence devices were last cleared here.
+    cleaned_devices: BTreeMap<String, Instant>,
     tasks: tasks::Tasks,
     /// See [`Node::end_inherited_waits`].
     may_inherit_waits: bool,
@@ -251,6 +257,8 @@ impl Node {
             restarts: Restarts::default(),
             trials: Default::default(),
             preparations: Preparations::default(),
+            reprobes: Reprobes::default(),
+            cleaned_devices: BTreeMap::new(),
             tasks: tasks::Tasks::default(),
             may_inherit_waits: true,
             readiness: None,
@@ -665,6 +673,9 @@ impl Node {
         self.forget_last_standing_unless_alone();
         self.sync_unreported = false;
         self.witness_view(now, &lost);
+        if !lost.is_empty() {
+            self.reprobes = Reprobes::default();
+        }
         self.with_secrets(now, Secrets::view_changed);
         self.effects.push_back(Effect::Event(EventKind::Membership {
             members: members.clone(),
@@ -750,10 +761,17 @@ impl Node {
                     self.effects
                         .push_back(Effect::Event(EventKind::FencingBegun { target, action }));
                 }
+                let checks = match &message {
+                    crm_fencer::Message::Verified(checks) => checks.clone(),
+                    _ => Vec::new(),
+                };
                 self.fencer.handle(now, crm_fencer::Input::Delivered(name, message));
+                self.clean_up_verified_devices(now, &checks);
             }
             Ok(Message::Controller(message)) => {
+                self.note_probes(now, &message);
                 if let crm_controller::Message::Result { report } = &message {
+                    self.doubt_failed_device(now, report);
                     self.effects.push_back(Effect::Event(EventKind::Operation {
                         node: report.node.clone(),
                         resource: report.operation.resource.clone(),

@@ -35,6 +35,7 @@ pub mod record;
 pub mod redundancy;
 pub mod registry;
 pub mod replicated;
+pub mod reprobes;
 pub mod restarts;
 pub mod step;
 pub mod takeover;

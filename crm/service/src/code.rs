@@ -57,6 +57,7 @@ codes! {
         ServiceDown = "service-down",
         NotPromoted = "not-promoted",
         ResourceBlocked = "resource-blocked",
+        RunsTwice = "runs-twice",
         WritesBlocked = "writes-blocked",
         PrimaryRefusesConnections = "primary-refuses-connections",
         ArchiveFailing = "archive-failing",
@@ -124,6 +125,7 @@ codes! {
         ProcedureRunning = "procedure-running",
         ChangeUnconfirmed = "change-unconfirmed",
         FailureTolerated = "failure-tolerated",
+        MonitorDisabled = "monitor-disabled",
         MtuReduced = "mtu-reduced",
         SettingIgnored = "setting-ignored",
         ViewRestricted = "view-restricted",
@@ -150,6 +152,7 @@ impl Code {
                 | Code::NodeFailed
                 | Code::FenceDeviceStopped
                 | Code::ViewRestricted
+                | Code::MonitorDisabled
         )
     }
 }

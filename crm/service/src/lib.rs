@@ -7,8 +7,10 @@
 
 mod code;
 mod problem;
+mod remedy;
 mod service;
 
 pub use code::{Code, Severity};
-pub use problem::{Problem, Subject, sentence};
+pub use problem::{Group, Problem, Reference, Subject, grouped, sentence};
+pub use remedy::{Command, Remedy, Sacrifice, Step, StepKind};
 pub use service::{Freshness, Member, Mode, Service, UNREADY, Writes};

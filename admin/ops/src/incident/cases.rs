@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use crm_history::Reason;
-use crm_history::incident::{Active, Event, HOST, Kind, Operation, SERVE, UncleanExit};
+use crm_history::incident::{
+    Active, Event, HOST, Kind, Operation, SECOND_COPY, SERVE, UncleanExit,
+};
 
 use super::losses::{self, Loss};
 use super::services::Services;
@@ -166,6 +168,7 @@ fn started(instance: bool) -> Role {
 fn roles(op: &Operation) -> Vec<Role> {
     match &*op.action {
         _ if op.device => Vec::new(),
+        SECOND_COPY => Vec::new(),
         "promote" | "demote" => vec![Role::Promoted],
         SERVE if op.promoted => vec![Role::Promoted],
         _ if op.promoted => vec![Role::Promoted, started(op.instance)],
@@ -367,6 +370,12 @@ impl<'a> Cases<'a> {
     fn failed(&mut self, at_ms: u64, op: &'a Operation) {
         let (since_ms, roles) = (at_ms.saturating_sub(op.ran_ms), roles(op));
         let ix = self.join(since_ms, |case| {
+            // It is usually found when a node returns, and must not pass for a part of that recovery.
+            if op.action == SECOND_COPY {
+                return case.recovers_at(since_ms)
+                    && case.failures.iter().any(|(_, old)| old.action == SECOND_COPY);
+            }
+
             let is_down =
                 || roles.iter().any(|role| case.awaited(&op.resource, *role, &op.node).is_some());
             let is_relapse = |(ms, old): &(u64, &Operation)| {

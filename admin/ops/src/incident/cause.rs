@@ -2,7 +2,7 @@
 
 use common_text::single_line;
 use crm_history::Reason;
-use crm_history::incident::{Operation, SERVE, UncleanExit};
+use crm_history::incident::{Operation, SECOND_COPY, SERVE, UncleanExit};
 
 use super::cases::{Case, NodeFault};
 use super::{Cause, duration};
@@ -138,6 +138,9 @@ pub(crate) fn of_operation(op: &Operation) -> Cause {
             "operation-timeout",
             format!("{action} of {name} timed out on {node} after {}", duration(op.ran_ms)),
         ),
+        SECOND_COPY => {
+            ("ran-twice", format!("{name} ran twice: it was found on {node} ({reason})"))
+        }
         SERVE => ("unavailable", format!("{name} became unavailable on {node} ({reason})")),
         "monitor" | "asyncmon" => {
             ("resource-failed", format!("{name} failed on {node} ({reason})"))
@@ -146,6 +149,9 @@ pub(crate) fn of_operation(op: &Operation) -> Cause {
     };
     let mut evidence = if failure.timed_out {
         "The agent did not finish within the operation's timeout.".to_owned()
+    } else if action == SECOND_COPY {
+        "A probe found it. The cluster had not started it there: see whether it is enabled at boot."
+            .to_owned()
     } else if action == SERVE {
         "The node reported this, although no operation had failed.".to_owned()
     } else {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use admin_base::dates::Date;
 use admin_ops::changes::of_record;
-use admin_ops::history::{Context, effects, headline};
+use admin_ops::history::{Context, effects, headline, is_among};
 use admin_ops::time;
 use anyhow::{Context as _, bail};
 use cib_xml::Doc;
@@ -50,14 +50,15 @@ pub(super) fn run(
 ) -> anyhow::Result<()> {
     let since = args.since.as_deref().map(since_ms).transpose()?.unwrap_or(0);
     let limit = args.limit.unwrap_or(LIMIT);
+    let ids = args.resource.as_deref().map(|id| context.with_members(id));
+    let ids = ids.as_ref();
     let mut absences = BTreeSet::new();
     let mut found = record.matching(since, limit, |entry| {
         // The last entry for an outage has its complete timeline.
         let is_outdated =
             matches!(entry, Entry::Absence(a) if !absences.insert((a.node.clone(), a.since_ms)));
-        let is_idle =
-            matches!(entry, Entry::Transition(t) if effects(t, args.resource.as_deref()).is_empty());
-        !is_outdated && (json || args.transitions || !is_idle) && args.matches_filter(entry)
+        let is_idle = matches!(entry, Entry::Transition(t) if effects(t, ids).is_empty());
+        !is_outdated && (json || args.transitions || !is_idle) && args.matches_filter(entry, ids)
     })?;
     admin_ops::history::hide_progress(&mut found);
     context.complete_outages(&mut found);
@@ -74,20 +75,22 @@ pub(super) fn run(
         }
         let indent = if group.incident.is_some() { "  " } else { "" };
         for entry in &group.entries {
-            outln!("{indent}{}", line(entry, context, args.resource.as_deref()));
+            outln!("{indent}{}", line(entry, context, ids));
         }
     }
     Ok(())
 }
 
 impl Args {
-    fn matches_filter(&self, entry: &Entry) -> bool {
+    fn matches_filter(&self, entry: &Entry, ids: Option<&BTreeSet<String>>) -> bool {
         let here = |node: &str| self.node.as_deref().is_none_or(|wanted| wanted == node);
-        let with = |id: &str| {
-            self.resource.as_deref().is_none_or(|wanted| wanted == cib_model::base_name(id))
-        };
+        let with = |id: &str| is_among(id, ids);
         match entry {
-            Entry::Change(change) => !self.transitions && here(&change.node) && self.named(change),
+            Entry::Change(change) => {
+                !self.transitions
+                    && here(&change.node)
+                    && ids.is_none_or(|ids| Self::names_any(change, ids))
+            }
             Entry::Transition(t) => {
                 let any = self.node.is_none() && self.resource.is_none();
                 let acted = || t.actions.iter().any(|a| here(&a.node) && with(&a.resource));
@@ -101,16 +104,14 @@ impl Args {
         }
     }
 
-    /// Whether a change contains the resource id as a value or in a modified path.
-    fn named(&self, change: &Change) -> bool {
-        let Some(id) = self.resource.as_deref() else { return true };
+    /// Whether a change contains one of these ids as a value or in a modified path.
+    fn names_any(change: &Change, ids: &BTreeSet<String>) -> bool {
         let Some(patch) = change.patch.as_deref().and_then(|xml| Doc::parse(xml).ok()) else {
             return false;
         };
-        let quoted = [format!("'{id}'"), format!("\"{id}\"")];
         let is = |(name, value): (&str, &str)| match name {
-            "path" => quoted.iter().any(|q| value.contains(q)),
-            _ => value == id,
+            "path" => value.split(['\'', '"']).any(|part| ids.contains(part)),
+            _ => ids.contains(value),
         };
         patch.root().descendants().any(|element| element.attrs().any(is))
     }
@@ -138,7 +139,7 @@ fn since_ms(text: &str) -> anyhow::Result<u64> {
     u64::try_from(seconds).context("the time is before 1970").map(|s| s.saturating_mul(1000))
 }
 
-fn line(entry: &Entry, context: &Context, resource: Option<&str>) -> String {
+fn line(entry: &Entry, context: &Context, ids: Option<&BTreeSet<String>>) -> String {
     match entry {
         Entry::Change(change) => {
             let who = match context.is_agent_state(change) {
@@ -157,7 +158,7 @@ fn line(entry: &Entry, context: &Context, resource: Option<&str>) -> String {
                 "{}  {:<10} {} ({trigger}{})",
                 time(t.at_ms),
                 t.id,
-                headline(t, resource, context.cib.as_ref()),
+                headline(t, ids, context.cib.as_ref()),
                 ending(t)
             )
         }

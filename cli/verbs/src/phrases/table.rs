@@ -58,7 +58,7 @@ pub(super) const ACCEPTED: &[(&str, &str)] = &[
     ("resource remove $ID*", "resource delete $ID*"),
     ("resource migrate|move-with-constraint $REST*", "resource move $REST*"),
     ("resource unmigrate|unmove|unban $ID", "resource clear $ID"),
-    ("resource reprobe", "resource cleanup"),
+    ("resource reprobe|refresh", "resource cleanup --all"),
     ("resource group add $GROUP $ID*", "resource group $GROUP $ID*"),
     ("resource group remove|delete $GROUP $ID*", "resource ungroup $GROUP $ID*"),
     ("resource group list", "config show group"),

@@ -56,8 +56,13 @@ pub(super) fn lines(shown: &Status) -> Vec<Line> {
     shown.resources.iter().for_each(|r| resource(r, 1, shown.at_s, &mut all));
     if !shown.failures.is_empty() {
         all.extend(Line::title("Failures (clear them with 'systole resource cleanup')"));
+        let mut reasons = std::collections::BTreeSet::new();
         for f in &shown.failures {
-            let why = if f.reason.is_empty() { "no reason given" } else { &f.reason };
+            let why = match f.reason.as_str() {
+                "" => cib_model::exit_status_text(f.code),
+                reason if reasons.insert((&f.operation, reason)) => reason,
+                _ => "for the same reason",
+            };
             let ago = f.at_s.map(|at_s| {
                 format!(" {} ago", approximate_duration(shown.at_s.saturating_sub(at_s)))
             });
@@ -148,7 +153,7 @@ mod tests {
         for end in [
             "off of b: done (5 min ago)",
             "Started on a (2 h) [not managed]",
-            "vip_monitor_10000 on b 2 h ago: code 7, no reason given",
+            "vip_monitor_10000 on b 2 h ago: code 7, Not running",
         ] {
             assert!(texts.iter().any(|text| text.ends_with(end)), "{end}: {texts:#?}");
         }

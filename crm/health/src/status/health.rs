@@ -3,6 +3,7 @@
 //! One fault is one problem: a failed operation that explains an outage is part of that outage.
 //! Front ends display this list, and decide by its codes, severities and subjects, never by its text.
 
+pub mod causes;
 mod cluster;
 mod configuration;
 mod failures;
@@ -21,7 +22,9 @@ use super::Status;
 use crate::state::ClusterState;
 
 pub use crate::names::list;
-pub use crm_service::{Code, Problem, Severity, Subject, sentence};
+pub use crm_service::{
+    Code, Command, Group, Problem, Remedy, Severity, StepKind, Subject, grouped, sentence,
+};
 pub use nodes::failed_links;
 
 /// Maximum number of resources with the same problem at the top of the status.
@@ -84,6 +87,7 @@ impl Health {
 
         problems.extend(nodes::fence_readiness(cluster));
         problems.extend(configuration::problems(cluster, status));
+        causes::link(cluster, status, &mut problems);
         Health::rate(problems, status)
     }
 
@@ -133,11 +137,25 @@ impl Health {
     pub(super) fn attention(&self) -> Vec<String> {
         let mut lines = Vec::new();
         let mut counts: BTreeMap<Code, usize> = BTreeMap::new();
-        for problem in self.problems.iter().filter(|problem| problem.code.is_headline()) {
-            let count = counts.entry(problem.code).or_default();
-            *count += usize::from(problem.subject.resource.is_some());
-            if *count <= HEADLINES_MAX {
-                lines.push(problem.to_string());
+        for Group { cause, mut consequences } in grouped(&self.problems) {
+            consequences.retain(|problem| problem.code.is_headline());
+            if !cause.code.is_headline() && consequences.is_empty() {
+                continue;
+            }
+
+            let mut has_room = |problem: &Problem| {
+                let count = counts.entry(problem.code).or_default();
+                *count += usize::from(problem.subject.resource.is_some());
+                *count <= HEADLINES_MAX
+            };
+            let is_shown = has_room(cause);
+            consequences.retain(|problem| has_room(problem));
+            let texts: Vec<String> =
+                consequences.into_iter().map(Problem::as_consequence).collect();
+            if !texts.is_empty() {
+                lines.push(format!("{cause} As a result: {}", texts.join(" ")));
+            } else if is_shown {
+                lines.push(cause.to_string());
             }
         }
         // One message of an agent can have several codes.
@@ -196,14 +214,15 @@ fn summary(problems: &[Problem], status: &Status) -> String {
         }
     }
 
+    let issues = problems.iter().filter(|problem| problem.caused_by.is_none()).count();
     match worst.code {
         Code::DataLoss => "Acknowledged data is missing.".to_owned(),
         Code::FencingFailed => "A node could not be fenced.".to_owned(),
         Code::ClusterForming => "The cluster is forming.".to_owned(),
         Code::TakeoverUnfinished => "A takeover is in progress.".to_owned(),
         _ if worst.severity > Severity::Warning => worst.cause.clone(),
-        _ if problems.len() == 1 => "No service is down, but 1 issue needs attention.".to_owned(),
-        _ => format!("No service is down, but {} issues need attention.", problems.len()),
+        _ if issues == 1 => "No service is down, but 1 issue needs attention.".to_owned(),
+        _ => format!("No service is down, but {issues} issues need attention."),
     }
 }
 

@@ -10,33 +10,19 @@ use crate::services::lineage;
 /// The configured ids of the primitives that are disabled, lack a ticket, or wait for such a resource. A
 /// primitive with a failure counts only if it is disabled itself, so that no outage is hidden.
 pub(super) fn held_back(view: &Overview) -> BTreeSet<&str> {
-    let primitives =
-        || view.resources.iter().enumerate().filter(|(_, rsc)| rsc.children.is_empty());
     let keys = view.failed.iter().filter_map(|failure| parse_op_key(failure.op.key()?));
     let failed: BTreeSet<&str> = keys.map(|(id, ..)| base_name(id)).collect();
 
     let mut found = BTreeSet::new();
     let mut active = BTreeSet::new();
-    let mut names = Names::default();
-    for (ix, rsc) in primitives() {
+    let names = Names::of(view);
+    for rsc in view.resources.iter().filter(|rsc| rsc.children.is_empty()) {
         let is_empty_collective = rsc.def.kind != ResourceKind::Primitive;
         if rsc.disabled || view.stop_all || is_empty_collective {
             found.insert(&*rsc.def.id);
         }
         if !rsc.nodes.is_empty() {
             active.insert(&*rsc.def.id);
-        }
-        for def in lineage(view, ix).map(|ix| &view.resources[ix].def) {
-            for name in def.template.iter().chain([&def.id]) {
-                names.add(name, &rsc.def.id);
-            }
-        }
-    }
-    for (tag, ids) in &view.model().tags {
-        for id in ids {
-            for primitive in names.primitives(id) {
-                names.add(tag, primitive);
-            }
         }
     }
 
@@ -58,6 +44,29 @@ pub(super) fn held_back(view: &Overview) -> BTreeSet<&str> {
     found
 }
 
+/// Takes primitives that are down, each with the number of its outage. Returns those that need a primitive of another
+/// outage, with the number of that one.
+pub(super) fn waiting_for<'a>(
+    view: &'a Overview,
+    down: &[(&str, usize)],
+) -> BTreeMap<&'a str, usize> {
+    let names = Names::of(view);
+    let dependents = dependents(view);
+    let outages: BTreeMap<&str, usize> = down.iter().copied().collect();
+
+    let mut found = BTreeMap::new();
+    for (id, outage) in down {
+        let own_names = names.of_primitive.get(*id).into_iter().flatten();
+        let waiting = own_names.filter_map(|name| dependents.get(name)).flatten();
+        for dependent in waiting.flat_map(|name| names.primitives(name)) {
+            if outages.get(dependent).is_some_and(|own| own != outage) {
+                found.entry(dependent).or_insert(*outage);
+            }
+        }
+    }
+    found
+}
+
 /// The names by which constraints refer to primitives: their ids, containers, templates and tags.
 #[derive(Default)]
 struct Names<'a> {
@@ -66,6 +75,27 @@ struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
+    fn of(view: &'a Overview) -> Names<'a> {
+        let mut names = Names::default();
+        for (ix, rsc) in
+            view.resources.iter().enumerate().filter(|(_, rsc)| rsc.children.is_empty())
+        {
+            for def in lineage(view, ix).map(|ix| &view.resources[ix].def) {
+                for name in def.template.iter().chain([&def.id]) {
+                    names.add(name, &rsc.def.id);
+                }
+            }
+        }
+        for (tag, ids) in &view.model().tags {
+            for id in ids {
+                for primitive in names.primitives(id) {
+                    names.add(tag, primitive);
+                }
+            }
+        }
+        names
+    }
+
     fn add(&mut self, name: &'a str, primitive: &'a str) {
         self.members.entry(name).or_default().insert(primitive);
         self.of_primitive.entry(primitive).or_default().insert(name);

@@ -47,3 +47,27 @@ pub fn active_on(cib: Element<'_>, node: &str) -> Vec<Active> {
     };
     histories.into_iter().flat_map(Element::children).filter_map(active).take(ACTIVE_MAX).collect()
 }
+
+/// A resource's history on a node, if its last operation there has left it running, and no other one is in flight.
+pub fn running_history<'a>(cib: Element<'a>, node: &str, resource: &str) -> Option<Element<'a>> {
+    let state = cib.child("status")?.children().find(|state| state.attr("uname") == Some(node))?;
+    let mut histories = state.child("lrm")?.child("lrm_resources")?.children();
+    let history = histories.find(|history| history.attr("id") == Some(resource))?;
+
+    let number = |op: Element<'_>, name: &str| op.attr(name)?.parse::<i32>().ok();
+    let is_changing = |op: Element<'_>| {
+        number(op, "op-status") == Some(-1) && op.attr("operation") != Some("monitor")
+    };
+    let last = history.children().max_by_key(|op| number(*op, "call-id"))?;
+    let is_running = number(last, "op-status") == Some(0)
+        && monitored(number(last, "rc-code")?).is_some()
+        && !matches!(last.attr("operation")?, "stop" | "migrate_to");
+    (is_running && !history.children().any(is_changing)).then_some(history)
+}
+
+/// Whether a node runs a resource of which a second copy would do harm, unlike a fence device or a connection.
+pub fn is_settled_on(cib: Element<'_>, node: &str, resource: &str) -> bool {
+    running_history(cib, node, resource).is_some_and(|history| {
+        history.attr("class") != Some("stonith") && history.attr("type") != Some("remote")
+    })
+}

@@ -146,6 +146,13 @@ impl Node {
                 self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
                 self.reply_when_delivered(id, Response::Done);
             }
+            Request::QueryAttributes { name: Some(name), .. }
+                if name == crm_procedures::reprobes::ATTRIBUTE =>
+            {
+                let histories = self.reprobes.all(now).into_iter();
+                let found = histories.map(|(node, xml)| (name.clone(), node, xml)).collect();
+                self.show(id, who, Response::Attributes(found));
+            }
             Request::QueryAttributes { name, node } => {
                 let found = self.attribute_values(name, node);
                 self.show(id, who, Response::Attributes(found));

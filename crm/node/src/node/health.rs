@@ -52,7 +52,7 @@ impl Node {
         }
 
         self.health_checks = HealthChecks::RunningSince(now);
-        Some(self.facts(now))
+        Some(self.facts_for_health(now))
     }
 
     pub(super) fn health_checked(&mut self, now: Instant, findings: Option<Findings>) {

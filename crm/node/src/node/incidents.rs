@@ -18,7 +18,7 @@ use super::Node;
 use crate::{Message, cib};
 
 impl Node {
-    fn witness(&mut self, now: Instant, kind: Kind) {
+    pub(super) fn witness(&mut self, now: Instant, kind: Kind) {
         self.record(now, Fact::Incident(Input::Shared(kind)));
     }
 

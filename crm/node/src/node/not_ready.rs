@@ -74,9 +74,13 @@ impl Node {
         self.send(Message::Attributes(crm_attributes::Message::Update(vec![update])));
     }
 
-    pub(super) fn has_failure(&self, Place { node, resource }: &Place) -> bool {
+    pub(super) fn has_fail_count(&self, Place { node, resource }: &Place) -> bool {
         let fail_count = format!("fail-count-{resource}#");
-        if self.attributes.all().any(|(name, of, _)| of == node && name.starts_with(&fail_count)) {
+        self.attributes.all().any(|(name, of, _)| of == node && name.starts_with(&fail_count))
+    }
+
+    pub(super) fn has_failure(&self, place @ Place { node, resource }: &Place) -> bool {
+        if self.has_fail_count(place) {
             return true;
         }
 

@@ -3,7 +3,7 @@
 mod nodes;
 mod rows;
 
-use admin_ops::status::health::{Code, Problem};
+use admin_ops::status::health::{Code, Command, Group, Problem, grouped};
 use askama::Template;
 use axum::extract::{Query, State as Shared};
 
@@ -26,7 +26,7 @@ struct Page {
     may_create: bool,
     tone: Severity,
     verdict: String,
-    matters: Vec<Problem>,
+    matters: Vec<Matter>,
     quorum: String,
     nodes: Vec<nodes::Card>,
     databases: Vec<databases::Panel>,
@@ -34,6 +34,44 @@ struct Page {
     services: Vec<rows::Row>,
     devices: Vec<rows::Row>,
     at: String,
+}
+
+struct Matter {
+    problem: Problem,
+    consequences: Vec<String>,
+    /// The page that previews the remedy's command, and its label.
+    button: Option<(String, &'static str)>,
+}
+
+impl Matter {
+    fn of(Group { cause, consequences }: &Group<'_>, rights: &Rights) -> Matter {
+        Matter {
+            problem: (*cause).clone(),
+            consequences: consequences.iter().map(|problem| problem.as_consequence()).collect(),
+            button: cause.steps.iter().find_map(|step| button(step.typed.as_ref()?, rights)),
+        }
+    }
+}
+
+/// Only for commands that give nothing up.
+fn button(command: &Command, rights: &Rights) -> Option<(String, &'static str)> {
+    let may_change_nodes = rights.may_change("nodes", None);
+    let (list, name, action, label) = match command {
+        Command::CleanUp { resource } if rights.may_clean_up(resource) => {
+            ("resources", resource, "clean-up", "Clear failures")
+        }
+        Command::Manage { resource } if rights.may_change("resources", Some(resource)) => {
+            ("resources", resource, "manage", "Manage again")
+        }
+        Command::Unstandby { node } if may_change_nodes => {
+            ("nodes", node, "unstandby", "End standby")
+        }
+        Command::EndNodeMaintenance { node } if may_change_nodes => {
+            ("nodes", node, "unmaintenance", "End maintenance")
+        }
+        _ => return None,
+    };
+    Some((format!("/{list}/{name}/change?action={action}"), label))
 }
 
 /// The path and title of the page that has the buttons for a problem's remedy.
@@ -74,7 +112,7 @@ pub(super) async fn show(
         may_create: rights.may_change("resources", None),
         tone: overall(health),
         verdict: health.summary.clone(),
-        matters: health.problems.clone(),
+        matters: grouped(&health.problems).iter().map(|group| Matter::of(group, &rights)).collect(),
         quorum: format!("This partition {has} quorum{}.", votes.unwrap_or_default()),
         nodes: nodes::cards(&state),
         databases,

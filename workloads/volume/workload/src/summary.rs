@@ -2,7 +2,7 @@
 
 use cib_xml::Doc;
 use crm_procedures::replicated::Replicated;
-use crm_service::{Code, Freshness, Member, Problem, Service, Writes};
+use crm_service::{Code, Command, Freshness, Member, Problem, Remedy, Sacrifice, Service, Writes};
 
 use crate::copies::{Condition, Copies};
 use crate::definition::Definition;
@@ -11,6 +11,7 @@ use crate::{resources, size};
 
 /// With less free space or fewer free inodes, health warns.
 const FREE_PERCENT_MIN: u64 = 10;
+const ACCEPT_LOSS: &str = "--accept-data-loss";
 
 pub(crate) fn summarize(cib: &Doc, replicated: &Replicated) -> Service {
     let copies = Copies::read(cib, replicated);
@@ -138,7 +139,10 @@ impl Subject<'_> {
                         mount.free_percent,
                         mount.free_inodes_percent
                     ),
-                    format!("Delete files, or run 'systole volume resize {name} --size {larger}M'"),
+                    Remedy::run(
+                        "Delete files, or run",
+                        self.command("resize", &["--size", &format!("{larger}M")], None),
+                    ),
                 )
             }
         };
@@ -190,30 +194,31 @@ impl Subject<'_> {
 
         let with = |wanted: Condition| others.iter().find(|node| copies.condition(node) == wanted);
         if let Some(node) = with(Condition::DiskFailed) {
-            let remedy = self.remedy_for_lost_disk(node);
+            let remedy = self.remedy_for_lost_disk("", node);
             return Problem::new(Code::VolumeDiskFailed, cause, remedy);
         }
 
         let is_syncing = copies.states.values().any(|state| state.is_syncing);
         let is_connected = copies.states.values().all(|state| state.link == Link::Connected);
         let remedy = if is_syncing {
-            format!("Wait for the sync; see 'systole volume status {name}'")
+            Remedy::wait(format!("Wait for the sync; see 'systole volume status {name}'"))
         } else if let (Some(node), Some(survivor), Some(_)) =
             (with(Condition::Stopped), copies.lone_doubtful(), &self.definition)
         {
-            format!(
-                "Bring {node} online. If it is lost, 'systole volume promote {name} --accept-data-loss' continues on \
-                 {survivor}, without any writes that only {node} has"
-            )
+            let promote = self.command("promote", &[ACCEPT_LOSS], Some(Sacrifice::Data));
+            Remedy::after_repair(&format!("Bring {node} online. If it is lost,"), promote)
+                .followed_by(&format!(
+                    " continues on {survivor}, without any writes that only {node} has"
+                ))
         } else if let Some(node) = with(Condition::Stopped) {
-            format!(
-                "Bring {node} online. If it or its disk is lost: {}",
-                self.remedy_for_lost_disk(node)
+            self.remedy_for_lost_disk(
+                &format!("Bring {node} online. If it or its disk is lost: "),
+                node,
             )
         } else if copies.states.len() > 1 && !is_connected {
-            self.remedy_for_link()
+            self.remedy_for_link().into()
         } else {
-            self.see_also()
+            self.see_also().into()
         };
         Problem::new(Code::VolumeDegraded, cause, remedy)
     }
@@ -236,26 +241,35 @@ impl Subject<'_> {
         }
     }
 
-    fn remedy_for_lost_disk(&self, node: &str) -> String {
-        let has_source = self.copies.states.keys().any(|other| self.copies.is_current(other));
-        let consent = if has_source { "" } else { " --accept-data-loss" };
-        match self.definition {
-            Some(_) => format!("Run 'systole volume replace {} {node}{consent}'", self.name),
-            None => format!("Replace the disk on {node}, and attach it with drbdadm"),
-        }
+    fn command(&self, verb: &str, arguments: &[&str], gives_up: Option<Sacrifice>) -> Command {
+        Command::of_workload(&[&["volume", verb, self.name], arguments].concat(), gives_up)
     }
 
-    fn remedy_for_split_brain(&self, others: &[&str]) -> String {
+    fn remedy_for_lost_disk(&self, lead: &str, node: &str) -> Remedy {
+        if self.definition.is_none() {
+            return format!("{lead}Replace the disk on {node}, and attach it with drbdadm").into();
+        }
+
+        let has_source = self.copies.states.keys().any(|other| self.copies.is_current(other));
+        let replace = if has_source {
+            self.command("replace", &[node], None)
+        } else {
+            self.command("replace", &[node, ACCEPT_LOSS], Some(Sacrifice::Data))
+        };
+        Remedy::after_repair(&format!("{lead}Run"), replace)
+    }
+
+    fn remedy_for_split_brain(&self, others: &[&str]) -> Remedy {
         match (&self.definition, others) {
-            (Some(_), [node]) => format!(
-                "Save what you need from the copy on {node}, and then run 'systole volume replace {} {node}'",
-                self.name
+            (Some(_), [node]) => Remedy::after_repair(
+                &format!("Save what you need from the copy on {node}, and then run"),
+                self.command("replace", &[node], Some(Sacrifice::Data)),
             ),
             (Some(_), _) => format!(
                 "Choose the copy to give up, and run 'systole volume replace {} NODE --accept-data-loss'",
                 self.name
-            ),
-            (None, _) => "Choose the copy to give up, as DRBD's guide describes".to_owned(),
+            ).into(),
+            (None, _) => "Choose the copy to give up, as DRBD's guide describes".into(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Problems of the partition as a whole.
 
-use super::{Code, Problem};
+use super::{Code, Command, Problem, Remedy};
 use crate::state::ClusterState;
 use crate::status::{Node, NodeFlag, Status};
 
@@ -40,10 +40,24 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
     let mut found = Vec::new();
 
     for loss in &cluster.cib_problems.losses {
-        found.push(Problem::new(Code::DataLoss, loss, "Repeat the changes that you still need"));
+        found.push(Problem::new(
+            Code::DataLoss,
+            loss,
+            Remedy::after_repair(
+                "Repeat the changes that you still need, and run",
+                Command::DismissLoss,
+            ),
+        ));
     }
     if let Some(wait) = &cluster.cib_problems.wait {
-        found.push(Problem::new(Code::NoQuorum, wait, MEMBERSHIP));
+        found.push(Problem::new(
+            Code::NoQuorum,
+            wait,
+            Remedy::after_repair(
+                "Start the absent nodes. Only if they are lost, run",
+                Command::Unblock,
+            ),
+        ));
     } else if !info.quorate {
         found.push(waiting_for_all(cluster).unwrap_or_else(|| no_quorum(cluster, status)));
     }
@@ -64,10 +78,10 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         let cause = format!(
             "The cluster is forming: no resources are started or recovered while it waits for {what}"
         );
-        found.push(Problem::new(Code::ClusterForming, cause, MEMBERSHIP));
+        found.push(Problem::new(Code::ClusterForming, cause, Remedy::wait(MEMBERSHIP)));
     } else if info.dc.is_none() {
         let cause = "The cluster is forming: no DC has been elected yet";
-        found.push(Problem::new(Code::ClusterForming, cause, MEMBERSHIP));
+        found.push(Problem::new(Code::ClusterForming, cause, Remedy::wait(MEMBERSHIP)));
     }
 
     if let Some(dc) = &info.dc
@@ -85,7 +99,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         found.push(Problem::new(
             Code::MaintenanceMode,
             "The whole cluster is in maintenance: resources are not monitored or recovered",
-            "To resume, run 'systole property set maintenance-mode=false'",
+            Remedy::run("To resume, run", Command::EndClusterMaintenance),
         ));
     }
     if cluster.is_restricted() {
@@ -117,10 +131,10 @@ fn waiting_for_all(cluster: &ClusterState) -> Option<Problem> {
         "No quorum: since its start, this node waits for {absent}, which may be serving or have a newer \
          configuration; no resources will be started"
     );
-    let remedy = format!(
-        "Start {absent}, or restore the network. To continue without {absent}, run 'systole quorum unblock': that \
-         leads to a fence of {absent}, and loses changes that were made only there"
-    );
+    let lead = format!("Start {absent}, or restore the network. To continue without {absent}, run");
+    let price =
+        format!(": that leads to a fence of {absent}, and loses changes that were made only there");
+    let remedy = Remedy::after_repair(&lead, Command::Unblock).followed_by(&price);
     Some(Problem::new(Code::NoQuorum, cause, remedy))
 }
 
@@ -140,9 +154,9 @@ fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
         format!("No quorum: only {online} of {all} nodes are online; no resources will be started");
 
     if lacks_witness(cluster) {
-        let remedy = format!(
-            "Restore the witness or the other nodes. If you know that those nodes are off, 'systole quorum expect \
-             {online}' continues without them; if they are running, both sides then fence each other"
+        let lead = "Restore the witness or the other nodes. If you know that those nodes are off,";
+        let remedy = Remedy::after_repair(lead, Command::ExpectVotes(online)).followed_by(
+            " continues without them; if they are running, both sides then fence each other",
         );
         return Problem::new(Code::NoQuorum, cause, remedy);
     }

@@ -6,7 +6,7 @@ use crm_procedures::registry;
 use crm_scheduler::Topic;
 use crm_scheduler::disruption::unreadable;
 
-use super::{Code, Problem};
+use super::{Code, Command, Problem, Remedy};
 use crate::procedure::ProcedureState;
 use crate::state::ClusterState;
 use crate::status::Status;
@@ -17,16 +17,19 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
 
     if cluster.is_in_takeover() {
         let warning = "A switch between Pacemaker and Systole is unfinished: resources are not monitored or \
-                       recovered, and nodes that run Pacemaker appear to be lost. Do not end maintenance mode; \
-                       run 'systole takeover' again.";
-        found.push(Problem::new(Code::TakeoverUnfinished, warning, PROCEDURES));
+                       recovered, and nodes that run Pacemaker appear to be lost";
+        let remedy = Remedy::run("Do not end maintenance mode; run", Command::Takeover)
+            .followed_by(" again");
+        found.push(Problem::new(Code::TakeoverUnfinished, warning, remedy));
     }
     for procedure in status.procedures.iter().filter(|one| one.kind != registry::TAKEOVER) {
-        let code = match procedure.state {
-            ProcedureState::Running | ProcedureState::Succeeded => Code::ProcedureRunning,
-            _ => Code::ProcedureInterrupted,
+        let (code, remedy) = match procedure.state {
+            ProcedureState::Running | ProcedureState::Succeeded => {
+                (Code::ProcedureRunning, Remedy::wait(PROCEDURES))
+            }
+            _ => (Code::ProcedureInterrupted, PROCEDURES.into()),
         };
-        let mut problem = Problem::new(code, &procedure.text, PROCEDURES);
+        let mut problem = Problem::new(code, &procedure.text, remedy);
         problem.subject.nodes.clone_from(&procedure.nodes);
         found.push(problem);
     }
@@ -53,7 +56,6 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
 }
 
 fn unconfirmed_change(cib: &Doc, now_s: i64) -> Option<Problem> {
-    const CONFIRM: &str = "To keep it, run 'systole confirm'";
     const OVERDUE: &str = "A configuration change was not confirmed in time";
 
     let left = unconfirmed::deadline(cib)?.seconds - now_s;
@@ -63,19 +65,26 @@ fn unconfirmed_change(cib: &Doc, now_s: i64) -> Option<Problem> {
             left / 60,
             left % 60
         );
-        return Some(Problem::new(Code::ChangeUnconfirmed, cause, CONFIRM));
+        return Some(Problem::new(
+            Code::ChangeUnconfirmed,
+            cause,
+            Remedy::run("To keep it, run", Command::ConfirmChange),
+        ));
     }
 
     Some(match unconfirmed::rollback_operation(cib) {
         Ok(_) => Problem::new(
             Code::RollbackOverdue,
             format!("{OVERDUE}: it will be rolled back as soon as there is a DC with quorum"),
-            "See 'systole membership'",
+            Remedy::wait("See 'systole membership'"),
         ),
         Err(why) => Problem::new(
             Code::RollbackOverdue,
             format!("{OVERDUE} and cannot be rolled back: {why}"),
-            "Undo that change as well (see 'systole history'), or keep both with 'systole confirm'",
+            Remedy::run(
+                "Undo that change as well (see 'systole history'), or keep both with",
+                Command::ConfirmChange,
+            ),
         ),
     })
 }

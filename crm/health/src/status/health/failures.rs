@@ -6,7 +6,7 @@ use cib_model::container::RestartLimit;
 use cib_model::{base_name, exit, exit_status_text, not_ready, parse_op_key};
 use crm_procedures::restarts;
 
-use super::{Code, Problem, list, sentence};
+use super::{Code, Command, Problem, Remedy, list, sentence};
 use crate::names::NAMES_MAX;
 use crate::state::ClusterState;
 use crate::status::{Note, Resource, ResourceState, Status};
@@ -41,29 +41,31 @@ impl Fault<'_> {
     }
 
     /// The remedy if the cluster is waiting for the hosts.
-    fn provision(&self) -> Option<String> {
+    fn provision(&self) -> Option<Remedy> {
         let lack = self.lack?;
         let nodes = list(&self.nodes);
         Some(format!(
             "Provide the missing {lack} on {nodes}; the cluster keeps checking, and needs no cleanup"
-        ))
+        ).into())
     }
 
     /// The remedy if a container's restart policy has given up.
-    fn revival(&self, id: &str) -> Option<String> {
-        let application =
-            RestartLimit::from_exit_reason(self.reason)?.application.unwrap_or("APPLICATION");
-        Some(format!(
-            "See 'systole resource logs {id}', repair the cause, and use 'systole app restart {application}'"
+    fn revival(&self, id: &str) -> Option<Remedy> {
+        let application = RestartLimit::from_exit_reason(self.reason)?.application?;
+        let lead = format!("See 'systole resource logs {id}', repair the cause, and use");
+        Some(Remedy::after_repair(
+            &lead,
+            Command::of_workload(&["app", "restart", application], None),
         ))
     }
 
     /// The remedy if the cluster tries again by itself.
-    fn investigation(&self, id: &str) -> Option<String> {
+    fn investigation(&self, id: &str) -> Option<Remedy> {
         self.is_retried.then(|| {
             format!(
                 "See 'systole resource logs {id}'; the cluster keeps trying, and needs no cleanup"
             )
+            .into()
         })
     }
 }
@@ -197,11 +199,16 @@ fn explain(problem: &mut Problem, resource: &Resource, faults: &mut Faults<'_>) 
     problem.cause = sentence(&format!("{effect}: {}", texts.join("; ")));
 
     if problem.code != Code::ResourceBlocked {
-        let repair = || format!("Repair the cause, and run 'systole resource cleanup {id}'");
+        let repair = || {
+            Remedy::after_repair(
+                "Repair the cause, and run",
+                Command::CleanUp { resource: id.clone() },
+            )
+        };
         let revival = causes.iter().find_map(|fault| fault.revival(id));
         let provision = causes.iter().find_map(Fault::provision);
         let investigation = causes.iter().find_map(|fault| fault.investigation(id));
-        problem.remedy = sentence(&revival.or(provision).or(investigation).unwrap_or_else(repair));
+        problem.set_remedy(revival.or(provision).or(investigation).unwrap_or_else(repair));
     }
 }
 
@@ -209,7 +216,16 @@ fn by_itself(id: &str, fault: &Fault<'_>) -> Problem {
     let (code, remedy) = match fault.provision() {
         Some(remedy) => (Code::HostNotReady, remedy),
         None => {
-            let cleanup = || format!("To clear it, run 'systole resource cleanup {id}'");
+            let cleanup = || {
+                let command = Command::CleanUp { resource: id.to_owned() };
+                match fault.action {
+                    // The resource may return to that node at once, and would fail again.
+                    "start" | "promote" => {
+                        Remedy::after_repair("Repair the cause, and run", command)
+                    }
+                    _ => Remedy::run("To clear it, run", command),
+                }
+            };
             let remedy = fault.revival(id).or_else(|| fault.investigation(id));
             (Code::OperationFailed, remedy.unwrap_or_else(cleanup))
         }

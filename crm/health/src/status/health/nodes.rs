@@ -8,7 +8,7 @@ use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
 use crm_history::Absence;
 use crm_scheduler::overview::{NodeSort, NodeView, Overview};
 
-use super::{Code, Problem, partial};
+use super::{Code, Command, Problem, Remedy, partial};
 use crate::outage::Outage;
 use crate::state::ClusterState;
 use crate::status::{FenceState, Fencing, Node, NodeFlag, Status, last_of_each};
@@ -39,12 +39,25 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
     for node in expected {
         let Some(mut problem) = out_of_service(node) else { continue };
         if problem.code == Code::NodeOffline && running.contains(node.name.as_str()) {
-            problem.remedy = "Its daemon runs; remove the cause that keeps it out".to_owned();
+            problem.set_remedy("Its daemon runs; remove the cause that keeps it out");
+        } else if problem.code == Code::NodeOffline && has_failed_connection(status, &node.name) {
+            let cleanup = Command::CleanUp { resource: node.name.clone() };
+            problem.set_remedy(Remedy::after_repair(
+                "Start the node and its daemon, and run",
+                cleanup,
+            ));
         }
         found.push(problem);
     }
     found.extend(cluster.membership.iter().flat_map(failed_links));
     found
+}
+
+/// Without a `reconnect_interval`, a member does not try a remote node again after a failed start.
+fn has_failed_connection(status: &Status, node: &str) -> bool {
+    let mut keys =
+        status.failures.iter().filter_map(|failure| cib_model::parse_op_key(&failure.operation));
+    keys.any(|(id, action, _)| id == node && action == "start")
 }
 
 /// A guest's absence is a problem of its resource, and a remote node's connection may be disabled.
@@ -62,13 +75,14 @@ fn is_expected(cluster: &ClusterState, status: &Status, name: &str) -> bool {
 pub(super) fn out_of_service(node: &Node) -> Option<Problem> {
     let left_for_disk = node.absence.as_ref().is_some_and(|away| away.disk_fault.is_some());
     let (code, remedy) = if left_for_disk {
-        (Code::NodeOffline, partial::DISK_REMEDY)
+        (Code::NodeOffline, partial::DISK_REMEDY.into())
     } else if node.state.has(NodeFlag::Offline) {
-        (Code::NodeOffline, "Start the node and its daemon")
+        (Code::NodeOffline, "Start the node and its daemon".into())
     } else if node.state.has(NodeFlag::Joining) {
-        (Code::NodeOffline, "If this persists, see its log")
+        (Code::NodeOffline, Remedy::wait("If this persists, see its log"))
     } else if node.state.has(NodeFlag::StandbyAfterFailure) {
-        (Code::NodeFailed, "Repair the failed resource, and run 'systole resource cleanup'")
+        let cleanup = Command::CleanUpNode { node: node.name.clone() };
+        (Code::NodeFailed, Remedy::after_repair("Repair the failed resource, and run", cleanup))
     } else {
         return None;
     };
@@ -92,7 +106,9 @@ fn lost(cluster: &ClusterState, node: &NodeView, fence: Option<&Fencing>) -> Opt
              device reports it as off, or the grace period ends in {:.1} s",
             *left_ms as f64 / 1000.0
         );
-        return Some(Problem::new(Code::NodeLost, cause, "See 'systole membership'").on(name));
+        return Some(
+            Problem::new(Code::NodeLost, cause, Remedy::wait("See 'systole membership'")).on(name),
+        );
     }
     if !node.unclean {
         return None;
@@ -108,17 +124,15 @@ fn lost(cluster: &ClusterState, node: &NodeView, fence: Option<&Fencing>) -> Opt
              recovered until fencing succeeds; {}{waits}",
             retry(fence)
         );
-        let remedy = format!(
-            "If you have verified that the node is down, run 'systole stonith confirm {name} \
-             --i-have-checked'"
-        );
+        let lead = "Repair its fence device. If you have verified that the node is down, run";
+        let remedy = Remedy::after_repair(lead, Command::ConfirmDown { node: name.to_owned() });
         return Some(Problem::new(Code::FencingFailed, cause, remedy).on(name));
     }
 
     let cause = format!(
         "Node {name} {state}; its resources will be recovered once it has been fenced{waits}"
     );
-    Some(Problem::new(Code::NodeLost, cause, "See 'systole incident'").on(name))
+    Some(Problem::new(Code::NodeLost, cause, Remedy::wait("See 'systole incident'")).on(name))
 }
 
 fn retry(fence: &Fencing) -> &'static str {
@@ -210,7 +224,7 @@ fn dumping(
     );
     let remedy = "It reboots automatically when the dump is complete; check its console before you \
                   restart it";
-    Some(Problem::new(Code::NodeDumping, cause, remedy).on(node))
+    Some(Problem::new(Code::NodeDumping, cause, Remedy::wait(remedy)).on(node))
 }
 
 pub(super) fn fence_readiness(cluster: &ClusterState) -> Vec<Problem> {
@@ -222,8 +236,10 @@ pub(super) fn fence_readiness(cluster: &ClusterState) -> Vec<Problem> {
             Ready::Reduced => Code::FencingReduced,
             Ready::No => Code::CannotFence,
         };
-        let mut problem =
-            Problem::new(code, verdict.to_string(), "See 'systole stonith readiness'");
+        let details = "See 'systole stonith readiness'";
+        let remedy =
+            if verdict.state == Ready::Unknown { Remedy::wait(details) } else { details.into() };
+        let mut problem = Problem::new(code, verdict.to_string(), remedy);
         problem.subject.nodes = verdict.nodes;
         found.push(problem);
     }

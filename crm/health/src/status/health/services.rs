@@ -7,17 +7,23 @@ use cib_model::reachability::{self, Unreachable};
 use cib_model::{OpDef, Role, Time, base_name};
 use crm_scheduler::explain::{Obstacles, obstacles};
 
-use super::{Code, HEADLINES_MAX, Problem};
+use super::{Code, Command, HEADLINES_MAX, Problem, Remedy, list};
 use crate::failover::{Effort, stranded};
 use crate::services;
 use crate::state::ClusterState;
-use crate::status::{Instances, Note, Resource, ResourceState, Status};
+use crate::status::{Instances, NodeFlag, Note, Resource, ResourceState, Status};
 
 pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
     let mut found = conditions(status, &scheduler_reasons(cluster, status));
     if cluster.view.in_maintenance {
         found.retain(|problem| problem.code != Code::ResourceInMaintenance);
     }
+    for problem in &mut found {
+        if let Some(command) = way_to_resume(cluster, status, problem) {
+            problem.set_remedy(Remedy::run("To resume, run", command));
+        }
+    }
+    found.extend(running_twice(cluster));
     found.extend(unmonitored(cluster));
     found.extend(cut_off(cluster));
     found.extend(tolerated_failures(cluster));
@@ -26,9 +32,81 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         && !checks.is_empty()
     {
         for service in stranded(&cluster.view, checks) {
-            let remedy = "After a repair, run 'systole readiness --check'";
+            let remedy = Remedy::after_repair("After a repair, run", Command::Recheck);
             found.push(Problem::new(Code::NoFailover, service.warning(), remedy).of(&service.name));
         }
+    }
+    found
+}
+
+/// The command that ends the operator's setting from which a problem follows.
+fn way_to_resume(cluster: &ClusterState, status: &Status, problem: &Problem) -> Option<Command> {
+    let id = problem.subject.resource.as_deref()?;
+    let parts = || crate::status::primitives(&cluster.view, cluster.instances_of(id));
+    let owner_of = |name: &str, value: bool| {
+        let top = crm_procedures::edit::resource(&cluster.cib, id)?;
+        let pair = top.descendants().find(|pair| {
+            pair.attr("name") == Some(name)
+                && pair.attr("value").and_then(cib_model::parse_bool) == Some(value)
+        })?;
+        Some(pair.parent()?.parent()?.attr("id")?.to_owned())
+    };
+
+    match problem.code {
+        Code::ResourceUnmanaged => {
+            Some(Command::Manage { resource: owner_of("is-managed", false)? })
+        }
+        Code::ResourceInMaintenance => {
+            let mut hosts =
+                parts().into_iter().flat_map(|rsc| &rsc.nodes).map(|at| &cluster.view.nodes[*at]);
+            Some(match hosts.find(|node| node.maintenance) {
+                Some(node) => Command::EndNodeMaintenance { node: node.name.to_string() },
+                None => {
+                    Command::EndResourceMaintenance { resource: owner_of("maintenance", true)? }
+                }
+            })
+        }
+        Code::ServiceDown | Code::FenceDeviceStopped => {
+            let mut online = status.nodes.iter().filter(|node| node.is_online());
+            if online
+                .clone()
+                .any(|node| !node.state.has(NodeFlag::Standby) && !node.is_in_maintenance())
+            {
+                return None;
+            }
+            let first = online.next()?;
+            let node = first.name.clone();
+            Some(if first.is_in_maintenance() {
+                Command::EndNodeMaintenance { node }
+            } else {
+                Command::Unstandby { node }
+            })
+        }
+        _ => None,
+    }
+}
+
+/// A migrating or failed resource also counts as active on two nodes, only because it might be.
+fn running_twice(cluster: &ClusterState) -> Vec<Problem> {
+    let view = &cluster.view;
+    let mut found = Vec::new();
+    for rsc in view.resources.iter().filter(|rsc| rsc.children.is_empty() && rsc.nodes.len() > 1) {
+        let hosts =
+            rsc.nodes.iter().map(|at| &view.nodes[*at]).filter(|node| cluster.is_present(node));
+        let is_active =
+            |node: &&str| crm_history::incident::is_settled_on(cluster.cib.root(), node, &rsc.id);
+        let nodes: Vec<&str> = hosts.map(|node| &*node.name).filter(is_active).collect();
+        if nodes.len() < 2 {
+            continue;
+        }
+
+        let cause = format!("{} runs on {} at once", rsc.id, list(&nodes));
+        let remedy = "Keep it from starting outside the cluster, as at boot, and check its data";
+        found.push(
+            nodes
+                .into_iter()
+                .fold(Problem::new(Code::RunsTwice, cause, remedy).of(&rsc.id), Problem::on),
+        );
     }
     found
 }
@@ -96,7 +174,9 @@ fn not_running(part: &Resource, obstacle: Option<&String>) -> Problem {
     };
 
     let code = if part.is_fence_device() { Code::FenceDeviceStopped } else { Code::ServiceDown };
-    Problem::new(code, cause, explain(id)).of(id)
+    let is_recovering = part.has_note(Note::Lost) || part.is_transitioning();
+    let remedy = if is_recovering { Remedy::wait(explain(id)) } else { explain(id).into() };
+    Problem::new(code, cause, remedy).of(id)
 }
 
 /// Whether a clone or bundle should have a promoted instance, and has none.
@@ -125,7 +205,10 @@ fn incomplete(top: &Resource) -> Vec<Problem> {
         }
         Some(Instances { running: 1.., .. }) => {}
         _ if top.has_state(ResourceState::Checking) => {
-            found.push(problem(Code::ResourceUnchecked, format!("{id} has yet to be probed")));
+            let cause = format!("{id} has yet to be probed");
+            found.push(
+                Problem::new(Code::ResourceUnchecked, cause, Remedy::wait(explain(id))).of(id),
+            );
         }
         _ => {}
     }
@@ -137,7 +220,10 @@ fn unattended(top: &Resource) -> Option<Problem> {
     let id = &top.id;
     let problem = if top.has_note(Note::Blocked) {
         let cause = format!("{id} is blocked: the cluster can neither stop nor recover it");
-        let remedy = format!("Stop it by hand, and run 'systole resource cleanup {id}'");
+        let remedy = Remedy::after_repair(
+            "Stop it by hand, and run",
+            Command::CleanUp { resource: id.clone() },
+        );
         Problem::new(Code::ResourceBlocked, cause, remedy)
     } else if !top.is_wanted() {
         return None;
@@ -174,20 +260,20 @@ fn unmonitored(cluster: &ClusterState) -> Vec<Problem> {
             continue;
         }
 
-        // The two monitors of a promotable resource need different intervals.
         let id = &*rsc.def.id;
-        let (which, operation) = match is_promoted {
-            true => (" in the promoted role", "interval=9s role=Promoted"),
-            false => ("", "interval=10s"),
-        };
+        let which = if is_promoted { " in the promoted role" } else { "" };
         let is_disabled = rsc.def.ops.iter().any(|op| &*op.name == "monitor" && op.disabled());
-        let enable = if is_disabled { " enabled=true" } else { "" };
+        let (code, state, lead) = match is_disabled {
+            true => (Code::MonitorDisabled, "only a disabled", "If that is not intended, run"),
+            false => (Code::ResourceUnmonitored, "no", "Run"),
+        };
 
-        let cause = format!("{id} has no monitor{which}, so its failure would not be noticed");
-        let remedy = format!("Run 'systole resource update {id} op monitor {operation}{enable}'");
-        found
-            .entry(id)
-            .or_insert_with(|| Problem::new(Code::ResourceUnmonitored, cause, remedy).of(id));
+        let cause = format!("{id} has {state} monitor{which}, so its failure would not be noticed");
+        let remedy = Remedy::run(
+            lead,
+            Command::Monitor { resource: id.to_owned(), is_promoted, is_disabled },
+        );
+        found.entry(id).or_insert_with(|| Problem::new(code, cause, remedy).of(id));
     }
     found.into_values().collect()
 }
@@ -237,7 +323,8 @@ fn tolerated_failures(cluster: &ClusterState) -> Vec<Problem> {
                 node.name,
                 Time::from_epoch(at_s).text()
             );
-            let remedy = format!("To clear this, run 'systole resource cleanup {id}'");
+            let remedy =
+                Remedy::run("To clear this, run", Command::CleanUp { resource: id.to_owned() });
             found.push(Problem::new(Code::FailureTolerated, cause, remedy).of(id).on(&node.name));
         }
     }

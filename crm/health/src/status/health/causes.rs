@@ -1,0 +1,224 @@
+//! Finds the problems that are only consequences of another one.
+//!
+//! A link hides the consequence's remedy, so it is made only if the cause has to be removed first. Whatever remains
+//! afterwards is then listed by itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_model::{Attrs, RuleInput, base_name, parse_op_key};
+
+use super::{Code, Problem};
+use crate::state::ClusterState;
+use crate::status::{NodeFlag, Note, Resource, Status, intent};
+
+/// The problems that can stand for an absent node. Earlier ones say more about what to do.
+const OF_ABSENCE: [Code; 9] = [
+    Code::FencingFailed,
+    Code::NodeRejected,
+    Code::NodeExcluded,
+    Code::NodesDisconnected,
+    Code::StateDiskFailing,
+    Code::NodeLost,
+    Code::NodeDumping,
+    Code::NodeLeftOff,
+    Code::NodeOffline,
+];
+
+/// Sets [`Problem::caused_by`].
+pub fn link(cluster: &ClusterState, status: &Status, problems: &mut [Problem]) {
+    if problems.len() < 2 {
+        return;
+    }
+    let known = Known::of(cluster, status, problems);
+    let direct: Vec<Option<usize>> = problems
+        .iter()
+        .enumerate()
+        .map(|(at, problem)| known.cause_of(problem).filter(|cause| *cause != at))
+        .collect();
+
+    for at in 0..problems.len() {
+        // Constraints can form a cycle, which has no first cause.
+        let mut chain =
+            std::iter::successors(direct[at], |cause| direct[*cause]).take(direct.len());
+        let first = chain.find(|cause| direct[*cause].is_none());
+        problems[at].caused_by = first.map(|cause| problems[cause].reference());
+    }
+}
+
+/// Each number is the position of a problem.
+struct Known<'a> {
+    cluster: &'a ClusterState,
+    status: &'a Status,
+    problems: &'a [Problem],
+    absent: BTreeMap<&'a str, usize>,
+    /// The top-level resource around each id.
+    tops: BTreeMap<&'a str, &'a Resource>,
+    /// The outage that each primitive without a failure of its own is waiting for.
+    waiting: BTreeMap<&'a str, usize>,
+}
+
+impl<'a> Known<'a> {
+    fn of(cluster: &'a ClusterState, status: &'a Status, problems: &'a [Problem]) -> Known<'a> {
+        let mut absent = BTreeMap::new();
+        for node in status
+            .nodes
+            .iter()
+            .filter(|node| !node.is_online() && !node.state.has(NodeFlag::Unclean))
+        {
+            let with = |code: &Code| {
+                problems.iter().position(|one| one.code == *code && one.is_on(&node.name))
+            };
+            absent.extend(OF_ABSENCE.iter().find_map(with).map(|at| (node.name.as_str(), at)));
+        }
+
+        let mut tops = BTreeMap::new();
+        for top in &status.resources {
+            tops.insert(top.id.as_str(), top);
+            tops.extend(top.leaves().into_iter().map(|leaf| (base_name(&leaf.id), top)));
+        }
+
+        let mut known = Known { cluster, status, problems, absent, tops, waiting: BTreeMap::new() };
+        let mut outages = Vec::new();
+        for (at, problem) in problems.iter().enumerate() {
+            if matches!(problem.code, Code::ServiceDown | Code::NotPromoted) {
+                outages.extend(known.primitives(problem).into_iter().map(|id| (id, at)));
+            }
+        }
+        if outages.len() > 1 {
+            known.waiting = intent::waiting_for(&cluster.view, &outages);
+        }
+        known
+    }
+
+    fn top(&self, problem: &Problem) -> Option<&'a Resource> {
+        self.tops.get(problem.subject.resource.as_deref()?).copied()
+    }
+
+    fn primitives(&self, problem: &Problem) -> BTreeSet<&'a str> {
+        let Some(top) = self.top(problem) else { return BTreeSet::new() };
+        let ids = top.leaves().into_iter().map(|leaf| base_name(&leaf.id));
+        ids.filter(|id| problem.is_about(&top.id) || problem.is_about(id)).collect()
+    }
+
+    fn has_failed(&self, problem: &Problem) -> bool {
+        let own = self.primitives(problem);
+        let keys =
+            self.status.failures.iter().filter_map(|failure| parse_op_key(&failure.operation));
+        keys.into_iter().any(|(id, action, _)| action != "monitor" && own.contains(base_name(id)))
+    }
+
+    /// The problem of the first of these nodes, if all of them are absent.
+    fn absence(&self, nodes: impl IntoIterator<Item = impl AsRef<str>>) -> Option<usize> {
+        let all: Option<Vec<usize>> =
+            nodes.into_iter().map(|node| self.absent.get(node.as_ref()).copied()).collect();
+        all?.first().copied()
+    }
+
+    fn absent_member(&self) -> Option<usize> {
+        self.cluster.info.nodes.iter().find_map(|(_, name, _)| self.absence([name]))
+    }
+
+    fn with_code(&self, code: Code) -> Option<usize> {
+        self.problems.iter().position(|problem| problem.code == code)
+    }
+
+    fn cause_of(&self, problem: &Problem) -> Option<usize> {
+        match problem.code {
+            // These outlast the node's absence.
+            Code::SplitBrain
+            | Code::DataLoss
+            | Code::ProcedureInterrupted
+            | Code::ProcedureRunning => None,
+            // Without quorum, nothing is fenced.
+            Code::NodeLost if !self.status.quorate && self.stands_for_node(problem) => {
+                self.with_code(Code::NoQuorum)
+            }
+            Code::QuorumAtRisk => self.absent_member().or(self.with_code(Code::WitnessDown)),
+            Code::NoFailover | Code::FailoverRestricted => self.lack_of_nodes(),
+            _ => self.absence(&problem.subject.nodes).or_else(|| self.cause_for_resource(problem)),
+        }
+    }
+
+    fn stands_for_node(&self, problem: &Problem) -> bool {
+        self.absence(&problem.subject.nodes).is_some_and(|at| self.problems[at] == *problem)
+    }
+
+    fn lack_of_nodes(&self) -> Option<usize> {
+        let online = self.status.nodes.iter().filter(|node| node.is_online());
+        self.absent_member().filter(|_| online.count() < 2)
+    }
+
+    fn cause_for_resource(&self, problem: &Problem) -> Option<usize> {
+        let top = self.top(problem)?;
+        if top.is_connection() {
+            return self.absence([&top.id]);
+        }
+
+        let lost = top.leaves().into_iter().filter(|leaf| leaf.has_note(Note::Lost));
+        let loss = self.absence(lost.flat_map(|leaf| &leaf.nodes));
+        let lacks_instances = || loss.or(self.absence(&top.instances.as_ref()?.missing_on));
+        match problem.code {
+            Code::FenceDeviceStopped | Code::OperationFailed if top.is_fence_device() => {
+                self.cause_for_device(problem).or(loss)
+            }
+            Code::InstancesMissing => lacks_instances().or_else(|| self.lack_of_copies(top)),
+            Code::NoSuccessor => lacks_instances()
+                .or_else(|| self.lack_of_copies(top))
+                .or_else(|| self.lack_of_quorum()),
+            Code::ServiceDown | Code::NotPromoted if !self.has_failed(problem) => {
+                let awaited = self
+                    .primitives(problem)
+                    .into_iter()
+                    .find_map(|id| self.waiting.get(id).copied());
+                loss.or(awaited).or_else(|| self.lack_of_copies(top))
+            }
+            _ => None,
+        }
+    }
+
+    /// With a member away, the next loss may leave no majority.
+    fn lack_of_quorum(&self) -> Option<usize> {
+        let ring = self.cluster.membership.as_ref()?;
+        let cause = self.absent_member().or(self.with_code(Code::WitnessDown));
+        cause.filter(|_| ring.total_votes <= ring.quorum)
+    }
+
+    fn lack_of_copies(&self, top: &Resource) -> Option<usize> {
+        let is_part = |id: &str| self.tops.get(id).is_some_and(|own| own.id == top.id);
+        let service = self.cluster.services.iter().find(|service| is_part(&service.id))?;
+        let lack = service.lack_of_copies.as_ref()?.reference();
+        self.problems.iter().position(|problem| problem.reference() == lack)
+    }
+
+    /// A BMC loses its power together with its host. Otherwise the verification describes the device.
+    fn cause_for_device(&self, problem: &Problem) -> Option<usize> {
+        let id = self.primitives(problem).pop_first()?;
+        let mut params = Attrs::new();
+        self.cluster.instances_of(id).next()?.def.params.unpack(
+            &RuleInput::default(),
+            &mut params,
+            &mut None,
+        );
+
+        let hosts =
+            params.get("pcmk_host_list").or(params.get("pcmk_host_map")).unwrap_or_default();
+        let words = hosts.split([' ', '\t', ',', ';', ':', '=']);
+        let targets = words.filter(|word| self.status.nodes.iter().any(|node| node.name == *word));
+        if let Some(absence) = self.absence(targets) {
+            return Some(absence);
+        }
+
+        let is_device = |found: &crm_fencer::Problem| found.device.as_deref() == Some(id);
+        match self.cluster.fence_readiness.iter().find(|node| node.problems.iter().any(is_device)) {
+            Some(target) => self.problems.iter().position(|other| {
+                matches!(other.code, Code::CannotFence | Code::FencingReduced)
+                    && other.is_on(&target.node)
+            }),
+            // A device is often kept off the node that it fences.
+            None if problem.code == Code::FenceDeviceStopped && !self.has_failed(problem) => {
+                self.lack_of_nodes()
+            }
+            None => None,
+        }
+    }
+}
