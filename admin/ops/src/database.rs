@@ -29,7 +29,7 @@ use database_replication::{Record, Report, names};
 use database_workload::database::Database;
 use database_workload::{Postgresql, Refusals};
 
-use crate::edit::{pairs_of, unknown};
+use crate::edit::unknown;
 use crate::{Cluster, ErrorKind, facts, procedure, resource};
 
 pub use create::{Created, New, create, delete};

@@ -64,6 +64,7 @@ pub(crate) enum Verb {
 
 impl Verb {
     /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
+    #[expect(clippy::result_large_err, reason = "a program calls this once")]
     pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
             Verb::Local(verb) => Ok(local::run(verb, json)),

@@ -42,6 +42,7 @@ use crate::{
 const PLAN_PAUSE: Duration = Duration::from_secs(60);
 
 /// Inputs that the member forwards to its DC machine.
+#[expect(clippy::large_enum_variant, reason = "an input is handled at once, and never stored")]
 pub(crate) enum Input {
     /// These members have left. Nothing else is done until a DC is elected again.
     Lost(Vec<NodeId>),

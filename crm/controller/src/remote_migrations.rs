@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use crm_executor::Status;
+use crm_executor::{Status, code};
 use serde::{Deserialize, Serialize};
 
 use crate::WireReport;
@@ -102,7 +102,9 @@ impl RemoteMigrations {
                 doubts.push(migration.doubt());
                 return false;
             }
+            let is_stopped = operation.action == "stop" && outcome.code == code::OK;
             operation.action != "migrate_from"
+                && !(is_stopped && migration.stage != MigrationStage::Sending)
         });
         doubts
     }

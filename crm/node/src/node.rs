@@ -62,7 +62,7 @@ use self::observed::Observations;
 use self::ping::Pings;
 use self::remote::Remotes;
 use self::voting::Voters;
-use crate::host_waits::{self, HostWaits};
+use crate::host_waits::HostWaits;
 use crate::preparations::Preparations;
 use crate::restarts::Restarts;
 use crate::secrets::Secrets;

@@ -34,7 +34,7 @@ impl InvitationOptions {
         match session.json {
             true => print_token(&invitation, &[name], minutes),
             false => outln!(
-                "On {name}, run 'systole cluster join' and enter this token within {minutes} minutes:\n  {}",
+                "On {name}, run 'systole cluster join --start' and enter this token within {minutes} minutes:\n  {}",
                 invitation.token
             ),
         }

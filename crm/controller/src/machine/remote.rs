@@ -72,14 +72,14 @@ impl Controller {
         }
     }
 
-    /// A new node that rejects the key has never taken an order, so it needs no fence.
+    /// A new node that does not answer, or rejects the key, has never taken an order, so it needs no fence.
     pub(super) fn never_started(&self, report: &WireReport) -> Option<Update> {
         let WireReport { operation, outcome, .. } = report;
-        let is_rejected = operation.agent.is_remote_connection()
+        let has_failed = operation.agent.is_remote_connection()
             && operation.action == "start"
-            && outcome.code == code::ARGS;
+            && outcome.code != code::OK;
         let proof = self.cluster.remotes.fate(&operation.resource).proof(InCib::Unlisted);
-        (is_rejected && proof == Some(crate::Proof::NeverStarted))
+        (has_failed && proof == Some(crate::Proof::NeverStarted))
             .then(|| Update::Remote(operation.resource.clone(), RemotePresence::ShutDown))
     }
 

@@ -148,7 +148,11 @@ impl Node {
     /// Whether this node has nothing left to do or to report.
     fn is_quiet(&self) -> bool {
         // The DC does not know the probes of a restarted daemon. It does know recurring operations.
-        let is_running = self.pending_operations().any(|operation| operation.interval_ms == 0);
+        let is_running = self.pending_operations().any(|operation| {
+            let is_in_background =
+                operation.params.iter().any(|(name, _)| name == "CRM_meta_in_background");
+            operation.interval_ms == 0 && !is_in_background
+        });
         self.is_synced() && self.controller.is_idle() && self.is_flushed() && !is_running
     }
 

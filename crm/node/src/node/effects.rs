@@ -15,7 +15,7 @@ use super::{Node, Originator};
 use crate::query::refusal;
 use crate::secrets::{self, Secrets};
 use crate::watchdog::{self, Watchdogs};
-use crate::{Effect, Exit, Message, cib, history, host_waits};
+use crate::{Effect, Exit, Message, cib, history};
 
 impl Node {
     /// Calls the secrets machine, and routes its effects at once.

@@ -12,7 +12,7 @@ use crm_executor::{Agent, Executor, Operation, Outcome, Report, StartedWith, Sta
 use membership_base::{Instant, timers};
 
 use super::Node;
-use crate::{Effect, host_waits};
+use crate::Effect;
 
 /// The executors, by the names of the remote nodes.
 #[derive(Default)]

@@ -90,6 +90,9 @@ impl Scheduled {
             if self[action].task == task::START && self.leads_to_down_node(rsc) {
                 self[action].meta.set("in_background", "true");
             }
+            if self[action].task == task::MIGRATE_TO {
+                self.connect_target_first(action, rsc);
+            }
             let Some(node) = self[action].node else { continue };
             if !self.is_remote_kind(node) || self[action].is(ActionFlags::PSEUDO) {
                 continue;
@@ -109,9 +112,15 @@ impl Scheduled {
         }
     }
 
-    fn leads_to_down_node(&self, rsc: RscIx) -> bool {
-        self[rsc].is(RscFlags::REMOTE_CONNECTION)
-            && self.find_node(&self[rsc].id).is_some_and(|node| self.is_known_down(node))
+    /// Otherwise a resource could arrive on a node whose daemon never answers.
+    fn connect_target_first(&mut self, migration: ActionIx, rsc: RscIx) {
+        if self.config.production_mode
+            && let Some(target) = self[rsc].assigned_node()
+            && let Some(connection) = self[target].remote
+            && !self.is_connected(target)
+        {
+            self.start_before(connection, migration, OrderFlags::empty());
+        }
     }
 
     /// Whether this is the connection of a remote node on which nothing is left once it has been stopped. The

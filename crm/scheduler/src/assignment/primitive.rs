@@ -175,7 +175,10 @@ impl Assigned {
             Some(n) => {
                 let score = score.unwrap_or(self[n].base.score);
                 self[rsc].assigned = Some(Assignment { node: n, score });
-                self.loads[n.at()].resources += 1;
+                // Attempts to connect pass from member to member, and must not push services around.
+                if !self.leads_to_down_node(rsc) {
+                    self.loads[n.at()].resources += 1;
+                }
                 self.use_capacity(n, rsc, -1);
                 self.show_use(rsc, n);
             }
@@ -211,7 +214,9 @@ impl Assigned {
         self[rsc].set(RscFlags::UNASSIGNED);
         if self[rsc].children.is_empty() {
             if let Some(old) = self[rsc].assigned.take() {
-                self.loads[old.node.at()].resources -= 1;
+                if !self.leads_to_down_node(rsc) {
+                    self.loads[old.node.at()].resources -= 1;
+                }
                 self.use_capacity(old.node, rsc, 1);
             }
             return;

@@ -26,6 +26,15 @@ impl Ordered {
         {
             return false;
         }
+
+        // A migration that has become a restart would keep its remote node's connection from ever stopping.
+        let is_connection =
+            self[action].rsc.is_some_and(|rsc| self[rsc].is(RscFlags::REMOTE_CONNECTION));
+        let is_migration = matches!(first.task, task::MIGRATE_TO | task::MIGRATE_FROM);
+        if self.config.production_mode && !runnable && is_migration && is_connection {
+            return false;
+        }
+
         let node = self[action].node;
         if rel.flags == OrderFlags::IF_ON_SAME_NODE_OR_TARGET {
             let migrates = self[action].task == task::MIGRATE_TO;

@@ -159,6 +159,11 @@ impl Status {
             && !self[node].connected
     }
 
+    pub(crate) fn leads_to_down_node(&self, rsc: crate::base::RscIx) -> bool {
+        self[rsc].is(crate::base::RscFlags::REMOTE_CONNECTION)
+            && self.find_node(&self[rsc].id).is_some_and(|node| self.is_known_down(node))
+    }
+
     pub(crate) fn is_bundle_node(&self, node: NodeIx) -> bool {
         self.is_guest(node) && self[node].remote.is_some_and(|r| self.is_bundled(r))
     }

@@ -79,8 +79,9 @@ impl World {
             "kill daemon on node2",
             "power off node1",
             "remote connection breaks",
+            "remote host shuts down",
         ];
-        let fault = faults[self.rng.below(4) as usize];
+        let fault = faults[self.rng.below(5) as usize];
         self.step_of(fault);
         self.spend(90_000, 90_000);
         self.require_claim("db running");

@@ -19,7 +19,7 @@ pub enum Lineage {
 }
 
 /// The end of a log, and the history of its last timeline.
-pub type Branch<'a> = (Position, &'a History);
+type Branch<'a> = (Position, &'a History);
 
 impl Lineage {
     /// `begun_here` are the timelines on which the follower's own database has had a primary.
