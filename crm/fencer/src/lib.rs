@@ -66,7 +66,7 @@ pub use race::Race;
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};
 use record::MANUAL;
 pub use record::{Cause, OperationId, Record, State, proof_by};
-pub use storage::KEY_ATTRIBUTE;
+pub use storage::{KEY_ATTRIBUTE, UNWATCHED_ATTRIBUTE};
 pub use targets::SharedTarget;
 use trust::Trust;
 use verify::Verifier;

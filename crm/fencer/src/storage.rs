@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use common_disks::{Access, Sbd, SharedDisks};
 use membership_base::Instant;
 
+pub use self::defects::UNWATCHED_ATTRIBUTE;
 pub(crate) use self::gate::Attempt;
 pub use self::keys::KEY_ATTRIBUTE;
 use crate::agent::{RESERVATIONS, SBD};

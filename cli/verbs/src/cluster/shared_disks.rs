@@ -1,5 +1,6 @@
 //! Fencing through shared disks for a new cluster. One device covers all nodes.
 
+use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 
 use admin_ops::{edit, resource};
@@ -47,7 +48,9 @@ impl Method {
 }
 
 fn reserve(session: &mut Session, list: &str, disks: &[PathBuf]) -> anyhow::Result<String> {
-    if let Some(missing) = disks.iter().find(|disk| !disk.is_absolute() || !disk.exists()) {
+    let is_disk =
+        |path: &PathBuf| path.metadata().is_ok_and(|found| found.file_type().is_block_device());
+    if let Some(missing) = disks.iter().find(|disk| !disk.is_absolute() || !is_disk(disk)) {
         anyhow::bail!(
             "'{}' is not a disk of this host: use a name from /dev/disk/by-id",
             missing.display()

@@ -11,7 +11,9 @@ use cib_store::Operation;
 use cib_xml::Doc;
 use clap::Subcommand;
 use common_disks::{Condition, Sbd};
-use fence_agents_sbd::{Contents, DISKS_MAX, Disk, Header, Timeouts, on_each, same_node};
+use fence_agents_sbd::{
+    Contents, DISKS_MAX, Disk, Header, Mail, Message, Timeouts, on_each, same_node,
+};
 use membership_base::timers;
 use serde::Serialize;
 
@@ -23,6 +25,8 @@ const DEVICE: &str = "fence-sbd";
 const AGENT: &str = "fence_systole_sbd";
 /// A node gives up on its disks after 30 s.
 const START_TIME: Duration = Duration::from_secs(45);
+/// A node usually reads its slot every second.
+const ANSWER_TIME: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Subcommand)]
@@ -61,14 +65,14 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
         }
         Verb::Disable => session.change_as(&|cib| {
             ensure!(
-                watchdog::options(cib).sbd().is_some(),
-                "'systole stonith sbd enable' is not in effect; SBD_DEVICE is set on each host"
+                watchdog::options(cib).sbd().is_some() || has_own_device(cib),
+                "'systole stonith sbd enable' is not in effect; to end SBD_DEVICE, remove it on each host"
             );
             let mut operations = vec![set_options(cib, "", "")?];
             if resource::find(cib, DEVICE).is_ok() {
                 operations.push(resource::delete(cib, DEVICE)?);
             }
-            Ok(Operation::Transaction(operations))
+            Ok(edit::all(operations))
         }),
         Verb::Status => status(session),
     }
@@ -89,22 +93,23 @@ pub(crate) fn enable(
 
     let options = set_options(&before, &list, watchdog)?;
     if session.must_not_preview().is_err() {
-        session.change(Operation::Transaction(vec![
-            options,
-            fence_device(&list, &default_timeouts()?)?,
-        ]))?;
+        session.change(edit::all(vec![options, fence_device(&list, &default_timeouts()?)?]))?;
         return Ok(None);
     }
 
-    let headers = initialize(disks, &new_disks, nodes)?;
+    let headers = initialize(disks, &new_disks, nodes.clone())?;
     session.change_quietly(options)?;
-    if let Err(error) = await_nodes(session, &headers) {
+    if let Err(error) = await_nodes(session, &headers).and_then(|()| test_messages(disks, &nodes)) {
         if was_enabled {
             return Err(error);
         }
         let undo = set_options(&session.cib()?, "", "")?;
         session.change_quietly(undo)?;
         return Err(error.context("the disks are initialized, but SBD was not enabled"));
+    }
+
+    if watchdog == "none" {
+        session.warn("without watchdogs, a node that hangs or has lost its disks runs on although it counts as fenced");
     }
 
     let timeouts = headers[0].timeouts;
@@ -139,6 +144,10 @@ fn checked_list(disks: &[PathBuf]) -> anyhow::Result<String> {
     Ok(names.join(","))
 }
 
+fn has_own_device(cib: &Doc) -> bool {
+    resource::find(cib, DEVICE).is_ok_and(|device| device.attr("type") == Some(AGENT))
+}
+
 /// Returns whether the command is being repeated.
 fn check_configuration(cib: &Doc, list: &str, device: &str) -> anyhow::Result<bool> {
     property::check(&[format!("fencing-sbd-watchdog={device}")])?;
@@ -149,7 +158,10 @@ fn check_configuration(cib: &Doc, list: &str, device: &str) -> anyhow::Result<bo
     );
 
     let Some((disks, current)) = options.sbd() else {
-        ensure!(resource::find(cib, DEVICE).is_err(), "{DEVICE} exists already: delete it first");
+        ensure!(
+            resource::find(cib, DEVICE).is_err() || has_own_device(cib),
+            "{DEVICE} exists already: delete it first"
+        );
         return Ok(false);
     };
     let current = current.unwrap_or("none");
@@ -263,6 +275,51 @@ fn await_nodes(session: &mut Session, headers: &[Header]) -> anyhow::Result<()> 
         if is_final || Instant::now() >= until {
             bail!("{}", problems.join("\n  "));
         }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// A copy of a disk has the same header. Only a node that reads and writes this very disk clears a message on it.
+fn test_messages(disks: &[PathBuf], nodes: &[String]) -> anyhow::Result<()> {
+    let recipients = nodes.to_vec();
+    all(
+        disks,
+        on_each(disks, move |path| {
+            let mut disk = Disk::open(path)?;
+            for (slot, owner, mail) in disk.slots()? {
+                // Another message may be a fence.
+                if mail.message == Message::Clear
+                    && recipients.iter().any(|node| same_node(node, &owner))
+                {
+                    disk.put(
+                        slot,
+                        &Mail {
+                            message: Message::Test,
+                            from: "systole".to_owned(),
+                            ..Mail::default()
+                        },
+                    )?;
+                }
+            }
+            Ok(())
+        }),
+    )?;
+
+    let until = Instant::now() + ANSWER_TIME;
+    loop {
+        let slots = all(disks, on_each(disks, |path| Disk::open(path)?.slots()))?;
+        let has_answered = |node: &&String| {
+            slots.iter().all(|of_disk| {
+                of_disk
+                    .iter()
+                    .any(|(_, owner, mail)| same_node(node, owner) && mail.message != Message::Test)
+            })
+        };
+        let Some(silent) = nodes.iter().find(|node| !has_answered(node)) else { return Ok(()) };
+        ensure!(
+            Instant::now() < until,
+            "{silent} has not answered a test message: give it the shared disk itself, not a copy or snapshot"
+        );
         std::thread::sleep(POLL_INTERVAL);
     }
 }

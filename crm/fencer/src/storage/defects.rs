@@ -1,13 +1,17 @@
 //! Judges from the announcements whether a fence through shared disks would work.
 //!
 //! Nothing is held against a node that has announced nothing: a remote node, one of the previous release, or one that no
-//! member has seen.
+//! member has seen. The exception is [`UNWATCHED_ATTRIBUTE`].
 
 use common_disks::{Access, Condition, Disk, Sbd};
 
 use crate::Fencer;
 use crate::device::Device;
 use crate::readiness::{DiskVerdict, Ready};
+
+/// A node has this permanent attribute while it runs without the cluster's SBD disks. Unlike its announcement, that
+/// outlasts a restart of all other nodes.
+pub const UNWATCHED_ATTRIBUTE: &str = "sbd-unwatched";
 
 /// The disks that certainly are none of `others`.
 fn foreign<'a>(disks: &'a [Disk], others: &[Disk]) -> Vec<&'a str> {
@@ -56,12 +60,18 @@ impl Fencer {
         executor: &str,
         target: &str,
     ) -> Option<String> {
-        let victim = self.storage.announced.get(target)?;
+        let Some(victim) = self.storage.announced.get(target) else {
+            let attribute = (target.to_owned(), UNWATCHED_ATTRIBUTE.to_owned());
+            let is_unwatched =
+                device.is_sbd() && self.config.node_attributes.contains_key(&attribute);
+            return is_unwatched
+                .then(|| format!("{target} watched no SBD disk when it was last seen"));
+        };
         let used = self.disks_of(device, executor);
         if device.is_sbd() {
             return match &victim.sbd {
                 Sbd::Off => Some(format!(
-                    "{target} watches no SBD disk: run 'systole stonith sbd enable', or set SBD_DEVICE there, run 'systemctl enable sbd' and restart its daemon"
+                    "{target} watches no SBD disk: run 'systole stonith sbd enable DISK', or set SBD_DEVICE there, run 'systemctl enable sbd' and restart its daemon"
                 )),
                 Sbd::Unusable(reason) => {
                     Some(format!("{target} cannot be fenced by SBD: {reason}"))
@@ -93,7 +103,7 @@ impl Fencer {
         };
         let twin = self.members.iter().find(has_same_key)?;
         Some(format!(
-            "{target} and {twin} have the same key {key:#x}: change key_value of the device"
+            "{target} and {twin} have the same key {key:#x}: give each its own in pcmk_host_map, with pcmk_host_argument=key"
         ))
     }
 

@@ -13,6 +13,8 @@ use crate::{Effect, Fencer, OperationId, RunFor, RunId};
 
 /// How long an attempt waits for an inspection, and for the members to register again.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// A name may lead to another SBD disk by now. One that hangs must hardly delay a fence through the others.
+const SBD_PATIENCE: Duration = Duration::from_secs(2);
 /// Twice the timeout of a repair's last command, which allows for the drift of clocks.
 const LAST_COMMAND: Duration = Duration::from_secs(10);
 
@@ -54,13 +56,13 @@ impl Held {
 
 impl Fencer {
     pub(crate) fn admit(&mut self, now: Instant, attempt: Attempt) {
-        if attempt.device.reserves() {
-            self.watch(&attempt.device).hurry();
-        } else if !attempt.device.is_sbd() {
+        if !attempt.device.reserves() && !attempt.device.is_sbd() {
             return self.launch(now, attempt);
         }
+        self.watch(&attempt.device).hurry();
 
-        let patience_ends = now + PATIENCE.min(attempt.until.since(now) / 3);
+        let patience = if attempt.device.is_sbd() { SBD_PATIENCE } else { PATIENCE };
+        let patience_ends = now + patience.min(attempt.until.since(now) / 3);
         self.storage.held.push(Held {
             attempt,
             last_run: RunId(self.runs),
@@ -112,14 +114,15 @@ impl Fencer {
         }
 
         let watch = self.storage.watches.get(&device.id);
-        let Some(watch) = watch.filter(|_| device.reserves() && self.storage.standing.announces)
-        else {
+        let Some(watch) = watch.filter(|_| self.storage.standing.announces) else {
             return Decision::Run;
         };
         let is_unreserved = watch.access.any(Condition::is_unreserved);
         let is_ready =
             !is_unreserved || (!action.cuts_off() && self.keys_of_ready_members(device).is_some());
-        let is_current = watch.reported_by > Some(held.last_run) && watch.access.repair.is_none();
+        let is_current = watch.reported_by > Some(held.last_run)
+            && watch.access.repair.is_none()
+            && (device.reserves() || self.is_delivered(device));
 
         if now < held.patience_ends && !(is_ready && is_current) {
             return Decision::WaitUntil(held.patience_ends);

@@ -41,7 +41,7 @@ impl Fencer {
             return None;
         }
         if !device.has_positional_keys() {
-            return self.announced_key(device, node).filter(|_| action.cuts_off());
+            return self.known_key(device, node).filter(|_| action.cuts_off());
         }
         if let Some(key) = self.known_key(device, node) {
             return Some(key);
@@ -74,9 +74,12 @@ impl Fencer {
 
     pub(super) fn record_own_key(&mut self, device: &str) {
         let access = &self.storage.watches[device].access;
+        let device = &self.config.devices[device];
+        // After a change to hashed keys, the record stands until this node has its new key.
+        let is_recorded = device.derives_keys() && self.recorded_key(&self.local).is_some();
         if let Some(key) = access.key
             && access.any(Condition::has_key)
-            && self.config.devices[device].has_positional_keys()
+            && (device.has_positional_keys() || is_recorded)
             && self.storage.standing.is_unrivalled
             && self.recorded_key(&self.local) != Some(key)
         {

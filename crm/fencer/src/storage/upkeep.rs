@@ -15,7 +15,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// A path that returns should be registered before multipathd uses it, which checks it every 5 s.
 const DEGRADED_INTERVAL: Duration = Duration::from_secs(1);
 /// Only the identity of SBD disks is inspected. The nodes that watch them report their faults.
-const SBD_INTERVAL: Duration = Duration::from_secs(300);
+const SBD_INTERVAL: Duration = Duration::from_secs(60);
 const TIMEOUT_MS: u64 = 60_000;
 /// From the decision to repair until the last command.
 pub(super) const REPAIR_TIME: Duration = Duration::from_secs(10);
@@ -140,7 +140,7 @@ impl Fencer {
     }
 
     /// Whether all members have this node's current announcement. That also shows that its view was current.
-    fn is_delivered(&self, device: &Device) -> bool {
+    pub(super) fn is_delivered(&self, device: &Device) -> bool {
         self.storage.access(&self.local, &device.id)
             == Some(&self.storage.watches[&device.id].access)
     }
@@ -218,7 +218,7 @@ impl Fencer {
     }
 
     /// In a partition that would know of a fence, the cluster stops this node's resources and unfences it again.
-    /// Anywhere else, the node has been fenced.
+    /// Anywhere else, the node has been fenced. That includes a node on its own: its peer may have started again.
     fn give_up_if_preempted(&mut self, device: &Device) {
         let watch = &self.storage.watches[&device.id];
         let is_lost = |disk: &&Disk| {
@@ -229,7 +229,7 @@ impl Fencer {
             return;
         };
 
-        if !self.storage.standing.is_unrivalled {
+        if !self.storage.standing.is_unrivalled || self.members.len() == 1 {
             self.effects.push_back(Effect::Preempted { disk });
         } else if self.is_delivered(device) && !self.is_target() {
             self.effects.push_back(Effect::Log(format!("this node's key was removed from {disk} without a fence: stopping its resources before it is unfenced again")));

@@ -8,6 +8,8 @@ use cib_model::Options;
 use common_disks::Sbd;
 use crm_api::watchdog::Device;
 use crm_controller::Level;
+use crm_fencer::UNWATCHED_ATTRIBUTE;
+use crm_procedures::edit;
 use membership_base::Instant;
 
 use super::{DiskTimeouts, Node};
@@ -38,6 +40,8 @@ pub(super) struct SbdWatch {
     /// Also for disks in the host's own configuration.
     observed: Sbd,
     pub(super) watchdog: Option<Device>,
+    /// When the node's attribute is next compared with its announcement.
+    record_at: Instant,
 }
 
 #[derive(Default)]
@@ -76,6 +80,7 @@ impl SbdWatch {
 impl Node {
     /// Execute the order, then drain [`Node::poll_effect`].
     pub fn sbd_order(&mut self, now: Instant) -> Option<SbdOrder> {
+        self.record_if_unwatched(now);
         match self.self_fence.sbd.phase {
             _ if self.emergency || self.only_votes() => None,
             Phase::Starting(_) => None,
@@ -83,6 +88,31 @@ impl Node {
             Phase::Watching(_) => self.stop_watching_if_withdrawn(now),
             Phase::Off | Phase::Failed { .. } if self.self_fence.disks.is_some() => None,
             Phase::Off | Phase::Failed { .. } => self.start_watching_if_wanted(now),
+        }
+    }
+
+    fn record_if_unwatched(&mut self, now: Instant) {
+        if now < self.self_fence.sbd.record_at
+            || self.emergency
+            || !self.view.quorate
+            || self.dc().is_none()
+        {
+            return;
+        }
+        let is_unwatched = match self.sbd_announcement() {
+            Sbd::Unusable(_) => true,
+            // The disks are being opened.
+            Sbd::Off if self.self_fence.sbd.wanted.is_some() => return,
+            Sbd::Off | Sbd::Watching { .. } => false,
+        };
+
+        self.self_fence.sbd.record_at = now + RETRY;
+        if is_unwatched
+            != edit::node_attribute(self.cib(), self.name(), UNWATCHED_ATTRIBUTE).is_some()
+        {
+            let value = if is_unwatched { "true" } else { "" };
+            self.record_in_own_node(now, &[(UNWATCHED_ATTRIBUTE, value.to_owned())]);
+            self.settle(now);
         }
     }
 

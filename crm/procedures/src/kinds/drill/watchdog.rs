@@ -62,6 +62,16 @@ impl Drill {
             ));
         };
 
+        if seen
+            .facts
+            .absences
+            .iter()
+            .any(|absence| absence.since_ms == lost_at_ms && absence.announced)
+        {
+            return Err(Cause::Failed
+                .because(format!("the drill has no result: {} was shut down", self.node)));
+        }
+
         self.fenced_ms = lost_at_ms - self.since_ms;
         self.since_ms = lost_at_ms;
         self.phase = Phase::Rejoining;
