@@ -479,8 +479,16 @@ impl Dc {
     /// Reprobes a resource that may have arrived on the node, unplanned, after the last probe. The resource
     /// is blocked until the node has discarded that probe's result.
     fn reprobe(&mut self, now: Instant, cluster: &Cluster, node: &str, resource: String) {
-        let Some(to) = cluster.carrier(node).filter(|to| cluster.is_member(*to)) else { return };
         let remote = cluster.node_id(node).is_none().then(|| node.to_owned());
+        let Some(to) = cluster.carrier(node).filter(|to| cluster.is_member(*to)) else {
+            // A remote node that has only lost its connection host is not fenced, and its old probe would stand.
+            if let Some(node) = remote {
+                self.want(&format!("{resource} may have been migrated to {node}"));
+                self.effects
+                    .push_back(Effect::Cib(vec![cib::Update::ForgetHistory { node, resource }]));
+            }
+            return;
+        };
         let deadline = now + Duration::from_millis(cluster.options.cluster_delay_ms);
         self.reprobes += 1;
         let (action, uuid) = (u32::MAX - self.reprobes, self.uuid.clone());

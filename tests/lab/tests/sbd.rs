@@ -256,8 +256,16 @@ fn one_command_enables_sbd_and_only_watched_disks_fence() {
     cluster.sh("node3", &format!("mount --bind {other} {disk}")).unwrap();
     let said = cluster.must_fail("node1", &format!("{enable} --force"));
     assert!(said.contains("node3: ") && said.contains("not enabled"), "{said}");
-    cluster.sh("node3", &format!("umount {disk}")).unwrap();
 
+    // A copy has the same header.
+    fs::copy(disk, other).unwrap();
+    let said = cluster.must_fail("node1", &enable);
+    assert!(said.contains("node3 has not answered a test message"), "{said}");
+    cluster.sh("node3", &format!("umount --lazy {disk}")).unwrap();
+
+    cluster.must("node1", &format!("{enable} --dry-run"));
+    cluster.must("node1", &enable);
+    cluster.must("node1", "stonith sbd disable");
     cluster.must("node1", &enable);
     cluster.must("node1", "property set fencing-verify-interval=5s");
     cluster.sh("node3", "touch /run/before").unwrap();

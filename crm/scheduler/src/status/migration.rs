@@ -5,7 +5,7 @@ use cib_model::{HistoryOp, NoQuorumPolicy, Role, Str};
 use super::history::compare_ops;
 use super::outcome::History;
 use super::{OpRef, Status};
-use crate::base::{RscFlags, RscIx};
+use crate::base::{NodeIx, RscFlags, RscIx};
 
 impl Status {
     /// The recorded operation with this name, to or from `peer` if one is given.
@@ -107,7 +107,7 @@ impl Status {
         }
         self[h.rsc].orig_role = Role::Started;
         let target_node = self.find_node(&target);
-        let active_target = target_node.filter(|n| !target_newer && self[*n].online);
+        let active_target = target_node.filter(|n| !target_newer && self.may_hold_migrant(*n));
         if from_status != -1 {
             match active_target {
                 Some(node) => self.add_running(h.rsc, node, true),
@@ -115,7 +115,8 @@ impl Status {
             }
             return;
         }
-        if target_node.is_some_and(|n| self[n].online) && self.unknown_on(h.rsc, &target) {
+        if target_node.is_some_and(|n| self.may_hold_migrant(n)) && self.unknown_on(h.rsc, &target)
+        {
             return;
         }
         if let Some(node) = active_target {
@@ -165,7 +166,7 @@ impl Status {
         let id = self[h.rsc].id.clone();
         let from = self.find_op(&id, "migrate_from", &target, Some(&source), Some(0));
         if !self.unknown_on(h.rsc, &target) && !self.newer_state(&id, &target, Some(h.op), from) {
-            if let Some(node) = self.find_node(&target).filter(|n| self[*n].online) {
+            if let Some(node) = self.find_node(&target).filter(|n| self.may_hold_migrant(*n)) {
                 self.add_running(h.rsc, node, false);
             }
         } else if !self.acted_after(&id, &source, h.op) {
@@ -189,9 +190,16 @@ impl Status {
 
         if !self.unknown_on(h.rsc, &source)
             && !self.newer_state(&id, &source, to, Some(h.op))
-            && let Some(node) = self.find_node(&source).filter(|n| self[*n].online)
+            && let Some(node) = self.find_node(&source).filter(|n| self.may_hold_migrant(*n))
         {
             self.add_running(h.rsc, node, true);
         }
+    }
+
+    /// A remote node counts as online only once its own history has been read, which may come after that of the
+    /// migration's other end. The resource would then be started again without a stop there.
+    fn may_hold_migrant(&self, node: NodeIx) -> bool {
+        self[node].online
+            || (self.config.production_mode && self.is_remote(node) && self[node].connected)
     }
 }

@@ -414,7 +414,7 @@ fn a_node_that_is_unfenced_does_not_count_as_fenced() {
     test.view(&[(1, 1), (2, 2), (3, 3)]);
     let asked = |effects: &[Effect]| {
         effects.iter().find_map(|effect| match effect {
-            Effect::Fence { ticket, action, .. } => Some((*ticket, action.clone())),
+            Effect::Fence { ticket, action, .. } => Some((*ticket, *action)),
             _ => None,
         })
     };
