@@ -25,7 +25,7 @@ const SCRIPTS: [&str; 16] = [
     "tests/lab/tests/container/role.sh",
     "tests/oracle/agents/alert",
     "tests/oracle/agents/resource",
-    "tests/xtask/src/guest_kernel.sh",
+    "tests/xtask/src/unstable.sh",
 ];
 
 /// The Python scripts that are linted.

@@ -281,17 +281,21 @@ pub(crate) fn is_set_up() -> Result<(), String> {
     }
 }
 
+/// Its seccomp mode starts programs twice as fast as Debian 12's kernel.
 fn install_guest_kernel() -> anyhow::Result<()> {
-    const NAME: &str = "guest-kernel";
-    if !is_new(NAME) {
+    unpack_from_unstable("guest-kernel", "user-mode-linux", "linux.uml")
+}
+
+fn unpack_from_unstable(name: &str, package: &str, program: &str) -> anyhow::Result<()> {
+    if !is_new(name) {
         return Ok(());
     }
 
-    println!("Unpacking Debian unstable's User-Mode Linux in {UNPACKED_IN}/{NAME}");
+    println!("Unpacking Debian unstable's {package} in {UNPACKED_IN}/{name}");
     apt(&["update", "-q"])?;
     let mut script = Command::new("sh");
-    script.args(["-c", include_str!("guest_kernel.sh"), "guest_kernel.sh"]);
-    crate::quiet(script.arg(Path::new(UNPACKED_IN).join(NAME)))
+    script.args(["-c", include_str!("unstable.sh"), "unstable.sh"]);
+    crate::quiet(script.arg(Path::new(UNPACKED_IN).join(name)).args([package, program]))
 }
 
 /// Prints and installs the missing packages.
@@ -328,7 +332,8 @@ fn install_from_conda() -> anyhow::Result<()> {
             crate::conda::install(&prefix, packages)?;
         }
     }
-    Ok(())
+    // Debian 12's pgBackRest is older than these releases of PostgreSQL.
+    unpack_from_unstable("pgbackrest", "pgbackrest", "pgbackrest")
 }
 
 /// Installs a PyPI package in its own directory.

@@ -48,7 +48,7 @@ impl Site {
         let program = if version == 15 {
             "pgbackrest".to_owned()
         } else {
-            format!("{UNPACKED}/pgbackrest/bin/pgbackrest")
+            format!("{UNPACKED}/pgbackrest/usr/bin/pgbackrest")
         };
         let configuration = format!(
             "[global]\nrepo1-path={path}/repository\nlock-path=/run/postgresql/pgbackrest\nlog-level-file=off\n\

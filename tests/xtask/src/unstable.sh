@@ -1,6 +1,7 @@
 #!/bin/sh
-# Unpacks Debian unstable's User-Mode Linux in the directory $1, with the glibc that it needs. Its seccomp mode starts
-# programs twice as fast as Debian 12's kernel. The machine's own sources and packages stay as they are.
+# Usage: unstable.sh DIRECTORY PACKAGE PROGRAM
+# Unpacks a package of Debian unstable with its libraries, and makes its program in usr/bin use those. The machine's own
+# sources and packages stay as they are.
 set -eu
 to=$1
 work=$to.new
@@ -20,14 +21,15 @@ unstable() {
         -o Acquire::IndexTargets::deb::DEP-11::DefaultEnabled=false "$@"
 }
 unstable update
-unstable download user-mode-linux libc6
+# shellcheck disable=SC2046
+unstable download "$2" $(unstable --simulate --no-install-recommends install "$2" | awk '$1 == "Inst" && $2 ~ /^z?lib/ { print $2 }')
 for package in ./*.deb; do
     dpkg -x "$package" tree
 done
 
-# The kernel executes itself again, so it cannot be started through the loader.
+# User-Mode Linux executes itself again, so it cannot be started through the loader.
 libraries=$to/usr/lib/x86_64-linux-gnu
-patchelf --set-interpreter "$libraries/ld-linux-x86-64.so.2" --set-rpath "$libraries" tree/usr/bin/linux.uml
+patchelf --set-interpreter "$libraries/ld-linux-x86-64.so.2" --force-rpath --set-rpath "$libraries" "tree/usr/bin/$3"
 
 mv tree "$to"
 rm -r "$work"
