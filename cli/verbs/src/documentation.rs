@@ -253,7 +253,7 @@ fn each_book_has_all_of_its_pages_in_its_contents() {
 /// Users cannot tell these builds apart by their version, so other pages describe only the present.
 #[test]
 fn only_the_page_on_upgrades_names_commits() {
-    let upgrade = root().join(BOOKS[0]).join("upgrade.md");
+    let upgrade = root().join(BOOKS[0]).join("upgrade-older.md");
     let text = fs::read_to_string(&upgrade).unwrap();
     let is_commit = |word: &&str| word.len() == 8 && word.chars().all(|c| c.is_ascii_hexdigit());
     let commits: Vec<&str> = text.split(|c: char| !c.is_alphanumeric()).filter(is_commit).collect();
@@ -262,7 +262,7 @@ fn only_the_page_on_upgrades_names_commits() {
     for page in pages().iter().filter(|page| **page != upgrade) {
         let text = fs::read_to_string(page).unwrap();
         let named = commits.iter().find(|commit| text.contains(**commit));
-        assert_eq!(named, None, "{}: move this to upgrade.md", page.display());
+        assert_eq!(named, None, "{}: move this to upgrade-older.md", page.display());
     }
 }
 
