@@ -710,7 +710,9 @@ fn a_pulled_cord_is_one_problem() {
 #[test]
 fn what_waits_for_a_failed_resource_is_listed_under_it() {
     let entries = "primitive a ocf:x:y\nprimitive b ocf:x:y\norder o site then a\norder p a then b";
-    let facts = facts(settled(with(&failed_everywhere(), entries), &[], &[]));
+    let probes = ["a", "b"].map(|id| [1, 2, 3].map(|node| format!("{id}_monitor_0@n{node}=7")));
+    let stopped = probes.iter().flatten().map(|text| Event::Result(OpResult::parse(text).unwrap()));
+    let facts = facts(settled(with(&failed_everywhere(), entries), &Vec::from_iter(stopped), &[]));
     assert_eq!(found(&facts).len(), 3);
     assert_eq!(causes(&facts), ["service-down site"]);
     assert_eq!(Status::of(&facts).attention.len(), 1);

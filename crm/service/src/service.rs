@@ -16,6 +16,8 @@ pub struct Service {
     pub id: String,
     /// The name that users know it by, if that is not its id.
     pub name: Option<String>,
+    /// The ids that its other primitives have if they exist, such as its address. With those it is one service.
+    pub parts: Vec<String>,
     /// What messages call it, such as `database`.
     pub noun: &'static str,
     /// The remedy that leads to its details.

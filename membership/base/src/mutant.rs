@@ -91,6 +91,10 @@ mutants! {
     TrustedCopy = "stale-copy-trusted",
     /// The health takes a stopped resource for one that is being probed.
     HiddenOutage = "outage-not-reported",
+    /// The remedy for a failed operation names its node instead of its resource.
+    WrongCleanup = "wrong-cleanup",
+    /// The remedy for a node in maintenance ends its standby.
+    WrongResumption = "wrong-resumption",
     /// A failover is promised from a node that cannot be fenced.
     ReadyWithoutFence = "ready-without-fence",
     /// A failover is promised from a node that quorum needs.

@@ -45,7 +45,10 @@ fn a_reverted_primary_loses_a_commit_without_its_serial() {
 fn a_wrong_election_loses_a_commit() {
     assert_safe(Bounds::QUICK_LAG);
     assert_loses(Bounds::QUICK_LAG, &[Mutant::WinnerIgnored]);
-    assert_loses(Bounds::QUICK_LAG, &[Mutant::AbsentVoterCounted]);
+
+    // The wrong primary notices that it lacks acknowledged log, which is the first violation.
+    let error = check(Bounds::QUICK_LAG, &[Mutant::AbsentVoterCounted]).unwrap_err();
+    assert!(error.contains("reports a loss of log"), "{error}");
 }
 
 #[test]

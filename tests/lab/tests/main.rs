@@ -60,6 +60,7 @@ mod recipes;
 mod relax_ng;
 mod releases;
 mod reload;
+mod remedies;
 mod remote_access;
 mod remote_life;
 mod remote_nodes;

@@ -258,7 +258,7 @@ fn one_command_enables_sbd_and_only_watched_disks_fence() {
     assert!(said.contains("node3: ") && said.contains("not enabled"), "{said}");
 
     // A copy has the same header.
-    fs::copy(disk, other).unwrap();
+    fs::write(other, fs::read(disk).unwrap()).unwrap();
     let said = cluster.must_fail("node1", &enable);
     assert!(said.contains("node3 has not answered a test message"), "{said}");
     cluster.sh("node3", &format!("umount --lazy {disk}")).unwrap();

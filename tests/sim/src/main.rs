@@ -215,6 +215,7 @@ fn hunts(options: &Options, mutant: Mutant) -> Vec<Job> {
         Mutant::NoClaims | Mutant::NoUndo => Some("procedures"),
         Mutant::FenceDuringRepair | Mutant::RepairInSplit => Some("bad-storage"),
         Mutant::UntrackedMigration => Some("remote-life"),
+        Mutant::WrongCleanup | Mutant::WrongResumption => Some("past"),
         Mutant::TrustedCopy => Some("volumes"),
         Mutant::BlindGuard
         | Mutant::HiddenOutage

@@ -23,6 +23,7 @@ mod groups;
 mod host;
 mod logs;
 mod orders;
+mod past;
 mod procedures;
 mod randomness;
 mod recorded;
@@ -74,6 +75,7 @@ pub use fault::{Fault, Kind, Often};
 pub use fault_plan::{Planned, draw};
 pub use forgetting::forgetful_node;
 use host::Host;
+pub use past::past;
 pub use procedures::{procedure_pairs, verdicts};
 pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade, upgrade_from_previous};
@@ -233,6 +235,8 @@ struct World {
     /// Only in runs in which a node loses stored data.
     ledger: Option<forgetting::Ledger>,
     teller: scenario::Teller,
+    /// The latest refusal of a request, after the number of its client.
+    last_refusal: Option<(u64, String)>,
     recorder: Option<recorder::Recorder>,
     /// The running agents of a volume, in runs that have one.
     volume_calls: Option<Vec<volumes::Call>>,
@@ -401,6 +405,7 @@ impl World {
             disks: disks::Disks::default(),
             logs: logs::Logs::default(),
             teller: scenario::Teller::default(),
+            last_refusal: None,
             recorder: None,
             volume_calls: None,
             ledger: None,

@@ -25,3 +25,8 @@ fn a_resource_migrated_by_a_lost_dc_is_not_started_twice() {
 fn a_disturbance_within_the_token_timeout_has_no_consequences() {
     holds(short_disturbances, &[2, 3], 2);
 }
+
+#[test]
+fn a_cluster_with_a_past_becomes_healthy_by_its_own_remedies() {
+    holds(tests_sim::past, &[3], 4);
+}

@@ -99,7 +99,13 @@ impl Report {
                 obstacles.push(failover::quorum(cluster, host));
             }
             if !of_services.is_empty() {
-                obstacles.push(missing_copy(cluster, &assessment.companions(&survey)));
+                let whole = cluster
+                    .services
+                    .iter()
+                    .find(|service| service.parts.contains(&assessment.name));
+                let mut companions = assessment.companions(&survey);
+                companions.extend(whole.map(|service| service.id.as_str()));
+                obstacles.push(missing_copy(cluster, &companions));
                 obstacles.push(inherited(
                     cluster,
                     &of_services,

@@ -88,7 +88,12 @@ impl Health {
         problems.extend(nodes::fence_readiness(cluster));
         problems.extend(configuration::problems(cluster, status));
         causes::link(cluster, status, &mut problems);
-        Health::rate(problems, status)
+
+        let parts = cluster
+            .services
+            .iter()
+            .flat_map(|service| service.parts.iter().filter(|id| **id != service.id));
+        Health::rate(problems, status, &parts.collect())
     }
 
     /// The health if the daemon cannot be asked.
@@ -119,10 +124,11 @@ impl Health {
         problems.extend(status.attention.iter().map(|text| problem(Code::Other, text)));
         problems.extend(status.nodes.iter().filter_map(nodes::out_of_service));
         failures::add(status, &failures::Waits::default(), &mut problems);
-        Health::rate(problems, status)
+        Health::rate(problems, status, &BTreeSet::new())
     }
 
-    fn rate(mut problems: Vec<Problem>, status: &Status) -> Health {
+    /// `parts` are the primitives that do not count as services of their own.
+    fn rate(mut problems: Vec<Problem>, status: &Status, parts: &BTreeSet<&String>) -> Health {
         problems.sort_by_key(|problem| Reverse(problem.severity));
         let state = match problems.first().map(|problem| problem.severity) {
             None | Some(Severity::Notice) => State::Ok,
@@ -130,7 +136,7 @@ impl Health {
             Some(Severity::Unknown) => State::Unknown,
             Some(Severity::Critical) => State::Critical,
         };
-        Health { state, summary: summary(&problems, status), problems }
+        Health { state, summary: summary(&problems, status, parts), problems }
     }
 
     /// The lines at the top of the status.
@@ -172,10 +178,12 @@ impl Health {
 }
 
 /// Describes the first of the sorted problems, together with those like it.
-fn summary(problems: &[Problem], status: &Status) -> String {
+fn summary(problems: &[Problem], status: &Status, parts: &BTreeSet<&String>) -> String {
     let Some(worst) = problems.first().filter(|worst| worst.severity > Severity::Notice) else {
         let online = status.nodes.iter().filter(|node| node.is_online()).count();
         let services = status.resources.iter().filter(|top| !top.is_fence_device() && top.is_up());
+        let services =
+            services.filter(|top| !top.leaves().iter().all(|leaf| parts.contains(&leaf.id)));
         return format!(
             "Healthy: {} online, {} running.",
             count(online, "node"),

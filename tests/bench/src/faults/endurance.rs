@@ -1,12 +1,13 @@
 //! One cluster under random faults and planned work, for a long time.
 //!
-//! After each event, the cluster must return to full health without help, with every acknowledged row. One node
+//! After each event, the cluster must return to full health by its own remedies, with every acknowledged row. One node
 //! suffers no fault of its host or daemon, so that its daemon's growth shows. In the end, the database must still be
 //! able to vacuum, and to be restored from its archive.
 
 mod aftermath;
 mod events;
 mod growth;
+mod operator;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -41,11 +42,15 @@ pub(crate) struct Args {
     /// Seconds after which an outage of a service fails the run
     #[arg(long, default_value_t = 30)]
     limit: u64,
+    /// Two nodes and a witness, instead of three nodes
+    #[arg(long)]
+    pair: bool,
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let site = Site::systole(&[])?;
+    let site = if args.pair { Site::pair_with_witness()? } else { Site::systole(&[])? };
     let archive = Archive::start(&site)?;
+    operator::set_up(&site)?;
     let clients = Clients::start(&site)?;
     let mut watches = Vec::new();
     for address in ADDRESSES {
@@ -116,15 +121,11 @@ fn survive(
 
 /// Recovered failures stay in the health check until an operator clears them.
 fn wait_healthy(site: &Site) -> anyhow::Result<()> {
-    let observer = site.observer();
     let is_redundant = || site.is_formed() && events::is_database_redundant(site);
     ensure!(Database::holds_soon(is_redundant), "the cluster does not become redundant");
 
     site.settle();
-    site.sh(observer, "crm_resource --cleanup")?;
-    let is_healthy = || site.ok(observer, "health").is_ok();
-    ensure!(Database::holds_soon(is_healthy), "the cluster does not become healthy");
-    Ok(())
+    operator::follow_remedies(site)
 }
 
 fn check_single_owner(watch: &ArpWatch) -> anyhow::Result<()> {

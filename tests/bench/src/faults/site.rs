@@ -6,11 +6,11 @@ use std::path::Path;
 
 use anyhow::{Context, ensure};
 use tempfile::TempDir;
-use tests_lab::{Cluster, Database, Lab, Writers};
+use tests_lab::{Cluster, Database, Lab, LabBuilder, Writers};
 
 use crate::stack::Stack;
 use crate::testbed::Testbed;
-use crate::{config, patroni};
+use crate::{config, patroni, two_nodes};
 
 pub(super) const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 101);
 pub(super) const CONTAINER: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 102);
@@ -63,9 +63,19 @@ impl Deref for Site {
 impl Site {
     /// Each of `disks` is a directory that gets a file system of its own.
     pub(super) fn systole(disks: &[&str]) -> anyhow::Result<Site> {
+        Site::systole_on(Database::lab("faults", 3).lossy(disks))
+    }
+
+    pub(super) fn pair_with_witness() -> anyhow::Result<Site> {
+        Site::systole_on(two_nodes::with_witness(Database::lab("faults", 2)))
+    }
+
+    fn systole_on(lab: LabBuilder) -> anyhow::Result<Site> {
         let tools = tempfile::tempdir()?;
-        let lab = Database::lab("faults", 3).podman(tools.path())?.lossy(disks);
-        let db = Database::without_database(lab)?;
+        let db = Database::without_database(lab.podman(tools.path())?)?;
+        if db.nodes().len() == 2 {
+            two_nodes::start_witness(&db, Stack::Systole)?;
+        }
         for node in db.nodes() {
             db.sh(node, MAKE_IMAGE)?;
         }
@@ -131,9 +141,9 @@ impl Site {
         }
     }
 
-    /// The node that suffers the faults of a standby.
+    /// The node that suffers the faults of a standby. In a pair, one node suffers all.
     pub(super) fn standby(&self) -> &str {
-        self.another(&[&self.active])
+        if self.nodes().len() == 2 { &self.active } else { self.another(&[&self.active]) }
     }
 
     /// The node that never has a fault.

@@ -26,7 +26,7 @@ fn the_overview_shows_lag_dead_replicas_and_a_missing_primary() {
     let browser = Browser::start(&cluster);
     browser.open("/");
     browser.log_in(PASSWORD);
-    browser.wait_text("Healthy: 3 nodes online, 4 services running.");
+    browser.wait_text("Healthy: 3 nodes online, 3 services running.");
     let name = cluster.json("node1", "status").unwrap()["cluster"].take();
     assert!(browser.text_of("header .name").ends_with(name.as_str().unwrap()));
     assert!(!browser.text_of("#resources").contains("fence-"));
@@ -53,7 +53,7 @@ fn the_overview_shows_lag_dead_replicas_and_a_missing_primary() {
     browser.wait_text("Done.");
     assert_eq!(cluster.json("node1", "database status pg").unwrap()["primary"], standby);
     browser.open("/");
-    browser.wait_text("Healthy: 3 nodes online, 4 services running.");
+    browser.wait_text("Healthy: 3 nodes online, 3 services running.");
 
     // Without its directory, the instance stops and cannot start again.
     cluster.sh("node3", "rm -r /run/cache && ln -s /run/gone/cache /run/cache").unwrap();

@@ -26,7 +26,7 @@ fn commands_find_the_node_of_a_service(runtime: Runtime) {
 
     // Before the first deployment, a command starts only what its service depends on.
     let first = format!(
-        "run --rm -f compose.yaml -f production.yaml --engine {engine} shop migrate echo hello"
+        "run --rm -f compose.yaml -f production.yaml --engine {engine} --entrypoint echo shop migrate hello"
     );
     assert_eq!(app(&first).unwrap().lines().find(|line| *line == "hello"), Some("hello"));
     assert_eq!(shop.follow("node2", &format!("{engine} ps --quiet")).lines().count(), 1);

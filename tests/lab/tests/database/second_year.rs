@@ -223,7 +223,7 @@ impl Site {
         self.run(
             CLIENT,
             &format!(
-                "{} --pg1-path={path}/restored restore; touch base/recovery.signal",
+                "{} --pg1-path={path}/restored --lock-path={path}/locks restore; touch base/recovery.signal",
                 self.pgbackrest
             ),
         );

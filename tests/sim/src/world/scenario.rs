@@ -339,6 +339,9 @@ impl World {
     /// The operator's last request was answered.
     pub(super) fn answered(&mut self, client: u64, response: &Response) {
         self.recorder.iter_mut().for_each(|recorder| recorder.answered(client, response));
+        if let Response::Failed { reason, .. } = response {
+            self.last_refusal = Some((client, reason.clone()));
+        }
         let own = client == self.teller.asked && !matches!(response, Response::Event(_));
         if !self.teller.on || !own {
             return;

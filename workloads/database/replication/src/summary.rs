@@ -11,6 +11,7 @@ impl Database {
         let mut service = Service {
             id: self.id.clone(),
             noun: "database",
+            parts: vec![crate::names::address(&self.id), format!("{}-read-address", self.id)],
             see_also: format!("See 'systole database status {}'", self.id),
             mode: self.mode(),
             instances: self.instances,

@@ -77,7 +77,7 @@ mod tests {
         disk.set_len(2 * BLOCK + 512).unwrap();
         disk.write_all_at(&bytes, BLOCK).unwrap();
 
-        let (_, mark, _) = find(&disk).unwrap().unwrap();
+        let (_, _, mark) = find(&disk).unwrap().unwrap();
 
         let cib = read_to_string(format!("{recorded}/cib.xml")).unwrap();
         assert!(cib.contains(&format!("device=/dev/ubdc,mark={mark:x}")), "{mark:x}");

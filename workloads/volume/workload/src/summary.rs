@@ -21,6 +21,7 @@ pub(crate) fn summarize(cib: &Doc, replicated: &Replicated) -> Service {
     let mut service = Service {
         id: replicated.id.clone(),
         name: Some(name.to_owned()),
+        parts: vec![name.to_owned(), crate::definition::disk_id(name)],
         noun: "volume",
         see_also: subject.see_also(),
         instances: replicated.instances,

@@ -185,7 +185,10 @@ impl<'a> Known<'a> {
 
     fn lack_of_copies(&self, top: &Resource) -> Option<usize> {
         let is_part = |id: &str| self.tops.get(id).is_some_and(|own| own.id == top.id);
-        let service = self.cluster.services.iter().find(|service| is_part(&service.id))?;
+        let service =
+            self.cluster.services.iter().find(|service| {
+                is_part(&service.id) || service.parts.iter().any(|id| is_part(id))
+            })?;
         let lack = service.lack_of_copies.as_ref()?.reference();
         self.problems.iter().position(|problem| problem.reference() == lack)
     }

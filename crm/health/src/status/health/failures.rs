@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::container::RestartLimit;
 use cib_model::{base_name, exit, exit_status_text, not_ready, parse_op_key};
 use crm_procedures::restarts;
+use membership_base::mutant::{Mutant, mutant};
 
 use super::{Code, Command, Problem, Remedy, list, sentence};
 use crate::names::NAMES_MAX;
@@ -217,7 +218,8 @@ fn by_itself(id: &str, fault: &Fault<'_>) -> Problem {
         Some(remedy) => (Code::HostNotReady, remedy),
         None => {
             let cleanup = || {
-                let command = Command::CleanUp { resource: id.to_owned() };
+                let resource = if mutant(Mutant::WrongCleanup) { fault.nodes[0] } else { id };
+                let command = Command::CleanUp { resource: resource.to_owned() };
                 match fault.action {
                     // The resource may return to that node at once, and would fail again.
                     "start" | "promote" => {

@@ -6,6 +6,7 @@ use cib_model::monitor_retries::{self, Tolerated};
 use cib_model::reachability::{self, Unreachable};
 use cib_model::{OpDef, Role, Time, base_name};
 use crm_scheduler::explain::{Obstacles, obstacles};
+use membership_base::mutant::{Mutant, mutant};
 
 use super::{Code, Command, HEADLINES_MAX, Problem, Remedy, list};
 use crate::failover::{Effort, stranded};
@@ -60,6 +61,9 @@ fn way_to_resume(cluster: &ClusterState, status: &Status, problem: &Problem) -> 
             let mut hosts =
                 parts().into_iter().flat_map(|rsc| &rsc.nodes).map(|at| &cluster.view.nodes[*at]);
             Some(match hosts.find(|node| node.maintenance) {
+                Some(node) if mutant(Mutant::WrongResumption) => {
+                    Command::Unstandby { node: node.name.to_string() }
+                }
                 Some(node) => Command::EndNodeMaintenance { node: node.name.to_string() },
                 None => {
                     Command::EndResourceMaintenance { resource: owner_of("maintenance", true)? }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use tests_lab::{Database, TIME_LIMIT};
+use tests_lab::{BMC_PASSWORD, Database, TIME_LIMIT};
 
 use crate::faults::site::{ADDRESS, Site};
 
@@ -25,10 +25,15 @@ pub(super) enum Event {
     ContainerRestart,
     DatabaseRestart,
     ConfigurationChanges,
+    FaultWhileAway,
+    Maintenance,
+    Refresh,
+    DeviceChanged,
+    BackupRestored,
 }
 
 impl Event {
-    pub(super) const ALL: [Event; 13] = [
+    pub(super) const ALL: [Event; 18] = [
         Event::HostOff,
         Event::Isolation,
         Event::CablePulledBriefly,
@@ -42,10 +47,15 @@ impl Event {
         Event::ContainerRestart,
         Event::DatabaseRestart,
         Event::ConfigurationChanges,
+        Event::FaultWhileAway,
+        Event::Maintenance,
+        Event::Refresh,
+        Event::DeviceChanged,
+        Event::BackupRestored,
     ];
 
     pub(super) fn may_need_fence(self) -> bool {
-        matches!(self, Event::HostOff | Event::Isolation)
+        matches!(self, Event::HostOff | Event::Isolation | Event::FaultWhileAway)
     }
 
     pub(super) fn cause(self, site: &Site, victim: &str) -> anyhow::Result<()> {
@@ -89,6 +99,38 @@ impl Event {
             Event::Switchover => operate(site, "systole database switchover pg")?,
             Event::ContainerRestart => operate(site, "systole resource restart web")?,
             Event::DatabaseRestart => operate(site, "systole database restart pg")?,
+            Event::FaultWhileAway => {
+                operate(
+                    site,
+                    &format!("systole stonith fence {victim} --action off; crm_resource --wait"),
+                )?;
+                Event::ContainerKilled.cause(site, victim)?;
+                Event::Refresh.cause(site, victim)?;
+                site.power_on(victim)?;
+            }
+            // The health says how to end it.
+            Event::Maintenance => {
+                operate(site, "systole property set maintenance-mode=true; crm_resource --wait")?;
+                site.kill_daemon(victim);
+                super::operator::follow_remedies(site)?;
+            }
+            Event::Refresh => operate(site, "systole resource refresh; crm_resource --wait")?,
+            Event::DeviceChanged => {
+                let update = format!("systole stonith update fence-{victim}");
+                operate(
+                    site,
+                    &format!(
+                        "{update} password=wrong; crm_resource --wait; {update} password={BMC_PASSWORD}"
+                    ),
+                )?;
+            }
+            Event::BackupRestored => {
+                operate(site, "systole resource create recent ocf:systole:dummy --wait=100")?;
+                operate(
+                    site,
+                    &format!("systole cluster restore {} --yes", super::operator::BACKUP),
+                )?;
+            }
             Event::ConfigurationChanges => {
                 // Large values fill the history quickly.
                 let value = "$(head -c 6000 /dev/urandom | base64 -w0)";
@@ -131,7 +173,7 @@ pub(super) fn is_database_redundant(site: &Site) -> bool {
         && instances.all(|one| one["role"] == "primary" || one["state"] == "streaming")
 }
 
-fn operate(site: &Site, script: &str) -> anyhow::Result<()> {
+pub(super) fn operate(site: &Site, script: &str) -> anyhow::Result<()> {
     let output = site.exec(site.observer(), &["sh", "-ec", script], 3 * TIME_LIMIT)?;
     ensure!(output.success(), "{script}: {}{}", output.stdout, output.stderr);
     Ok(())
