@@ -83,7 +83,7 @@ cargo run --frozen %{?_smp_mflags} -p tests-xtask -- package stage --profile rel
     # The trees have Debian's layout.
     cd trees/systole
     mv usr/lib/pacemaker usr/libexec/pacemaker
-    rm -rf etc/needrestart usr/share/lintian ../systole-web/usr/share/doc
+    rm -rf etc/apt etc/needrestart usr/share/lintian ../systole-web/usr/share/doc
     rm -f usr/share/doc/systole/changelog* usr/share/doc/systole/copyright
     # The packages corosync-qdevice and corosync-qnetd have the same tools, which work with Systole, and
     # may be installed for their certificates.

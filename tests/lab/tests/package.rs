@@ -105,6 +105,32 @@ fn install(cluster: &Cluster, node: &str) {
     assert_eq!(state, "inactive\ninactive\n");
 }
 
+#[test]
+#[ignore = "needs root and packages"]
+fn autoremove_keeps_agents_that_nothing_recommends() {
+    let directory = tempfile::tempdir().unwrap();
+    let list = |file: &str, fields: &str| {
+        let entries = ["fence-agents-apc", "resource-agents", "unrelated"]
+            .map(|name| format!("Package: {name}\n{fields}\n\n"));
+        std::fs::write(directory.path().join(file), entries.concat()).unwrap();
+    };
+    list("status", "Status: install ok installed\nArchitecture: all\nVersion: 1");
+    list("extended_states", "Auto-Installed: 1");
+
+    let state = directory.path().display();
+    let settings = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cli/systole/package/apt.conf");
+    let done = std::process::Command::new("apt-get")
+        .args(["--simulate", "autoremove", "--config-file", settings])
+        .args([format!("-oDir={state}"), format!("-oDir::State={state}")])
+        .arg(format!("-oDir::State::status={state}/status"))
+        .output()
+        .unwrap();
+
+    let said = String::from_utf8_lossy(&done.stdout);
+    let removed: Vec<&str> = said.lines().filter(|line| line.starts_with("Remv")).collect();
+    assert_eq!(removed, ["Remv unrelated [1]"], "{done:?}");
+}
+
 /// Lets node1 log in to these hosts.
 fn allow_ssh(cluster: &Cluster, shared: &Path, hosts: &[&str]) {
     let shared = shared.display();

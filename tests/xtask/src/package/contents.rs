@@ -88,7 +88,8 @@ pub(super) const PACKAGES: [Package; 3] = [
 ];
 
 /// Additional files of all packages that contain the tools.
-pub(super) const FILES: [File; 11] = [
+pub(super) const FILES: [File; 12] = [
+    ("etc/apt/apt.conf.d/01autoremove-systole", "cli/systole/package/apt.conf"),
     ("etc/logrotate.d/pacemaker", "cli/systole/logrotate/systole"),
     ("etc/needrestart/conf.d/systole.conf", "cli/systole/package/needrestart.conf"),
     ("usr/lib/firewalld/services/systole.xml", "cli/systole/package/firewalld.xml"),
