@@ -71,16 +71,51 @@ pub const KINDS: [&str; 5] = ["primitive", "group", "clone", "master", "bundle"]
 
 /// Problems in `after` but not in `before`, each as a sentence that includes the location.
 pub fn problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
+    review(before, after, agents).problems
+}
+
+/// What the checks say about a change.
+pub struct Review {
+    /// See [`problems`].
+    pub problems: Vec<String>,
+    /// The warnings of [`new_by_metadata`].
+    pub doubts: Vec<String>,
+}
+
+/// Checks a change, and reads each configuration at most once.
+pub fn review(before: &Doc, after: &Doc, agents: &dyn Agents) -> Review {
+    let old_model = LazyCell::new(|| mistakes::model_of(before));
+    let new_model = mistakes::model_of(after);
     let mut found = problems_without_mistakes(before, after, agents);
-    found.extend(Mistakes::added(before, after, Mistakes::of).refusals());
-    found.extend(new_by_metadata(before, after, agents).refusals());
-    mistakes::distinct(found)
+
+    let refusals = Mistakes::with_model(after, &new_model).refusals();
+    if !refusals.is_empty() {
+        found.extend(added(&Mistakes::with_model(before, &old_model).refusals(), refusals));
+    }
+
+    let mut by_metadata = Mistakes::default();
+    if changes_resources(before, after) {
+        by_metadata = Mistakes::by_metadata_of(&new_model, agents)
+            .without(|| Mistakes::by_metadata_of(&old_model, agents));
+    }
+    found.extend(by_metadata.clone().refusals());
+    Review { problems: mistakes::distinct(found), doubts: by_metadata.warnings() }
+}
+
+/// Like [`review`], with only the [`new_problems`].
+pub fn review_additions(before: &Doc, after: &Doc, agents: &dyn Agents) -> Review {
+    let Review { problems, doubts } = review(before, after, agents);
+    Review { problems: without_existing(problems, before, after, agents), doubts }
+}
+
+/// Asking the agents is slow, and most changes leave the resources alone.
+fn changes_resources(before: &Doc, after: &Doc) -> bool {
+    changed_elements(before, after).iter().any(|element| KINDS.contains(&element.name()))
 }
 
 /// The mistakes that a change adds, and that only the agents' metadata shows.
 pub fn new_by_metadata(before: &Doc, after: &Doc, agents: &dyn Agents) -> Mistakes {
-    // Asking the agents is slow, and most changes leave the resources alone.
-    if !changed_elements(before, after).iter().any(|element| KINDS.contains(&element.name())) {
+    if !changes_resources(before, after) {
         return Mistakes::default();
     }
     Mistakes::added(before, after, |cib| Mistakes::by_metadata(cib, agents))
@@ -109,7 +144,7 @@ pub fn problems_without_mistakes(before: &Doc, after: &Doc, agents: &dyn Agents)
 /// Like [`problems`], but without existing problems of the changed elements: for tools that cannot
 /// fix all of them in one change.
 pub fn new_problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
-    without_existing(problems(before, after, agents), before, after, agents)
+    review_additions(before, after, agents).problems
 }
 
 /// Like [`new_problems`], for the compatible tools, which accept [`Mistakes`].
@@ -336,6 +371,8 @@ mod tests {
     fn rejects_missing_agent_with_suggestion() {
         refused("ocf:t:nothing", &[], "", "the agent ocf:t:nothing is not installed");
         refused("ocf:t:vpi", &[], "", "did you mean ocf:t:vip?");
+        refused("ocf:linbit:drbd", &[], "", "the package drbd-utils");
+        refused("stonith:fence_apc_snmp", &[], "", "the package fence-agents-apc-snmp");
         refused("ocf:t:ip=10.0.0.1", &[], "", "is not installed");
     }
 

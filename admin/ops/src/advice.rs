@@ -15,20 +15,28 @@ use crate::model_of;
 
 /// Warnings and errors about a CIB, one sentence each. The result is deterministic.
 pub fn of(cib: &Doc) -> Vec<String> {
+    with_model(cib, &model_of(cib.clone()).0)
+}
+
+fn with_model(cib: &Doc, model: &Model) -> Vec<String> {
     let mut found: Vec<String> =
         Verification::of(cib.clone()).into_messages().map(|(_, text)| text).collect();
-    let (model, _) = model_of(cib.clone());
-    found.extend(Mistakes::of(cib).warnings());
-    found.extend(unfenceable(cib, &model));
-    found.extend(without_unfencing(&model));
-    found.extend(short_start_timeouts(&model));
+    found.extend(Mistakes::with_model(cib, model).warnings());
+    found.extend(unfenceable(cib, model));
+    found.extend(without_unfencing(model));
+    found.extend(short_start_timeouts(model));
     found.extend(pasted(cib));
     found
 }
 
 /// Warnings that apply to `after` but not to `before`.
 pub fn new(before: &Doc, after: &Doc) -> Vec<String> {
-    let found = of(after);
+    new_with_model(before, after, &model_of(after.clone()).0)
+}
+
+/// Like [`new`], for a caller that has the model of `after` already.
+pub(crate) fn new_with_model(before: &Doc, after: &Doc, model: &Model) -> Vec<String> {
+    let found = with_model(after, model);
     let mut found = if found.is_empty() { found } else { added(&of(before), found) };
     let has_fencing = |cib: &Doc| {
         cib_model::cluster_options(cib.root(), Date::now().time()).flag("fencing-enabled")

@@ -60,10 +60,7 @@ pub fn installed(word: &str) -> anyhow::Result<Agent> {
     if agent.is_installed() {
         return Ok(agent);
     }
-    let remedy = match Installed.similar(&agent) {
-        Some(other) => format!("did you mean {other}?"),
-        None => "see 'systole resource agents'".to_owned(),
-    };
+    let remedy = agent.remedy(Installed.similar(&agent));
     bail!("the agent {agent} is not installed on this node; {remedy}")
 }
 

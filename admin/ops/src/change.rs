@@ -1,6 +1,6 @@
 //! Previews the effects of a configuration change.
 
-use admin_base::checks::{Agents, new_by_metadata, new_problems};
+use admin_base::checks::{Agents, review_additions};
 use anyhow::bail;
 use cib_store::Version;
 use cib_xml::Doc;
@@ -52,15 +52,24 @@ pub fn preview(before: &Doc, after: &Doc, agents: &dyn Agents) -> anyhow::Result
     if changes.is_empty() {
         return Ok(Preview::default());
     }
+    let review = review_additions(before, after, agents);
     let mut wrong = schema_problems(after);
-    wrong.extend(new_problems(before, after, agents));
+    wrong.extend(review.problems);
     if !wrong.is_empty() {
         bail!("nothing was changed: {}", wrong.join("; "));
     }
 
-    let mut warnings = advice::new(before, after);
-    warnings.extend(new_by_metadata(before, after, agents).warnings());
-    Ok(Preview { changes, effects: effects(after), warnings })
+    let (effects, mut warnings) = effects_and_warnings(before, after);
+    warnings.extend(review.doubts);
+    Ok(Preview { changes, effects, warnings })
+}
+
+/// The [`effects`] and the [`advice::new`] of a change, from one reading of the CIB.
+pub fn effects_and_warnings(before: &Doc, after: &Doc) -> (Vec<String>, Vec<String>) {
+    let (model, now) = model_of(after.clone());
+    let warnings = advice::new_with_model(before, after, &model);
+    let plan = schedule_model(model, now, PlanFlags::for_live_cluster(), 0);
+    (explain::effects(&plan), warnings)
 }
 
 /// The differences in `after`, one per line, excluding the version.

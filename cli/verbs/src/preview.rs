@@ -1,8 +1,8 @@
 //! Preview of a configuration change.
 
-use admin_ops::change::{differences, effects};
+use admin_ops::change::{differences, effects_and_warnings};
 use admin_ops::disruption::objections;
-use admin_ops::{Cluster, advice, deletion};
+use admin_ops::{Cluster, deletion};
 use cib_xml::Doc;
 use serde::Serialize;
 
@@ -56,8 +56,8 @@ impl Preview {
         let (mut actions, mut warnings, mut outcome) =
             (Vec::new(), Vec::new(), Outcome::NothingToDo);
         if !changes.is_empty() {
-            (actions, warnings, outcome) =
-                (effects(after), advice::new(before, after), Outcome::Outstanding);
+            outcome = Outcome::Outstanding;
+            (actions, warnings) = effects_and_warnings(before, after);
             warnings.extend(deletion::warning(before, after));
             warnings.extend(objections(cluster, before, after)?.iter().map(ToString::to_string));
         }

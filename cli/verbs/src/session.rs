@@ -305,10 +305,10 @@ impl Session {
     /// made at all; the store then reports why.
     pub(crate) fn check(&self, before: &Doc, after: Option<&Doc>) -> anyhow::Result<()> {
         let Some(after) = after.filter(|_| !self.force) else { return Ok(()) };
-        refuse_any(&checks::problems(before, after, &checks::Installed))?;
+        let review = checks::review(before, after, &checks::Installed);
+        refuse_any(&review.problems)?;
 
-        let doubts = checks::new_by_metadata(before, after, &checks::Installed).warnings();
-        for text in &doubts {
+        for text in &review.doubts {
             self.warn(text);
         }
         Ok(())

@@ -30,7 +30,7 @@ use crate::messages::added;
 pub use self::resources::is_clone_option;
 
 /// The mistakes in a configuration, each as a sentence with its place and the right form.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Mistakes {
     impossible: Vec<String>,
     /// These are impossible too, and [`crate::verify::Verification`] already reports them in its own words.
@@ -43,8 +43,12 @@ pub struct Mistakes {
 impl Mistakes {
     /// The mistakes that the CIB alone shows.
     pub fn of(cib: &Doc) -> Mistakes {
-        let model = model_of(cib);
-        let resources = Resources::of(&model);
+        Mistakes::with_model(cib, &model_of(cib))
+    }
+
+    /// Like [`Mistakes::of`], for a caller that has the CIB's model already.
+    pub fn with_model(cib: &Doc, model: &Model) -> Mistakes {
+        let resources = Resources::of(model);
         let mut found = Mistakes::default();
 
         settings::check(cib, &mut found);
@@ -52,31 +56,38 @@ impl Mistakes {
         rules::check(cib, model.now, &mut found);
         resources::check(&resources, &mut found);
         operations::check(&resources, &mut found);
-        constraints::check(&model, &resources, &mut found);
+        constraints::check(model, &resources, &mut found);
         acls::check(cib, &mut found);
         found
     }
 
     /// The mistakes that only the agents' metadata shows.
     pub fn by_metadata(cib: &Doc, agents: &dyn Agents) -> Mistakes {
-        let model = model_of(cib);
+        Mistakes::by_metadata_of(&model_of(cib), agents)
+    }
+
+    pub(super) fn by_metadata_of(model: &Model, agents: &dyn Agents) -> Mistakes {
         let mut found = Mistakes::default();
-        agents::check(&Resources::of(&model), agents, &mut found);
+        agents::check(&Resources::of(model), agents, &mut found);
         found
     }
 
     /// Those that `find` reports for `after`, but not for `before`.
     pub fn added(before: &Doc, after: &Doc, find: impl Fn(&Doc) -> Mistakes) -> Mistakes {
-        let new = find(after);
-        if new.impossible.is_empty() && new.invalid.is_empty() && new.doubtful.is_empty() {
-            return new;
+        find(after).without(|| find(before))
+    }
+
+    /// Removes the mistakes that existed before. Finding those is slow, and seldom needed.
+    pub(super) fn without(self, find_old: impl FnOnce() -> Mistakes) -> Mistakes {
+        if self.impossible.is_empty() && self.invalid.is_empty() && self.doubtful.is_empty() {
+            return self;
         }
 
-        let old = find(before);
+        let old = find_old();
         Mistakes {
-            impossible: added(&old.impossible, new.impossible),
-            invalid: added(&old.invalid, new.invalid),
-            doubtful: added(&old.doubtful, new.doubtful),
+            impossible: added(&old.impossible, self.impossible),
+            invalid: added(&old.invalid, self.invalid),
+            doubtful: added(&old.doubtful, self.doubtful),
             unmonitored: Vec::new(),
         }
     }
@@ -97,10 +108,15 @@ impl Mistakes {
     }
 }
 
-fn model_of(cib: &Doc) -> Model {
-    let mut configuration = cib.clone();
-    if let Some(status) = cib.root().child("status") {
-        configuration.detach(status.id());
+/// The model without the status, which is most of a CIB.
+pub(super) fn model_of(cib: &Doc) -> Model {
+    let mut configuration = Doc::new(cib.root().name());
+    let root = configuration.root_id();
+    for (name, value) in cib.root().attrs() {
+        configuration.set_attr(root, name, value);
+    }
+    for section in cib.root().children().filter(|section| section.name() != "status") {
+        configuration.append_copy(root, section);
     }
     Model::from_doc(&Arc::new(configuration), Date::now().time())
 }

@@ -47,11 +47,7 @@ pub(super) struct AgentCache {
 type Parameters = Vec<(String, String)>;
 
 fn describe(agent: &Agent, agents: &dyn Agents) -> Result<Option<AgentMetadata>, String> {
-    let text = agents.metadata(agent).ok_or_else(|| match agents.similar(agent) {
-        Some(other) => format!("did you mean {other}?"),
-        None => "install it, or list the installed agents with 'crm_resource --list-agents CLASS'"
-            .to_owned(),
-    })?;
+    let text = agents.metadata(agent).ok_or_else(|| agent.remedy(agents.similar(agent)))?;
     Ok(AgentMetadata::parse(&text).ok())
 }
 

@@ -284,7 +284,11 @@ fn keep_shared(answers: &mut BTreeMap<String, String>) {
 
 fn metadata(agent: &str) -> anyhow::Result<String> {
     let agent = named(&format!("stonith:{agent}"))?;
-    ensure!(agent.is_installed(), "the agent {agent} is not installed on this node");
+    ensure!(
+        agent.is_installed(),
+        "the agent {agent} is not installed on this node; {}",
+        agent.remedy(None)
+    );
     agent.metadata().map_err(|reason| anyhow!(reason))
 }
 
