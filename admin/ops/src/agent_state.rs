@@ -37,6 +37,26 @@ pub fn keep(live: &Doc, wanted: &mut Doc) -> Vec<String> {
     }
 
     left_alone.extend(keep_volumes(live, wanted));
+    left_alone.extend(keep_sites(live, wanted));
+    left_alone.extend(crate::application::keep_with_data(live, wanted));
+    left_alone
+}
+
+fn keep_sites(live: &Doc, wanted: &mut Doc) -> Vec<String> {
+    let mut left_alone = Vec::new();
+    for (id, _) in database_workload::databases(live) {
+        // The edit fails only on an invalid configuration, which is refused anyway.
+        if let Some(edit) = database_workload::follow::keep_role(live, wanted, id)
+            && let Ok(mut kept) = crate::edit::after(wanted, &edit)
+        {
+            cib_store::Version::of(wanted).write(&mut kept);
+            *wanted = kept;
+            left_alone.push(format!(
+                "database {id} keeps its role as the primary site or a follower (use 'systole database follow' or \
+                 'systole database promote')"
+            ));
+        }
+    }
     left_alone
 }
 

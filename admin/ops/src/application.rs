@@ -168,6 +168,36 @@ pub fn data_left_behind(before: &Doc, after: &Doc, source: &Source) -> Vec<Strin
     preview::data_left_behind(before, source, &previous, &wanted)
 }
 
+/// Keeps the present definition of each service that would no longer find its data in `wanted`. Returns one line
+/// for each.
+pub(crate) fn keep_with_data(live: &Doc, wanted: &mut Doc) -> Vec<String> {
+    let mut kept = Vec::new();
+    for name in names(live) {
+        let present = Definition::of(live, &name, &[]);
+        let asked = Definition::of(wanted, &name, &present.ids());
+        let source = Source { name, ..Source::default() };
+
+        for service in &asked.services {
+            let Some(own) = present.get(&service.id).filter(|own| *own != service) else {
+                continue;
+            };
+            let alone = Definition { services: vec![service.clone()] };
+            let Some(reason) = preview::data_left_behind(live, &source, &present, &alone).pop()
+            else {
+                continue;
+            };
+
+            let fitting = Definition { services: vec![own.clone()] }.fitting(wanted);
+            fitting.services[0].put(wanted, &[service]);
+            kept.push(format!(
+                "service {} is not changed: {reason} (use 'systole app deploy --force')",
+                own.id
+            ));
+        }
+    }
+    kept
+}
+
 /// Gives the services of a plan that are down a new try, as a restart policy that has given up on them would not.
 ///
 /// # Errors

@@ -39,7 +39,7 @@ pub use database_workload::Selection;
 pub use follow::{Source, follow};
 pub use operate::{
     Promotion, check_switchover, plan_promotion, plan_promotion_at, promote, promote_as_planned,
-    rebuild, switchover, switchover_target,
+    rebuild, switchover, switchover_target, switchover_with_progress,
 };
 pub use pause::{pause, resume};
 pub use ready::{wait_until_ready, wait_until_serving};

@@ -562,3 +562,43 @@ fn no_verb_puts_a_replaced_disk_back_under_a_volume() {
         assert_eq!(volume(), present, "{verb}");
     }
 }
+
+/// Applies the configuration of the CIB `old` to the CIB `live`. Returns the output and the new CIB.
+fn apply_over(live: &str, old: &str) -> (String, String) {
+    let directory = tempfile::tempdir().unwrap();
+    let [live_file, old_file] = ["cib.xml", "old.xml"].map(|name| directory.path().join(name));
+    let old = Doc::parse(old).unwrap();
+    fs::write(&old_file, old.root().child("configuration").unwrap().to_xml(Style::Pretty)).unwrap();
+    fs::write(&live_file, live).unwrap();
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
+    command.env("CIB_file", &live_file).args(["apply", "--yes", "--force"]).arg(&old_file);
+    (format!("{:?}", command.output().unwrap()), read(&live_file))
+}
+
+#[test]
+fn an_old_configuration_leaves_a_service_with_its_data() {
+    let old = read(fixtures().join("0.3.0/application/procedures.xml"));
+    let (said, after) = apply_over(&old.replace("/srv/shop/data", "/srv/moved"), &old);
+
+    assert!(said.contains("service shop-db is not changed"), "{said}");
+    assert!(after.contains("source-dir=\"/srv/moved\""), "{said}");
+}
+
+#[test]
+fn an_old_configuration_neither_promotes_nor_demotes_a_site() {
+    let [primary, follower] = ["", "<nvpair id='f' name='follow' value='host=west'/>"].map(|pair| {
+        format!(
+            "<cib validate-with='pacemaker-4.0' admin_epoch='0' epoch='1' num_updates='0'><configuration><crm_config/>\
+             <nodes/><resources><clone id='pg-clone'><primitive id='pg' class='ocf' provider='systole' \
+             type='postgresql'><instance_attributes id='p'>{pair}</instance_attributes></primitive></clone>\
+             </resources><constraints/></configuration><status/></cib>"
+        )
+    });
+
+    for (live, old, follows) in [(&follower, &primary, true), (&primary, &follower, false)] {
+        let (said, after) = apply_over(live, old);
+        assert!(said.contains("database pg keeps its role"), "{said}");
+        assert_eq!(after.contains("host=west"), follows, "{said}");
+    }
+}

@@ -143,7 +143,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
                 );
                 return Ok(CHANGES_PENDING);
             } else {
-                database::switchover(session, &name, &new, consent)?;
+                database::switchover_with_progress(session, &name, &new, consent, tell)?;
                 print_done(
                     json,
                     "promoted",

@@ -77,8 +77,22 @@ pub fn switchover(
     node: &str,
     policy: DisruptionPolicy,
 ) -> anyhow::Result<()> {
+    switchover_with_progress(cluster, id, node, policy, &mut |_| {})
+}
+
+/// As [`switchover`], and says what it waits for.
+///
+/// # Errors
+/// As [`switchover`].
+pub fn switchover_with_progress(
+    cluster: &mut Cluster,
+    id: &str,
+    node: &str,
+    policy: DisruptionPolicy,
+    on_progress: ProgressFn<'_>,
+) -> anyhow::Result<()> {
     let work = switchover_work(id, node, policy);
-    procedure::run(cluster, work, policy, Follower::to_the_end(&mut |_| {}))?;
+    procedure::run(cluster, work, policy, Follower::to_the_end(on_progress))?;
     settle::settle(cluster, PROMOTION_TIME, |_| {}).map(drop)
 }
 

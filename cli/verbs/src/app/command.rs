@@ -7,6 +7,7 @@ use std::time::Duration;
 use admin_ops::ErrorKind;
 use admin_ops::application::{self, Command, Stream, Streams, Target};
 use clap::Args;
+use common_text::words::{Dialect, split};
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::unistd::{geteuid, getpgrp, tcgetpgrp};
 
@@ -78,9 +79,20 @@ impl Options {
     }
 }
 
-/// How long a program before this one in a pipeline has to write its first byte. Every call with an idle
-/// pipe, as over ssh, waits this long, so it is short, and a slower program goes unnoticed.
+/// How long a caller has to write its first byte. Every call with an idle pipe, as over ssh, waits this long.
 const INPUT_WAIT_MS: u16 = 300;
+/// The same for a program before this one in a pipeline, such as a dump that first has to connect.
+const PIPELINE_WAIT_MS: u16 = 60_000;
+
+/// Whether standard input is the standard output of another process.
+fn is_in_pipeline() -> bool {
+    let Ok(input) = std::fs::read_link("/proc/self/fd/0") else { return false };
+    let mut processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    input.to_string_lossy().starts_with("pipe:")
+        && processes.any(|process| {
+            std::fs::read_link(process.path().join("fd/1")).is_ok_and(|output| output == input)
+        })
+}
 
 /// Whether a file or a pipe offers data, such as a dump that the user means to restore.
 fn has_input() -> bool {
@@ -88,8 +100,8 @@ fn has_input() -> bool {
     if input.is_terminal() {
         return false;
     }
-    let is_ready =
-        poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], INPUT_WAIT_MS) == Ok(1);
+    let wait_ms = if is_in_pipeline() { PIPELINE_WAIT_MS } else { INPUT_WAIT_MS };
+    let is_ready = poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], wait_ms) == Ok(1);
     is_ready && input.read(&mut [0]).is_ok_and(|count| count > 0)
 }
 
@@ -106,6 +118,15 @@ pub(super) fn run(
             .error(format!("--timeout {} is not a time, such as 10min", options.timeout))
     })?;
     let environment = options.variables()?;
+
+    // As in Compose, an entrypoint may have arguments. A node that passes it on has split them off already.
+    let given = entrypoint
+        .filter(|_| !options.here)
+        .and_then(|text| split(text, Dialect::Plain))
+        .unwrap_or_default();
+    let entrypoint = given.first().map(String::as_str).or(entrypoint);
+    let words = &Vec::from_iter(given.iter().skip(1).chain(words).cloned());
+
     let mut command = Command {
         application: &options.name,
         service: &options.service,

@@ -153,6 +153,16 @@ impl Site {
         let rows = self.db.writers().numbers();
         self.db.until("the subscriber continues", || self.has_rows(&subscriber, &rows));
 
+        let blocked =
+            format!("psql '{subscriber} user=postgres' -c 'begin; lock done; select pg_sleep(70)'");
+        self.db.spawn(CLIENT, &["sh", "-c", &blocked]).unwrap();
+        std::thread::sleep(Duration::from_secs(4));
+        let refusal =
+            self.db.run(standby, "systole database switchover pg").unwrap_err().to_string();
+        assert!(refusal.contains("has not caught up"), "{refusal}");
+        let rows = self.db.writers().numbers();
+        self.db.until("the subscriber continues", || self.has_rows(&subscriber, &rows));
+
         let busy =
             format!("psql '{subscriber} user=postgres' -c 'begin; lock done; select pg_sleep(8)'");
         self.db.spawn(CLIENT, &["sh", "-c", &busy]).unwrap();

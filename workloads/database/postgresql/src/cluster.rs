@@ -379,6 +379,7 @@ fn essence(report: &Report) -> Report {
     essence.slots.values_mut().for_each(|confirmed| *confirmed = None);
     essence.details.replay_lag.clear();
     essence.details.upstream_lag = None;
+    essence.details.subscribers_at = None;
     essence.details.archiving = None;
     essence.details.progress = essence.details.progress.filter(|_| report.state != State::Copying);
     essence

@@ -34,7 +34,9 @@ const STATE: &str = "
            (select string_agg(pid || ':' || coalesce(slot_type, 'physical'), ' ')
             from pg_stat_replication left join pg_replication_slots on active_pid = pid
             where state in ('catchup', 'streaming') and application_name !~ '^(systole|pg_basebackup$)'),
-           current_setting('primary_conninfo') || current_setting('restore_command') <> ''
+           current_setting('primary_conninfo') || current_setting('restore_command') <> '',
+           (select min(coalesce(write_lsn, confirmed_flush_lsn))
+            from pg_stat_replication join pg_replication_slots on active_pid = pid where slot_type = 'logical')
     from pg_stat_activity;
     select r, case when r then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end,
            pg_last_wal_receive_lsn(), redo_lsn, timeline_id, current_setting('synchronous_standby_names'),
@@ -77,6 +79,8 @@ pub(super) struct Observer {
     pub(super) outside_senders: BTreeSet<i32>,
     /// Those for all receivers outside the cluster.
     pub(super) consumers: Vec<(i32, Consumer)>,
+    /// See [`Details::subscribers_at`](database_replication::Details::subscribers_at).
+    pub(super) subscribers_at: Option<u64>,
     /// For a primary: those for the members.
     pub(super) senders: BTreeMap<String, i32>,
     /// See [`Details::upstream_lag`](database_replication::Details::upstream_lag).
@@ -115,6 +119,7 @@ impl Observer {
                 upstream_end,
                 consumers,
                 has_source,
+                subscribers_at,
             ],
             [recovers, end, received, redo, checkpoint, names, is_paused],
         ) = (&first[..], &second[..])
@@ -142,6 +147,7 @@ impl Observer {
         self.awaits_wal = awaits_wal == "t";
         self.outside_senders = outside_senders.split(' ').flat_map(str::parse).collect();
         self.consumers = consumers.split(' ').filter_map(parse_consumer).collect();
+        self.subscribers_at = offset(subscribers_at);
         self.upstream_lag = offset(upstream_end).map(|theirs| theirs.saturating_sub(end));
         self.fork = wal.fork_before(position);
         self.replay = self.judge_replay(startup.parse().ok(), waits_for);

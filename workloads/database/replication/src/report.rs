@@ -220,6 +220,9 @@ pub struct Details {
     pub outside_standbys: Option<usize>,
     /// The number of connected consumers of any kind that are no members.
     pub consumers: usize,
+    /// The offset up to which all connected logical consumers have read the log, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subscribers_at: Option<u64>,
     /// See [`Policy::resigned_timeline`](crate::Policy::resigned_timeline).
     pub resigned_timeline: Option<u32>,
     /// For a database that is set to follow an outside primary: the log ends with a primary's clean shutdown.

@@ -1,6 +1,8 @@
 //! Summarizes a database for the core, which knows nothing of logs, timelines or voters.
 
-use crm_service::{Code, Freshness, Member, Mode, Problem, Service, Writes};
+use crm_service::{
+    Code, Command, Freshness, Member, Mode, Problem, Remedy, Sacrifice, Service, Writes,
+};
 
 use crate::database::{Database, LAG_MAX_BYTES};
 use crate::{Durability, Report, State, election};
@@ -133,7 +135,19 @@ impl Database {
                 self.connected_voters(),
                 record.quorum.copies
             );
-            found.push(Problem::new(Code::WritesBlocked, cause, &service.see_also).of(id));
+            let mut problem = Problem::new(Code::WritesBlocked, cause, &service.see_also).of(id);
+            if self.durability == Durability::Strict {
+                let lead = format!(
+                    "{}, and repair a standby. To commit on fewer disks instead, run",
+                    service.see_also
+                );
+                let words = ["database", "set", id, "durability=degrade"];
+                problem.set_remedy(Remedy::after_repair(
+                    &lead,
+                    Command::of_workload(&words, Some(Sacrifice::Safety)),
+                ));
+            }
+            found.push(problem);
         }
 
         for (node, standby) in &self.reports {

@@ -83,6 +83,31 @@ pub fn stop_following(
     Ok(edit::all(operations))
 }
 
+/// The edit that gives a database in `wanted` the role among its sites that it has in `live`, if they differ. An
+/// earlier role could make both sites accept writes, or neither.
+pub fn keep_role(live: &Doc, wanted: &Doc, id: &str) -> Option<Operation> {
+    let primitive = edit::resource(wanted, id)?;
+    let value = |cib, name| edit::parameter(cib, id, name).unwrap_or_default();
+    let role = |cib| (value(cib, "follow").is_empty(), value(cib, "resigned_timeline"));
+    if role(live) == role(wanted) {
+        return None;
+    }
+
+    let present = |name| (name, value(live, name));
+    let adoption = ["initial_primary", "adopt"].map(present);
+    if value(live, "follow").is_empty() {
+        return stop_following(wanted, id, &adoption).ok();
+    }
+
+    let mut operations = vec![hold_back(wanted, id)];
+    for (name, value) in
+        ["follow", "follow_password", "resigned_timeline"].map(present).into_iter().chain(adoption)
+    {
+        operations.push(set_in_resource(primitive, "instance_attributes", name, value));
+    }
+    Some(edit::all(operations))
+}
+
 fn delete(cib: &Doc, id: &str) -> Option<Operation> {
     Some(Operation::DeleteAll { xpath: cib_xml::path_of(cib.root().find_id(id)?) })
 }

@@ -16,18 +16,23 @@ use crate::refusals::Refusals;
 const BID_S: u64 = 65;
 /// Longer than that, and than a shutdown may take.
 const PROMOTION_S: u64 = 150;
+/// Several times the 10 s after which a consumer usually reports its position.
+const CATCH_UP_S: u64 = 60;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Switchover {
     database: String,
     to: String,
-    /// Proceed even if the standby reports that it is not ready for the primary's clients.
+    /// Proceed even if the standby reports that it is not ready for the primary's clients, or a logical consumer lags.
     accepts_unready: bool,
     /// The former primary, once the promotion has been requested.
     from: Option<String>,
     /// Its timeline. Release 0.2.0 does not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     timeline: Option<u32>,
+    /// The offset that the logical consumers must reach before the promotion is requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    owed: Option<u64>,
 }
 
 impl Switchover {
@@ -38,6 +43,7 @@ impl Switchover {
             accepts_unready: false,
             from: None,
             timeline: None,
+            owed: None,
         }
     }
 
@@ -76,6 +82,29 @@ impl Switchover {
             )));
         }
 
+        let disruption = Disruption::Server {
+            service: id.clone(),
+            node: primary.to_owned(),
+            interruption: Interruption::Switchover,
+        };
+
+        // A shutdown cannot be called off, and would cut off a blocked consumer. So wait for it while writes go on.
+        let owed = self.owed.or(report.position.map(|end| end.offset));
+        if !self.accepts_unready && report.details.subscribers_at.is_some_and(|at| Some(at) < owed)
+        {
+            if self.owed.is_none() {
+                self.owed = owed;
+                return Ok(Action::new("Waiting for the logical consumers to catch up")
+                    .disrupts(disruption)
+                    .into());
+            }
+            let failure = Cause::Refused.because(format!(
+                "a logical consumer of {id} has not caught up in {CATCH_UP_S} s, and would miss changes; find it in \
+                 pg_stat_replication on {primary}, or use 'systole database switchover {id} --force'"
+            ));
+            return Ok(Step::Wait { limit_s: CATCH_UP_S, failure });
+        }
+
         let wait = match report.details.consumers {
             0 => String::new(),
             1 => "; writes pause until its outside consumer has all WAL".to_owned(),
@@ -83,14 +112,9 @@ impl Switchover {
         };
         let action =
             Action::new(format!("Switching over from {primary} to {to}{wait}")).request(self.bid());
-        let action = action.disrupts(Disruption::Server {
-            service: id.clone(),
-            node: primary.to_owned(),
-            interruption: Interruption::Switchover,
-        });
         self.from = Some(primary.to_owned());
         self.timeline = database.record.as_ref().map(|record| record.timeline);
-        Ok(action.into())
+        Ok(action.disrupts(disruption).into())
     }
 }
 
@@ -116,7 +140,7 @@ impl Kind for Switchover {
     }
 
     fn is_new(&self) -> bool {
-        self.from.is_none()
+        self.from.is_none() && self.owed.is_none()
     }
 
     fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
@@ -164,7 +188,9 @@ impl Kind for Switchover {
         failure: &Failure,
     ) -> Result<Step, Failure> {
         let database = &database::find(seen, &self.database)?;
-        let may_bid = failure.cause == Cause::Cancelled && age.elapsed.as_secs() < BID_S;
+        let may_bid = self.from.is_some()
+            && failure.cause == Cause::Cancelled
+            && age.elapsed.as_secs() < BID_S;
         match database.primary() {
             Some((primary, _))
                 if seen.is_at_rest(&self.database) && (primary == self.to || !may_bid) =>

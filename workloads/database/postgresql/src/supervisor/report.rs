@@ -50,6 +50,7 @@ impl Supervisor {
             is_hands_off: self.cluster.is_hands_off,
             slot_errors: Some(self.slots.errors.clone()),
             consumers: self.observer.consumers.len(),
+            subscribers_at: self.observer.subscribers_at,
             outside_standbys: Some(self.observer.outside_senders.len()),
             resigned_timeline: self.config.policy.resigned_timeline,
             ends_in_shutdown: self.outside.ends_in_shutdown,

@@ -129,7 +129,7 @@ impl Member {
             let id = &self.policy.id;
             return Next::Wait(format!(
                 "commits are blocked until a standby is streaming; check the standbys and their \
-                 connections to this node, or to continue without one, run 'systole resource update {id} durability=degrade'"
+                 connections to this node, or to continue without one, run 'systole database set {id} durability=degrade'"
             ));
         }
         let is_async = self.policy.durability == Durability::Async;
