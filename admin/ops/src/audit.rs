@@ -93,6 +93,7 @@ fn failing(readiness: &Readiness) -> Option<Finding> {
     };
     let problems: Vec<String> = readiness.problems.iter().map(ToString::to_string).collect();
     Some(Finding {
+        needs_fallback: false,
         severity,
         what: format!("node {} {what}", readiness.node),
         why: problems.join("; "),

@@ -97,16 +97,24 @@ fn failover(input: &Input<'_>) -> Vec<Problem> {
 fn fencing(Input { cluster, host, .. }: &Input<'_>) -> Vec<Problem> {
     let cib = Doc::clone(&cluster.cib);
     let mut found = Vec::new();
+    let mut lack_of_fallback = None;
     for finding in audit::of_configuration(cib, host.conf.as_ref(), &cluster.fence_readiness) {
         let code = match finding.severity {
             crm_fencer::Severity::Error => Code::FencingUnsafe,
             crm_fencer::Severity::Warning => Code::FencingFragile,
         };
-        found.push(Problem::new(
-            code,
-            format!("{}: {}", finding.what, finding.why),
-            finding.remedy,
-        ));
+        let mut problem =
+            Problem::new(code, format!("{}: {}", finding.what, finding.why), finding.remedy);
+
+        // These have one remedy, so the first stands for all. Its subject tells it from other findings.
+        if finding.needs_fallback && lack_of_fallback.is_some() {
+            problem.caused_by.clone_from(&lack_of_fallback);
+        } else if finding.needs_fallback {
+            problem.subject.nodes =
+                cluster.view.nodes.iter().map(|node| node.name.to_string()).collect();
+            lack_of_fallback = Some(problem.reference());
+        }
+        found.push(problem);
     }
     found
 }

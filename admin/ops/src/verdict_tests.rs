@@ -725,3 +725,39 @@ fn a_second_copy_is_critical() {
     let found = found(&facts(settled(cluster(3, &entries), &[probe], &[])));
     assert!(found.contains(&"runs-twice web n1 n2".to_owned()), "{found:?}");
 }
+
+/// The state once `web`, which prefers `n1`, was found stopped there.
+fn after_crash(settings: &str) -> ClusterState {
+    let entries = format!("{} {settings}\nlocation l web node=n1 score=9", WEB.trim());
+    let crash = Event::Result(OpResult::parse("web_monitor_10000@n1=7").unwrap());
+    facts(settled(cluster(3, &entries), &[crash], &[]))
+}
+
+#[test]
+fn a_cleanup_that_may_move_a_service_back_says_so() {
+    let remedy = |settings| Status::of(&after_crash(settings)).health.problems.remove(0).remedy;
+    assert_eq!(remedy(""), "To clear it, run 'systole resource cleanup web'.");
+    assert!(remedy("meta migration-threshold=1").contains("may then move back"));
+    assert_eq!(causes(&after_crash("on-fail=standby")), ["node-failed n1"]);
+}
+
+#[test]
+fn a_dead_service_is_down_although_its_failure_is_ignored() {
+    let state = after_crash("on-fail=ignore");
+    assert_eq!(found(&state), ["service-down web"]);
+    assert_eq!(serving(&state, "web", "n1").unwrap().role, None);
+}
+
+#[test]
+fn a_pinned_service_is_down_because_of_its_own_node() {
+    let bans = "location a web node=n1 score=-INFINITY\nlocation b web node=n2 score=-INFINITY";
+    let cib = cluster(3, &format!("{WEB}{bans}"));
+    let off = facts(settled(cib.clone(), &[Event::NodeFail("n3")], &[]));
+    assert_eq!(causes(&off), ["node-offline n3"]);
+
+    let standby =
+        crate::edit::after(&cib, &crm_procedures::edit::standby(&cib, "n3", true)).unwrap();
+    let outage = Status::of(&facts(settled(standby, &[], &[]))).health.problems.remove(0);
+    assert_eq!(outage.steps[0].command, ["systole", "node", "unstandby", "n3"]);
+    assert!(outage.cause.contains("(n3: "), "{outage}");
+}

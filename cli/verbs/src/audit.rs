@@ -35,7 +35,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
 
 fn text(found: &[Finding], has_conf: bool) -> String {
     let mut out = String::new();
-    for Finding { severity, what, why, remedy } in found {
+    for Finding { severity, what, why, remedy, .. } in found {
         let severity = match severity {
             Severity::Error => "ERROR",
             Severity::Warning => "Warning",

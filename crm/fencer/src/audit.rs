@@ -40,6 +40,9 @@ pub struct Finding {
     pub why: String,
     /// Suggested fix.
     pub remedy: String,
+    /// A second way to fence the nodes would end it.
+    #[serde(skip)]
+    pub needs_fallback: bool,
 }
 
 /// A node of the cluster.
@@ -89,6 +92,7 @@ pub fn audit(
 ) -> Vec<Finding> {
     if !site.enabled {
         return vec![Finding {
+needs_fallback: false,
             severity: Severity::Error,
             what: "fencing is disabled".to_owned(),
             why: "fencing-enabled is false; a lost node that is still running could write to data that \
@@ -130,6 +134,7 @@ fn power_loss_of(nodes: &str, config: &Configuration, site: &Site) -> Finding {
             "a BMC loses power together with its host, and then cannot confirm that the host is off"
                 .to_owned(),
         remedy: fallback_remedy(config, site).to_owned(),
+        needs_fallback: true,
     }
 }
 
@@ -174,7 +179,13 @@ struct Audit<'a> {
 
 impl<'a> Audit<'a> {
     fn add(&mut self, severity: Severity, what: String, why: String, remedy: &str) {
-        self.found.push(Finding { severity, what, why, remedy: remedy.to_owned() });
+        self.found.push(Finding {
+            severity,
+            what,
+            why,
+            remedy: remedy.to_owned(),
+            needs_fallback: false,
+        });
     }
 
     /// Assumes that a device that must be queried for its targets covers the node.
@@ -443,6 +454,7 @@ impl<'a> Audit<'a> {
     fn single_failures(&mut self) {
         let nodes = self.site.nodes.iter().map(|node| node.name.as_str());
         let causes = single_failures(self.config, self.agents, nodes, self.site.two_node);
+        let first = self.found.len();
         let mut devices = Vec::new();
         for (cause, nodes) in causes {
             let nodes = nodes.join(", ");
@@ -459,6 +471,9 @@ impl<'a> Audit<'a> {
                 format!("these devices have no alternative: {}", devices.join("; ")),
                 fallback_remedy(self.config, self.site),
             );
+        }
+        for finding in &mut self.found[first..] {
+            finding.needs_fallback = true;
         }
     }
 

@@ -64,7 +64,7 @@ fn role_on(view: &Overview, rsc: &RscView, node: usize) -> Option<Role> {
     if rsc.children.is_empty() {
         let is_changing =
             matches!(rsc.pending.as_deref(), Some("start" | "stop" | "promote" | "demote"));
-        if !rsc.nodes.contains(&node) || rsc.failed || is_changing {
+        if !rsc.nodes.contains(&node) || crate::status::has_failed(view, rsc) || is_changing {
             return None;
         }
         return Some(role(view, rsc));

@@ -351,7 +351,7 @@ pub fn notes(view: &Overview, rsc: &RscView) -> Vec<Note> {
         (Note::Removed, rsc.removed),
         (Note::Disabled, rsc.disabled),
         (Note::Blocked, rsc.blocked),
-        (Note::Failed, rsc.failed),
+        (Note::Failed, has_failed(view, rsc)),
         (Note::Maintenance, rsc.maintenance),
         (Note::Unmanaged, !rsc.managed && !rsc.maintenance),
         (Note::Lost, was_there && rsc.nodes.iter().all(is_lost)),
@@ -396,6 +396,21 @@ pub fn primitives<'a>(
         found.extend(rsc.children.is_empty().then_some(rsc));
     }
     found
+}
+
+/// With `on-fail=ignore`, the scheduler takes a resource for running although its monitor finds it stopped.
+pub(crate) fn has_failed(view: &Overview, rsc: &RscView) -> bool {
+    if rsc.failed || !rsc.failure_ignored {
+        return rsc.failed;
+    }
+    let hosts = view.history.iter().filter(|history| rsc.nodes.contains(&history.node));
+    let entries = hosts.flat_map(|history| &history.resources);
+    let own = entries.filter(|entry| view.resources[entry.rsc].shown_id == rsc.shown_id);
+
+    let results = own.flat_map(|entry| view.ops(entry));
+    let latest = results
+        .max_by_key(|op| (op.last_rc_change(), op.call_id, op.is_last_failure() != Some(true)));
+    latest.is_some_and(|op| op.interval_ms > 0 && op.rc == Some(cib_model::exit::NOT_RUNNING))
 }
 
 /// Whether any part of a resource is active on a node; with `promoted`, in that role.

@@ -88,7 +88,11 @@ fn check_verdict(view: &Overview, graph: &Transition, name: &str, verdict: &str)
     };
     let now = listed(verdict, &[" is on ", " runs on "]).unwrap_or_default();
     let stays = if verdict.contains("will stop.") { Nodes::new() } else { now.clone() };
-    let then = listed(verdict, &["will start on ", "will move to "]).unwrap_or(stays);
+    let then = listed(
+        verdict,
+        &["will start on ", "will move to ", "will remain only on ", "will run on "],
+    )
+    .unwrap_or(stays);
     compare("it is", &now, nodes(current(Role::Unknown)));
     compare("it will be", &then, after(Role::Unknown, &["stop"], &["start", "migrate_from"]));
     if parts.iter().all(|rsc| rsc.promotable) && !parts.is_empty() {

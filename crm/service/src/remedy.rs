@@ -38,7 +38,7 @@ pub enum StepKind {
 pub enum Sacrifice {
     /// Writes or configuration changes that only an absent or diverged copy has.
     Data,
-    /// The cluster takes the operator's word that a node is off.
+    /// The cluster takes the operator's word that a node is off, or keeps fewer copies.
     Safety,
 }
 

@@ -35,7 +35,10 @@ fn each_printed_command_ends_its_problem() {
     );
     cluster.must("node1", "constraint location shop prefers node1 --wait=60");
 
-    let fail = "crm_resource --fail --resource app --node node1";
+    let checked = cluster.sh("node1", "systole check || true").unwrap();
+    assert!(checked.contains("as a result, warning fencing-fragile"), "{checked}");
+
+    let fail = "rm /run/resource-agents/dummy-app.state";
     let on_fail = |policy| {
         format!(
             "systole resource update app op monitor interval=10s on-fail={policy} --wait=60; {fail}"

@@ -185,6 +185,15 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
     }
     reload(session, Some(text), false, "")?;
     remote::purge(session, name)?;
+
+    let state = admin_ops::facts::state(session)?;
+    let left = config.nodes.len() - 1;
+    for service in state.services.iter().filter(|service| service.needed >= left.max(2)) {
+        session.warn(&format!(
+            "the {} {} needs {} running nodes to commit, so it now stops writing if a node fails. {}",
+            service.noun, service.id, service.needed, service.see_also
+        ));
+    }
     progress!(
         session.json,
         "{name} is no longer part of the cluster. Run 'systole cluster disable' on it to prevent its \

@@ -213,7 +213,9 @@ fn summary(problems: &[Problem], status: &Status, parts: &BTreeSet<&String>) -> 
     for (codes, phrase) in phrases {
         let matching = problems
             .iter()
-            .filter(|one| one.severity == worst.severity && codes.contains(&one.code));
+            .filter(|one| one.severity == worst.severity && codes.contains(&one.code))
+            // Its clone has a problem from the same cause, under another id.
+            .filter(|one| one.code != Code::AgentProblem || one.caused_by.is_none());
         let ids: BTreeSet<&str> =
             matching.filter_map(|one| one.subject.resource.as_deref()).collect();
         if !ids.is_empty() {
@@ -222,7 +224,8 @@ fn summary(problems: &[Problem], status: &Status, parts: &BTreeSet<&String>) -> 
         }
     }
 
-    let issues = problems.iter().filter(|problem| problem.caused_by.is_none()).count();
+    let causes = problems.iter().filter(|problem| problem.caused_by.is_none());
+    let issues = causes.filter(|problem| problem.severity > Severity::Notice).count();
     match worst.code {
         Code::DataLoss => "Acknowledged data is missing.".to_owned(),
         Code::FencingFailed => "A node could not be fenced.".to_owned(),

@@ -84,6 +84,12 @@ impl<'a> Subject<'a> {
             ([], []) => format!("{id} is stopped and will stay stopped."),
             ([], _) => format!("{id} is stopped and will start on {to}."),
             (_, []) => format!("{id} is on {from} and will stop."),
+            _ if then.len() < now.len() && then.iter().all(|node| now.contains(node)) => {
+                format!("{id} is on {from} and will remain only on {to}.")
+            }
+            _ if then.len() > now.len() && now.iter().all(|node| then.contains(node)) => {
+                format!("{id} is on {from} and will run on {to}.")
+            }
             _ if !same(&now, &then) => format!("{id} is on {from} and will move to {to}."),
             _ if stuck.is_empty() && !is_blocked => format!("{id} runs on {from}."),
             _ if is_blocked || !is_managed => {

@@ -129,6 +129,7 @@ mod tests {
     #[test]
     fn findings_match_schema_and_drills_start_overdue() {
         let found = crm_fencer::Finding {
+            needs_fallback: false,
             severity: Severity::Warning,
             what: "what".to_owned(),
             why: "why".to_owned(),

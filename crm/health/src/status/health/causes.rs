@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::{Attrs, RuleInput, base_name, parse_op_key};
 
-use super::{Code, Problem};
+use super::services::unbanned_nodes;
+use super::{Code, Command, Problem};
 use crate::state::ClusterState;
 use crate::status::{NodeFlag, Note, Resource, Status, intent};
 
@@ -53,6 +54,8 @@ struct Known<'a> {
     absent: BTreeMap<&'a str, usize>,
     /// The top-level resource around each id.
     tops: BTreeMap<&'a str, &'a Resource>,
+    /// The problems of each top-level resource and its parts.
+    by_top: BTreeMap<&'a str, Vec<usize>>,
     /// The outage that each primitive without a failure of its own is waiting for.
     waiting: BTreeMap<&'a str, usize>,
 }
@@ -77,9 +80,20 @@ impl<'a> Known<'a> {
             tops.extend(top.leaves().into_iter().map(|leaf| (base_name(&leaf.id), top)));
         }
 
-        let mut known = Known { cluster, status, problems, absent, tops, waiting: BTreeMap::new() };
+        let mut known = Known {
+            cluster,
+            status,
+            problems,
+            absent,
+            tops,
+            by_top: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+        };
         let mut outages = Vec::new();
         for (at, problem) in problems.iter().enumerate() {
+            if let Some(top) = known.top(problem) {
+                known.by_top.entry(&top.id).or_default().push(at);
+            }
             if matches!(problem.code, Code::ServiceDown | Code::NotPromoted) {
                 outages.extend(known.primitives(problem).into_iter().map(|id| (id, at)));
             }
@@ -133,8 +147,16 @@ impl<'a> Known<'a> {
             Code::NodeLost if !self.status.quorate && self.stands_for_node(problem) => {
                 self.with_code(Code::NoQuorum)
             }
+            // The audit has linked these.
+            Code::FencingFragile => {
+                let cause = problem.caused_by.as_ref()?;
+                self.problems.iter().position(|other| other.reference() == *cause)
+            }
             Code::QuorumAtRisk => self.absent_member().or(self.with_code(Code::WitnessDown)),
-            Code::NoFailover | Code::FailoverRestricted => self.lack_of_nodes(),
+            Code::NoFailover | Code::FailoverRestricted => {
+                self.lack_of_nodes().or_else(|| self.failure_elsewhere(problem))
+            }
+            Code::ResourceInMaintenance => self.maintenance_of(self.top(problem)?),
             _ => self.absence(&problem.subject.nodes).or_else(|| self.cause_for_resource(problem)),
         }
     }
@@ -164,16 +186,66 @@ impl<'a> Known<'a> {
             Code::InstancesMissing => lacks_instances().or_else(|| self.lack_of_copies(top)),
             Code::NoSuccessor => lacks_instances()
                 .or_else(|| self.lack_of_copies(top))
+                .or_else(|| self.maintenance_of(top))
                 .or_else(|| self.lack_of_quorum()),
+            Code::WritesBlocked if problem.subject.nodes.is_empty() => lacks_instances(),
+            Code::AgentProblem if self.lacks_partner(problem) => lacks_instances(),
+            Code::OperationFailed => self.problems.iter().position(|other| {
+                other.code == Code::NodeFailed && other.subject.nodes == problem.subject.nodes
+            }),
             Code::ServiceDown | Code::NotPromoted if !self.has_failed(problem) => {
                 let awaited = self
                     .primitives(problem)
                     .into_iter()
                     .find_map(|id| self.waiting.get(id).copied());
-                loss.or(awaited).or_else(|| self.lack_of_copies(top))
+                loss.or(awaited)
+                    .or_else(|| self.lack_of_copies(top))
+                    .or_else(|| self.lack_of_hosts(top))
             }
             _ => None,
         }
+    }
+
+    fn lack_of_hosts(&self, top: &Resource) -> Option<usize> {
+        if self.absent.is_empty() {
+            return None;
+        }
+        self.absence(unbanned_nodes(self.cluster, &top.id).iter().map(|node| &*node.name))
+    }
+
+    /// Whether it is about a replicated service in which nothing is being replicated.
+    fn lacks_partner(&self, problem: &Problem) -> bool {
+        let service = problem.subject.resource.as_deref().and_then(|id| self.cluster.service(id));
+        service.is_some_and(|service| {
+            service.members.values().filter(|member| member.serves).count() < 2
+        })
+    }
+
+    /// The problems with this code of a resource and its parts, with their positions.
+    fn within(&self, top: &Resource, code: Code) -> impl Iterator<Item = (usize, &'a Problem)> {
+        let positions = self.by_top.get(top.id.as_str()).into_iter().flatten();
+        positions
+            .map(|at| (*at, &self.problems[*at]))
+            .filter(move |(_, problem)| problem.code == code)
+    }
+
+    /// A failure keeps a resource off the node that it has left.
+    fn failure_elsewhere(&self, problem: &Problem) -> Option<usize> {
+        let top = self.top(problem)?;
+        let hosts = Vec::from_iter(top.leaves().into_iter().flat_map(|leaf| &leaf.nodes));
+        let mut failures = self.within(top, Code::OperationFailed);
+        failures
+            .find(|(_, failure)| !hosts.iter().any(|node| failure.is_on(node)))
+            .map(|(at, _)| at)
+    }
+
+    /// The first resource on a node in maintenance stands for all of them.
+    fn maintenance_of(&self, top: &Resource) -> Option<usize> {
+        let (at, own) = self.within(top, Code::ResourceInMaintenance).next()?;
+        if !matches!(own.steps.first()?.typed, Some(Command::EndNodeMaintenance { .. })) {
+            return Some(at);
+        }
+        self.problems.iter().position(|other| other.code == own.code && other.steps == own.steps)
     }
 
     /// With a member away, the next loss may leave no majority.

@@ -106,10 +106,17 @@ pub(super) fn add(status: &Status, waits: &Waits<'_>, problems: &mut Vec<Problem
     }
 
     // The failures of a resource that is no longer meant to run do not matter.
-    for leaf in status.resources.iter().flat_map(Resource::leaves) {
-        if leaf.is_wanted() || !leaf.nodes.is_empty() {
+    for top in &status.resources {
+        let can_move = top.instances.is_none() && !top.is_fence_device() && !top.is_connection();
+        for leaf in
+            top.leaves().into_iter().filter(|leaf| leaf.is_wanted() || !leaf.nodes.is_empty())
+        {
             let id = base_name(&leaf.id);
-            problems.extend(faults.remove(id).iter().flatten().map(|fault| by_itself(id, fault)));
+            for fault in faults.remove(id).iter().flatten() {
+                let is_elsewhere =
+                    leaf.nodes.iter().any(|node| !fault.nodes.contains(&node.as_str()));
+                problems.push(by_itself(id, fault, can_move && is_elsewhere));
+            }
         }
     }
 }
@@ -213,7 +220,7 @@ fn explain(problem: &mut Problem, resource: &Resource, faults: &mut Faults<'_>) 
     }
 }
 
-fn by_itself(id: &str, fault: &Fault<'_>) -> Problem {
+fn by_itself(id: &str, fault: &Fault<'_>, has_moved: bool) -> Problem {
     let (code, remedy) = match fault.provision() {
         Some(remedy) => (Code::HostNotReady, remedy),
         None => {
@@ -221,6 +228,8 @@ fn by_itself(id: &str, fault: &Fault<'_>) -> Problem {
                 let resource = if mutant(Mutant::WrongCleanup) { fault.nodes[0] } else { id };
                 let command = Command::CleanUp { resource: resource.to_owned() };
                 match fault.action {
+                    _ if has_moved => Remedy::after_repair("Repair the cause, and run", command)
+                        .followed_by(&format!("; {id} may then move back, which interrupts it")),
                     // The resource may return to that node at once, and would fail again.
                     "start" | "promote" => {
                         Remedy::after_repair("Repair the cause, and run", command)

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 
 use cib_model::monitor_retries::{self, Tolerated};
 use cib_model::reachability::{self, Unreachable};
-use cib_model::{OpDef, Role, Time, base_name};
+use cib_model::{INFINITY, OpDef, Role, Time, base_name};
 use crm_scheduler::explain::{Obstacles, obstacles};
+use crm_scheduler::overview::{NodeSort, NodeView};
 use membership_base::mutant::{Mutant, mutant};
 
 use super::{Code, Command, HEADLINES_MAX, Problem, Remedy, list};
 use crate::failover::{Effort, stranded};
 use crate::services;
 use crate::state::ClusterState;
-use crate::status::{Instances, NodeFlag, Note, Resource, ResourceState, Status};
+use crate::status::{Instances, Note, Resource, ResourceState, Status};
 
 pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
     let mut found = conditions(status, &scheduler_reasons(cluster, status));
@@ -20,7 +21,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         found.retain(|problem| problem.code != Code::ResourceInMaintenance);
     }
     for problem in &mut found {
-        if let Some(command) = way_to_resume(cluster, status, problem) {
+        if let Some(command) = way_to_resume(cluster, problem) {
             problem.set_remedy(Remedy::run("To resume, run", command));
         }
     }
@@ -41,7 +42,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
 }
 
 /// The command that ends the operator's setting from which a problem follows.
-fn way_to_resume(cluster: &ClusterState, status: &Status, problem: &Problem) -> Option<Command> {
+fn way_to_resume(cluster: &ClusterState, problem: &Problem) -> Option<Command> {
     let id = problem.subject.resource.as_deref()?;
     let parts = || crate::status::primitives(&cluster.view, cluster.instances_of(id));
     let owner_of = |name: &str, value: bool| {
@@ -71,16 +72,14 @@ fn way_to_resume(cluster: &ClusterState, status: &Status, problem: &Problem) -> 
             })
         }
         Code::ServiceDown | Code::FenceDeviceStopped => {
-            let mut online = status.nodes.iter().filter(|node| node.is_online());
-            if online
-                .clone()
-                .any(|node| !node.state.has(NodeFlag::Standby) && !node.is_in_maintenance())
-            {
+            let mut online = unbanned_nodes(cluster, id);
+            online.retain(|node| cluster.is_present(node));
+            if online.iter().any(|node| !node.standby && !node.maintenance) {
                 return None;
             }
-            let first = online.next()?;
-            let node = first.name.clone();
-            Some(if first.is_in_maintenance() {
+            let first = online.into_iter().find(|node| !node.fail_standby)?;
+            let node = first.name.to_string();
+            Some(if first.maintenance {
                 Command::EndNodeMaintenance { node }
             } else {
                 Command::Unstandby { node }
@@ -88,6 +87,20 @@ fn way_to_resume(cluster: &ClusterState, status: &Status, problem: &Problem) -> 
         }
         _ => None,
     }
+}
+
+/// The nodes from which no location constraint bans the top-level resource around `id`, or a part of it.
+pub(super) fn unbanned_nodes<'a>(cluster: &'a ClusterState, id: &str) -> Vec<&'a NodeView> {
+    let view = &cluster.view;
+    let top_of = |ix: usize| services::lineage(view, ix).last();
+    let top = view.resources.iter().position(|rsc| *rsc.def.id == *id).and_then(top_of);
+    let bans = view.bans.iter().filter(|ban| ban.score <= -INFINITY && ban.role != Role::Promoted);
+    let banned: Vec<usize> =
+        bans.filter(|ban| top_of(ban.rsc) == top).map(|ban| ban.node).collect();
+
+    let nodes = view.nodes.iter().enumerate();
+    let allowed = nodes.filter(|(at, node)| node.sort != NodeSort::Guest && !banned.contains(at));
+    allowed.map(|(_, node)| node).collect()
 }
 
 /// A migrating or failed resource also counts as active on two nodes, only because it might be.
@@ -128,7 +141,15 @@ fn scheduler_reasons<'a>(cluster: &ClusterState, status: &'a Status) -> BTreeMap
     }
 
     for (id, Obstacles { causes, nodes, .. }) in obstacles(&cluster.model, cluster.model.now, ids) {
-        if let Some(cause) = causes.first() {
+        // Without a node for it, its dependencies and its bans elsewhere are beside the point.
+        let allowed = unbanned_nodes(cluster, id);
+        let lacks_node = allowed.iter().all(|node| !node.online || node.standby);
+        let against_allowed =
+            nodes.iter().find(|(name, _)| allowed.iter().any(|node| *node.name == **name));
+
+        if lacks_node && let Some((node, reason)) = against_allowed {
+            reasons.insert(id, format!("no node can run it ({node}: {reason})"));
+        } else if let Some(cause) = causes.first() {
             reasons.insert(id, cause.clone());
         } else if nodes.len() == cluster.view.nodes.len()
             && let Some((node, reason)) = nodes.first()
