@@ -43,6 +43,8 @@ pub struct ServerOptions {
     pub packages: Vec<&'static str>,
     /// The directory with Systole's unpacked package, to install instead of the bare program.
     pub own_package: Option<PathBuf>,
+    /// Another program than the one under test, for the link `/usr/sbin/systole`.
+    pub program: Option<PathBuf>,
     /// Additions to the kernel's command line.
     pub arguments: String,
 }
@@ -68,8 +70,13 @@ impl Servers {
 
     /// A lab for `count` nodes. Its timers outlast the stalls of a guest on a busy machine.
     pub fn lab(name: &str, count: usize) -> LabBuilder {
+        Servers::lab_of(name, count, &systole())
+    }
+
+    /// Like `lab`, with the built-in agents of the program at this path.
+    pub fn lab_of(name: &str, count: usize, program: &Path) -> LabBuilder {
         let totem = "    token: 10000\n    heartbeat_interval: 500\n    heartbeat_suspect: 3000\n    heartbeat_suspect_max: 3000\n    heartbeat_confirm: 2000\n";
-        Lab::cluster_with(name, count, totem).guest_kernel(Kernel::Fast)
+        Lab::cluster_of(name, count, totem, program).guest_kernel(Kernel::Fast)
     }
 
     /// Starts the nodes as a cluster with a fence device for each.
@@ -95,7 +102,7 @@ impl Servers {
         let installed = Command::new("sh")
             .args(["-c", include_str!("../guests/install.sh"), "install.sh"])
             .arg(images.path().join("root"))
-            .arg(systole())
+            .arg(options.program.clone().unwrap_or_else(systole))
             .args(packages.map(|package| Path::new(UNPACKED).join(package)))
             .args(&options.own_package)
             .output()?;
@@ -140,7 +147,8 @@ impl Servers {
         Ok(self.disk(host, Path::new(DIRECTORY))?.join(name))
     }
 
-    fn add_fence_device(&self, node: &str) {
+    /// Creates the device for the BMC of a node.
+    pub fn add_fence_device(&self, node: &str) {
         let ip = self.bmc_address(node).expect("a BMC");
         let create = format!(
             "systole stonith create fence-{node} fence_systole_ipmi ip={ip} username={BMC_USER} \

@@ -16,7 +16,7 @@ const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 /// The file with the protocol versions of the release to run, if it is not the current one.
 const RELEASE: &str = "/etc/corosync/release";
 /// A link to the installed program, on hosts where that changes.
-const PROGRAM: &str = "/etc/corosync/systole";
+pub(crate) const PROGRAM: &str = "/etc/corosync/systole";
 
 /// Restarts the daemon whenever it exits, but not while `/run/hold` exists.
 const BOOT: &str = "await-recovery; while :; do if test -s /etc/corosync/release; \
@@ -133,7 +133,7 @@ fn a_cluster_is_upgraded_under_load_and_rejects_incompatible_nodes() {
 }
 
 /// The earlier program and the current one.
-fn programs() -> [PathBuf; 2] {
+pub(crate) fn programs() -> [PathBuf; 2] {
     let earlier = std::env::var_os("SYSTOLE_PREVIOUS");
     let earlier = earlier.expect("SYSTOLE_PREVIOUS is set, as by 'cargo xtask previous'");
     [PathBuf::from(earlier), systole()].map(|program| program.canonicalize().unwrap())

@@ -1,10 +1,13 @@
 //! Fencing by reservations over time, on guests with LIO and multipathd.
 
 use std::ops::Deref;
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
-use tests_lab::{Cluster, Guests, Lab, UNPACKED};
+use tests_lab::{Cluster, Guests, Lab, UNPACKED, systole};
+
+use crate::releases::{PROGRAM, programs};
 
 const SLOW: Duration = Duration::from_secs(180);
 const FIRST: &str = "/dev/mapper/disk0";
@@ -42,7 +45,12 @@ impl Deref for San {
 
 impl San {
     fn boot(name: &str, members: &[&'static str]) -> San {
-        let lab = Lab::cluster_with(name, members.len(), "    token: 6000\n").outsider("array");
+        San::boot_with(name, members, &systole())
+    }
+
+    fn boot_with(name: &str, members: &[&'static str], program: &Path) -> San {
+        let lab = Lab::cluster_of(name, members.len(), "    token: 6000\n", Path::new(PROGRAM));
+        let lab = lab.link(PROGRAM, program).outsider("array");
         let arguments = format!("mem=512M packages={UNPACKED}");
         let san = San {
             guests: Guests::build(lab, include_str!("../guests/san.sh"), &arguments).unwrap(),
@@ -125,7 +133,7 @@ impl San {
 
         // Only the disk keeps it from writing.
         self.run(victim, "pkill -STOP -fx 'systole daemon'");
-        self.until(others[0], &format!("systole explain | grep 'Node {victim} is down'"));
+        self.until(others[0], &format!("crm_mon -1 | grep 'OFFLINE: . {victim}'"));
         for disk in disks {
             assert!(!self.can_write(victim, disk), "{victim} writes to {disk} after {event}");
             assert!(others.iter().all(|node| self.can_write(node, disk)), "{disk}, after {event}");
@@ -208,7 +216,7 @@ fn reservations_fence_after_each_change_of_the_array_and_the_cluster() {
     san.run(
         "node1",
         &format!(
-            "rm -rf /etc/corosync/* /var/lib/pacemaker/* /run/systole/* /run/cluster.key
+            "rm -rf /etc/corosync/authkey /etc/corosync/corosync.conf /var/lib/pacemaker/* /run/systole/* /run/cluster.key
              echo {} | systole cluster join",
             invitation["token"]
         ),
@@ -279,4 +287,57 @@ fn the_keys_of_pacemaker_keep_working_after_a_takeover() {
     assert_eq!(san.writer(), writer);
     assert_eq!(san.run(writer, "cat /run/starts"), "start\n");
     san.fence_after("the takeover", &[FIRST]);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn reservations_of_an_earlier_version_fence_during_and_after_the_upgrade() {
+    let [earlier, current] = programs();
+    let san = San::boot_with("san-upgrade", &["node1", "node2", "node3"], &earlier);
+    san.members.iter().for_each(|node| san.start_systole(node));
+    san.guests.wait_complete();
+    san.run(
+        "node1",
+        &format!(
+            "systole property set load-threshold=4000%
+             crm_attribute --type rsc_defaults --name resource-stickiness --update 100
+             systole stonith create disks fence_systole_scsi devices={FIRST} pcmk_host_list=node1,node2,node3
+             systole resource create writer ocf:lab:writer device={FIRST} --wait=120"
+        ),
+    );
+    let upgrade = |node: &str| {
+        san.run(node, &format!("ln -sfn {} {PROGRAM}; systole cluster stop", current.display()));
+        san.until(node, "! pgrep -fx 'systole daemon'");
+        assert!(san.can_write(node, FIRST), "the upgrade has fenced {node}");
+        san.start_systole(node);
+        san.guests.wait_complete();
+        san.run(node, "crm_resource --wait");
+    };
+
+    // The earlier version fences this one, and then the other way round.
+    upgrade("node1");
+    san.run(
+        "node1",
+        "systole resource move writer node1 --wait=120; systole resource clear writer",
+    );
+    san.fence_after("the upgrade of one node", &[FIRST]);
+
+    upgrade("node2");
+    san.run(
+        "node1",
+        "systole resource move writer node3 --wait=120; systole resource clear writer",
+    );
+    san.run("node3", "pkill -KILL -fx 'systole daemon'");
+    san.until("node1", "systole explain | grep 'Node node3 is down'");
+    assert!(!san.can_write("node3", FIRST));
+
+    san.run(
+        "node3",
+        &format!(
+            "rm /run/writing; sleep 2; rm -f /run/errors; ln -sfn {} {PROGRAM}",
+            current.display()
+        ),
+    );
+    san.start_systole("node3");
+    san.fence_after("the whole upgrade", &[FIRST]);
 }

@@ -263,7 +263,7 @@ fn one_command_enables_sbd_and_only_watched_disks_fence() {
     assert!(said.contains("node3 has not answered a test message"), "{said}");
     cluster.sh("node3", &format!("umount --lazy {disk}")).unwrap();
 
-    cluster.must("node1", &format!("{enable} --dry-run"));
+    cluster.sh("node1", &format!("systole {enable} --dry-run; test $? = 10")).unwrap();
     cluster.must("node1", &enable);
     cluster.must("node1", "stonith sbd disable");
     cluster.must("node1", &enable);

@@ -264,7 +264,7 @@ impl Run {
 
     fn modules(&self, groups: &[&Group]) -> anyhow::Result<()> {
         let filter_of = |group: &&Group| match group.tests {
-            Tests::Modules(modules) => in_modules(modules),
+            Tests::Modules(modules) => format!("({} - {})", in_modules(modules), previous::TESTS),
             _ => format!(
                 "not ({} | {WITH_PACEMAKER} | {})",
                 in_modules(&listed_modules()),

@@ -9,7 +9,7 @@ use crate::{in_repository, output, plain_cargo, quiet, run, target};
 /// The commit of the last release.
 pub(crate) const LAST_RELEASE: &str = "373f0230";
 /// The upgrade tests in `tests/lab`, as a filter.
-pub(crate) const TESTS: &str = "test(/^releases::.*_of_an_earlier_version_/)";
+pub(crate) const TESTS: &str = "test(/^(releases|san|volumes)::.*_of_an_earlier_version_/)";
 
 /// Builds a commit. `test` then runs [`TESTS`] with the given environment variable.
 pub(crate) fn upgrade_from(

@@ -30,10 +30,11 @@ pub(super) enum Event {
     Refresh,
     DeviceChanged,
     BackupRestored,
+    NodeReplaced,
 }
 
 impl Event {
-    pub(super) const ALL: [Event; 18] = [
+    pub(super) const ALL: [Event; 19] = [
         Event::HostOff,
         Event::Isolation,
         Event::CablePulledBriefly,
@@ -52,6 +53,7 @@ impl Event {
         Event::Refresh,
         Event::DeviceChanged,
         Event::BackupRestored,
+        Event::NodeReplaced,
     ];
 
     pub(super) fn may_need_fence(self) -> bool {
@@ -67,11 +69,17 @@ impl Event {
             Event::Isolation => {
                 bring_services_to(site, victim)?;
                 let began = Instant::now();
-                site.isolate(victim);
+                if site.nodes().len() > 2 {
+                    site.isolate(victim);
+                } else {
+                    // If it still reached the witness, it might fence the observer.
+                    site.set_cable(victim, false)?;
+                }
                 ensure!(
                     Database::holds_soon(|| !site.fenced(began).is_empty()),
                     "no node was fenced"
                 );
+                site.set_cable(victim, true)?;
             }
             Event::CablePulledBriefly => {
                 site.set_cable(victim, false)?;
@@ -131,6 +139,7 @@ impl Event {
                     &format!("systole cluster restore {} --yes", super::operator::BACKUP),
                 )?;
             }
+            Event::NodeReplaced => replace_node(site, victim)?,
             Event::ConfigurationChanges => {
                 // Large values fill the history quickly.
                 let value = "$(head -c 6000 /dev/urandom | base64 -w0)";
@@ -145,6 +154,28 @@ impl Event {
         }
         Ok(())
     }
+}
+
+/// Joins a node again, without its cluster state. Of three nodes, it is also removed first.
+fn replace_node(site: &Site, node: &str) -> anyhow::Result<()> {
+    if site.nodes().len() > 2 {
+        operate(site, &format!("systole cluster node remove {node}"))?;
+    } else {
+        operate(site, &format!("systole node standby {node} --wait=100"))?;
+        site.sh(node, "systole cluster stop")?;
+        operate(site, &format!("systole node unstandby {node}"))?;
+    }
+    site.sh(node, "flock /run/systole/systole.lock rm -rf /etc/corosync/* /var/lib/pacemaker/* /run/systole/*")?;
+
+    let invite = format!(
+        "rm -f /run/token; setsid systole --json cluster node add {node} {} >/run/token 2>&1 &
+         until grep -sm1 '\"token\"' /run/token; do sleep 0.2; done",
+        site.address(node)?
+    );
+    let invitation: serde_json::Value = serde_json::from_str(&site.sh(site.observer(), &invite)?)?;
+    site.sh(node, &format!("echo {} | systole cluster join", invitation["token"]))?;
+    site.spawn(node, &["sh", "-c", "while systole daemon; [ $? = 137 ]; do :; done"])?;
+    Ok(())
 }
 
 /// Otherwise the services would soon stay on the node that has no faults.
