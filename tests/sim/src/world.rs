@@ -614,6 +614,9 @@ impl World {
         }
         self.start_witness();
         self.checker.booted(id);
+        if self.hosts[&id].daemon.as_ref().is_some_and(|daemon| daemon.node.was_last_standing()) {
+            self.checker.resumes(id);
+        }
         self.trace(|| format!("{id} boots"));
         self.tell(|w| format!("{} starts", w.names[&id]));
         if has_disks {

@@ -12,6 +12,8 @@ use super::Checker;
 pub(super) struct Farewells {
     /// Each host's knowledge of departures.
     known: BTreeMap<NodeId, Known>,
+    /// The same for each host's previous daemon.
+    before_restart: BTreeMap<NodeId, Known>,
     /// Hosts whose daemon has announced its departure and may still be a member.
     leaving: BTreeSet<NodeId>,
 }
@@ -26,7 +28,7 @@ struct Known {
 impl Farewells {
     /// Resets a host's knowledge when its daemon restarts.
     pub(super) fn forget(&mut self, host: NodeId) {
-        self.known.remove(&host);
+        self.before_restart.extend(self.known.remove_entry(&host));
         self.leaving.remove(&host);
     }
 
@@ -85,6 +87,12 @@ impl Checker {
         self.require(may, || {
             format!("invariant 3: {members:?} are quorate without a majority of the votes")
         });
+    }
+
+    /// The last node continues after a restart of its daemon, with the quorum that it had.
+    pub fn resumes(&mut self, host: NodeId) {
+        let known = self.farewells.before_restart.remove_entry(&host);
+        self.farewells.known.extend(known);
     }
 
     /// A host's daemon announces its departure.
