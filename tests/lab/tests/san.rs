@@ -277,7 +277,11 @@ fn the_keys_of_pacemaker_keep_working_after_a_takeover() {
             san.until(node, &format!("! pkill -x -r R,S,D {program}"));
         }
     }
-    san.members.iter().for_each(|node| san.start_systole(node));
+    for node in &san.members {
+        // The package replaces this tool, from which `fence_scsi` derives its keys.
+        san.run(node, &format!("ln -sf {PROGRAM} /usr/sbin/corosync-cmapctl"));
+        san.start_systole(node);
+    }
     san.guests.wait_complete();
     for node in &san.members {
         san.run(node, &format!("crm_resource --wait; {each} attrd_updater -n \"#$name\" -U \"$(cat /run/$name)\"; done"));
