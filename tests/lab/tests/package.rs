@@ -281,6 +281,8 @@ fn one_command_sets_up_two_nodes_and_their_witness() {
         install(&cluster, host);
     }
     allow_ssh(&cluster, directory.path(), &["node2", "node3"]);
+    // The hosts begin with this machine's packages, which may include another witness.
+    cluster.sh("node3", "cd /etc/corosync; [ ! -e qnetd ] || mv qnetd qnetd.debian").unwrap();
     for node in ["node1", "node2"] {
         let bmc = cluster.bmc_address(node).unwrap();
         let device = format!(

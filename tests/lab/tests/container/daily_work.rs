@@ -26,7 +26,7 @@ fn commands_find_the_node_of_a_service(runtime: Runtime) {
 
     // Before the first deployment, a command starts only what its service depends on.
     let first = format!(
-        "run --rm -f compose.yaml -f production.yaml --engine {engine} --entrypoint echo shop migrate hello"
+        "run --rm -f compose.yaml -f production.yaml --engine {engine} --entrypoint 'busybox echo' shop migrate hello"
     );
     assert_eq!(app(&first).unwrap().lines().find(|line| *line == "hello"), Some("hello"));
     assert_eq!(shop.follow("node2", &format!("{engine} ps --quiet")).lines().count(), 1);
@@ -110,7 +110,7 @@ fn streams_are_handed_over(shop: &Shop) {
         assert_eq!(shop.follow("node2", &settings), "b /bin\n3\n");
         shop.follow(
             "node2",
-            &format!("sleep 5 | script -qec '{command} -it shop db test -t 1' /dev/null"),
+            &format!("sleep 5 | script -qec '{command} -it shop db busybox test -t 1' /dev/null"),
         );
 
         shop.follow("node2", &format!(
@@ -121,7 +121,10 @@ fn streams_are_handed_over(shop: &Shop) {
                 && shop.sh("node2", &format!("{command} shop db true")).is_ok()
         });
     }
-    assert_eq!(shop.follow("node2", "systole app run --entrypoint echo shop migrate"), "\n");
+    assert_eq!(
+        shop.follow("node2", "systole app run --entrypoint 'busybox echo' shop migrate"),
+        "\n"
+    );
 }
 
 #[test]

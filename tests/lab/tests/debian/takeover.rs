@@ -233,7 +233,9 @@ fn sbd_fences_after_a_takeover() {
     let hosts = &site.hosts;
     hosts.on_all("systemctl is-active sbd");
 
-    hosts.run("node1", &commands(section(PAGE, "1. Check"), 0));
+    // It warns of the setting for control groups.
+    let checked = hosts.exits(190, "node1", &commands(section(PAGE, "1. Check"), 0));
+    assert!(checked.contains("The cluster can switch to Systole"), "{checked}");
     hosts.run("node1", &format!("{FORWARD} --ssh --yes"));
     site.assert_managed_by("systole");
     site.assert_no_loss();
