@@ -301,8 +301,9 @@ fn one_command_sets_up_two_nodes_and_their_witness() {
     );
 
     // The witness is enabled, and keeps its certificates.
-    cluster.power_off("node3").unwrap();
-    cluster.power_on("node3").unwrap();
+    cluster
+        .sh("node3", "systemctl is-enabled systole-witness && systemctl restart systole-witness")
+        .unwrap();
     let count = "test $(corosync-qnetd-tool -l -v | grep -c 'client certificate verified') = 2";
     cluster.wait("both nodes are connected again", || cluster.sh("node3", count).is_ok());
 

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | agents | `fence_systole_ipmi`, `ocf:systole:vip` | Debian's `fence_ipmilan`, `IPaddr2` |
 //! | two nodes | defaults | a fixed delay on the device of the preferred node |
-//! | two nodes and a witness | `quorum device setup` | `corosync-qnetd`, and diskless `sbd` as the second level |
+//! | two nodes and a witness | `quorum device setup` | `corosync-qnetd`; for the loss of power, diskless `sbd` as the second level |
 //! | three nodes | `stonith watchdog enable` | diskless `sbd` as the second fencing level |
 //!
 //! Systole uses no watchdog in a container, so for the fault that needs one its nodes are guests. Programs start far
@@ -74,11 +74,16 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn start(stack: Stack, layout: Layout, fault: Fault) -> anyhow::Result<Site> {
-        let has_watchdogs =
-            layout.has_third_vote() && (stack == Stack::Pacemaker || fault == Fault::NoPower);
+        let has_watchdogs = layout.has_third_vote()
+            && ((stack, layout) == (Stack::Pacemaker, Layout::Three) || fault == Fault::NoPower);
         let mut lab = Lab::cluster("recovery", layout.nodes());
         if (stack, layout) == (Stack::Pacemaker, Layout::Witness) {
-            lab = two_nodes::with_witness(lab);
+            lab = if has_watchdogs {
+                // `sbd` does not start unless a vote takes less than the watchdog's timeout.
+                lab.witness_with("votes: 1\ntimeout: 3000\nsync_timeout: 4000", "tls: off")
+            } else {
+                two_nodes::with_witness(lab)
+            };
         }
         let lab = lab.env("PYTHONPATH", format!("{UNPACKED}/fence-agents/usr/share/fence"));
         let testbed = if has_watchdogs {
@@ -105,7 +110,7 @@ impl Site {
         };
         let owner = owner.to_owned();
 
-        testbed.configure(&sections(stack, layout, &testbed, &owner)?)?;
+        testbed.configure(&sections(stack, layout, has_watchdogs, &testbed, &owner)?)?;
         if has_watchdogs {
             testbed.enable_watchdogs()?;
         }
@@ -139,7 +144,13 @@ fn accept_offered_margin(testbed: &Testbed) -> anyhow::Result<()> {
 }
 
 /// The sections of the configuration, with the address on `owner`.
-fn sections(stack: Stack, layout: Layout, lab: &Lab, owner: &str) -> anyhow::Result<String> {
+fn sections(
+    stack: Stack,
+    layout: Layout,
+    has_watchdogs: bool,
+    lab: &Lab,
+    owner: &str,
+) -> anyhow::Result<String> {
     let (fence_agent, vip_agent) = match stack {
         Stack::Systole => (IPMI_AGENT, "ocf:systole:vip"),
         Stack::Pacemaker => (DEBIAN_IPMI_AGENT, "ocf:heartbeat:IPaddr2"),
@@ -164,7 +175,7 @@ fn sections(stack: Stack, layout: Layout, lab: &Lab, owner: &str) -> anyhow::Res
     }
 
     let mut sections = config::vip_with(&devices, vip_agent, owner);
-    if stack == Stack::Pacemaker && layout.has_third_vote() {
+    if stack == Stack::Pacemaker && has_watchdogs {
         sections.push_str(&format!("<fencing-topology>{levels}</fencing-topology>"));
     }
     Ok(sections)
