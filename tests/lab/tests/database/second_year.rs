@@ -154,7 +154,7 @@ impl Site {
         self.db.until("the subscriber continues", || self.has_rows(&subscriber, &rows));
 
         let blocked =
-            format!("psql '{subscriber} user=postgres' -c 'begin; lock done; select pg_sleep(70)'");
+            format!("psql '{subscriber} user=postgres' -c 'begin; lock done; select pg_sleep(80)'");
         self.db.spawn(CLIENT, &["sh", "-c", &blocked]).unwrap();
         std::thread::sleep(Duration::from_secs(4));
         let refusal =

@@ -7,6 +7,7 @@ use crm_procedures::guard::{Disruption, Interruption};
 use crm_procedures::kinds::Stored;
 use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
+use database_replication::Report;
 use serde::{Deserialize, Serialize};
 
 use crate::database;
@@ -30,9 +31,29 @@ pub struct Switchover {
     /// Its timeline. Release 0.2.0 does not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     timeline: Option<u32>,
-    /// The offset that the logical consumers must reach before the promotion is requested.
+    /// What the logical consumers must have read before the promotion is requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    owed: Option<u64>,
+    owed: Option<Owed>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Owed {
+    offset: u64,
+    consumers: usize,
+}
+
+impl Owed {
+    /// `None` if the primary has no logical consumer.
+    fn by(primary: &Report) -> Option<Owed> {
+        let end = primary.details.subscribers_at.and(primary.position)?;
+        Some(Owed { offset: end.offset, consumers: primary.details.consumers })
+    }
+
+    /// A blocked consumer is disconnected after `wal_sender_timeout`, which does not mean that it has caught up.
+    fn is_delivered(self, primary: &Report) -> bool {
+        primary.details.consumers >= self.consumers
+            && primary.details.subscribers_at >= Some(self.offset)
+    }
 }
 
 impl Switchover {
@@ -89,9 +110,8 @@ impl Switchover {
         };
 
         // A shutdown cannot be called off, and would cut off a blocked consumer. So wait for it while writes go on.
-        let owed = self.owed.or(report.position.map(|end| end.offset));
-        if !self.accepts_unready && report.details.subscribers_at.is_some_and(|at| Some(at) < owed)
-        {
+        let owed = self.owed.or_else(|| Owed::by(report));
+        if !self.accepts_unready && owed.is_some_and(|owed| !owed.is_delivered(report)) {
             if self.owed.is_none() {
                 self.owed = owed;
                 return Ok(Action::new("Waiting for the logical consumers to catch up")
@@ -100,7 +120,7 @@ impl Switchover {
             }
             let failure = Cause::Refused.because(format!(
                 "a logical consumer of {id} has not caught up in {CATCH_UP_S} s, and would miss changes; find it in \
-                 pg_stat_replication on {primary}, or use 'systole database switchover {id} --force'"
+                 pg_replication_slots on {primary}, or use 'systole database switchover {id} --force'"
             ));
             return Ok(Step::Wait { limit_s: CATCH_UP_S, failure });
         }
