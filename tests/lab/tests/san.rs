@@ -168,7 +168,9 @@ impl San {
 #[ignore = "needs root and packages"]
 fn reservations_fence_after_each_change_of_the_array_and_the_cluster() {
     let mut san = San::boot("san", &["node1", "node2", "node3"]);
-    san.members.iter().for_each(|node| san.start_systole(node));
+    for node in &san.members {
+        san.start_systole(node);
+    }
     san.guests.wait_complete();
     san.run(
         "node1",
@@ -298,7 +300,9 @@ fn the_keys_of_pacemaker_keep_working_after_a_takeover() {
 fn reservations_of_an_earlier_version_fence_during_and_after_the_upgrade() {
     let [earlier, current] = programs();
     let san = San::boot_with("san-upgrade", &["node1", "node2", "node3"], &earlier);
-    san.members.iter().for_each(|node| san.start_systole(node));
+    for node in &san.members {
+        san.start_systole(node);
+    }
     san.guests.wait_complete();
     san.run(
         "node1",

@@ -81,7 +81,7 @@ impl Options {
 
 /// How long a caller has to write its first byte. Every call with an idle pipe, as over ssh, waits this long.
 const INPUT_WAIT_MS: u16 = 300;
-/// The same for a program before this one in a pipeline, such as a dump that first has to connect.
+/// How long an earlier program in a pipeline has to end without output. It only bounds the wait for the refusal.
 const PIPELINE_WAIT_MS: u16 = 60_000;
 
 /// Whether standard input is the standard output of another process.
@@ -100,9 +100,14 @@ fn has_input() -> bool {
     if input.is_terminal() {
         return false;
     }
-    let wait_ms = if is_in_pipeline() { PIPELINE_WAIT_MS } else { INPUT_WAIT_MS };
-    let is_ready = poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], wait_ms) == Ok(1);
-    is_ready && input.read(&mut [0]).is_ok_and(|count| count > 0)
+
+    let has_writer = is_in_pipeline();
+    let wait_ms = if has_writer { PIPELINE_WAIT_MS } else { INPUT_WAIT_MS };
+    if poll(&mut [PollFd::new(input.as_fd(), PollFlags::POLLIN)], wait_ms) != Ok(1) {
+        // A silent program may still write, like a dump that waits for a lock.
+        return has_writer;
+    }
+    input.read(&mut [0]).is_ok_and(|count| count > 0)
 }
 
 pub(super) fn run(
@@ -120,10 +125,10 @@ pub(super) fn run(
     let environment = options.variables()?;
 
     // As in Compose, an entrypoint may have arguments. A node that passes it on has split them off already.
-    let given = entrypoint
-        .filter(|_| !options.here)
-        .and_then(|text| split(text, Dialect::Plain))
-        .unwrap_or_default();
+    let given = match entrypoint {
+        Some(text) if !options.here => split(text, Dialect::Plain).unwrap_or_default(),
+        _ => Vec::new(),
+    };
     let entrypoint = given.first().map(String::as_str).or(entrypoint);
     let words = &Vec::from_iter(given.iter().skip(1).chain(words).cloned());
 

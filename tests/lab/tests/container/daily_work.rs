@@ -61,7 +61,7 @@ fn commands_find_the_node_of_a_service(runtime: Runtime) {
     assert!(!shop.follow("node2", &format!("{engine} ps --all")).contains("-run-"));
 
     assert!(
-        shop.run("node1", "echo x | systole app exec shop db cat")
+        shop.run("node1", "(sleep 5; echo x) | systole app exec shop db cat")
             .unwrap_err()
             .contains("would not get it")
     );
