@@ -1,6 +1,7 @@
 //! The state of a cluster: nodes, resources, failures, and what needs attention.
 
 mod condition;
+mod failures;
 pub mod health;
 mod histories;
 mod instances;
@@ -133,7 +134,7 @@ pub struct Failure {
     pub operation: String,
     /// The node.
     pub node: String,
-    /// The agent's exit code.
+    /// The agent's exit code, or -1 if it is not known.
     pub code: i32,
     /// The agent's exit reason; may be empty.
     pub reason: String,
@@ -174,7 +175,7 @@ impl Status {
             dc: cluster.info.dc.clone(),
             quorate: cluster.info.quorate,
             resources: resources(cluster),
-            failures: failures(&cluster.view),
+            failures: failures::all(&cluster.view),
             fencing: fencing(cluster, &nodes),
             nodes,
             attention: Vec::new(),
@@ -238,17 +239,6 @@ fn resources(cluster: &ClusterState) -> Vec<Resource> {
         probes::mark_unknown(&mut resources, view, model, model.now);
     }
     resources
-}
-
-fn failures(view: &Overview) -> Vec<Failure> {
-    let failures = view.failed.iter().map(|failed| Failure {
-        operation: failed.op.key().unwrap_or("an operation").to_owned(),
-        node: view.nodes[failed.node].name.to_string(),
-        code: failed.op.rc.unwrap_or(-1),
-        reason: failed.op.exit_reason().unwrap_or_default().to_owned(),
-        at_s: failed.op.last_rc_change(),
-    });
-    failures.collect()
 }
 
 fn fencing(cluster: &ClusterState, nodes: &[Node]) -> Vec<Fencing> {
@@ -324,18 +314,11 @@ fn failed_before(fencing: &[Record], pending: &Record) -> Option<String> {
     }
 }
 
-/// Notes about the nodes that a fail count excludes although no failure is listed, as after a takeover.
+/// Notes about the nodes that a fail count excludes although the history has no failure, as after a takeover.
 fn fail_counts(view: &Overview, rsc: &RscView, histories: &Histories<'_>) -> Vec<String> {
-    let is_listed = |node: usize, id: &str| {
-        let keys = view.failed.iter().filter(|f| f.node == node).filter_map(|f| f.op.key());
-        keys.filter_map(|key| key.strip_prefix(id)).any(|rest| rest.starts_with('_'))
-    };
-
     let mut notes = Vec::new();
     for (node, entry) in histories.of(rsc) {
-        let is_excluded = (1..=entry.fail_count).contains(&rsc.ban_after)
-            && view.resources[entry.rsc].id == rsc.id;
-        if is_excluded && !is_listed(*node, &entry.id) {
+        if view.resources[entry.rsc].id == rsc.id && failures::is_forgotten(view, *node, entry) {
             notes.push(format!("kept off {} by its fail count", view.nodes[*node].name));
         }
     }
@@ -602,9 +585,10 @@ mod tests {
             );
             let view =
                 view_of(Doc::parse(&cib(DB, &["stop"]).replace("</lrm>", &attributes)).unwrap());
-            first_notes(&view)
+            let listed = failures::all(&view).into_iter().map(|failure| failure.operation);
+            [first_notes(&view), listed.collect()].concat()
         };
-        assert_eq!(told("INFINITY"), ["kept off a by its fail count"]);
+        assert_eq!(told("INFINITY"), ["kept off a by its fail count", "db_start_0"]);
         assert_eq!(told("1"), [""; 0]);
     }
 

@@ -67,7 +67,8 @@ pub(super) fn lines(shown: &Status) -> Vec<Line> {
                 format!(" {} ago", approximate_duration(shown.at_s.saturating_sub(at_s)))
             });
             let at = format!("{}{}", f.node, ago.unwrap_or_default());
-            let text = format!("  {} on {at}: code {}, {why}", f.operation, f.code);
+            let code = if f.code < 0 { String::new() } else { format!("code {}, ", f.code) };
+            let text = format!("  {} on {at}: {code}{why}", f.operation);
             // RESOURCE_ACTION_INTERVAL
             let about = f.operation.rsplitn(3, '_').nth(2).map(|resource| Subject::Failure {
                 resource: resource.to_owned(),
