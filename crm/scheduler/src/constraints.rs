@@ -70,6 +70,7 @@ impl Constrained {
         constrained.unpack_constraints();
         constrained.apply_node_criteria();
         constrained.avoid_failed_unfencing();
+        constrained.catch_up_on_unfencing();
         constrained.avoid_unreachable_nodes();
         constrained.find_followers();
         constrained.create_internal_constraints();

@@ -576,6 +576,20 @@ fn a_stop_does_not_wait_for_a_probe_that_waits_for_it() {
 }
 
 #[test]
+fn a_spare_node_that_was_probed_without_quorum_is_unfenced_later() {
+    let unfences = |more: &str| {
+        let plan = running(&format!(
+            "node a\nnode b\nfencing\nagent disks stonith:fence_x\nprimitive disks provides=unfencing\n\
+             location l disks a 100\n{more}"
+        ));
+        plan.iter().any(|(key, _)| key == "stonith-b-on b")
+    };
+    assert!(unfences(""));
+    assert!(!unfences("no-quorum"));
+    assert!(!unfences("option maintenance-mode=true"));
+}
+
+#[test]
 fn node_with_failed_unfencing_is_avoided_and_blocks_nothing() {
     let plan = running(&format!(
         "{UNFENCING}location l db b 100\nunknown db b\nattr b #unfencing-failed=true"

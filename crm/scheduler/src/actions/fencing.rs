@@ -241,8 +241,4 @@ impl Scheduled {
             }
         }
     }
-
-    pub(super) fn is_unfenced(&self, node: NodeIx) -> bool {
-        self.attr(node, crm_graph::NODE_UNFENCED).is_some_and(|v| v != "0")
-    }
 }

@@ -1,7 +1,7 @@
-//! Nodes that could not be unfenced.
+//! Nodes that were not unfenced before their probes.
 
 use cib_model::INFINITY;
-use crm_graph::UNFENCING_FAILED;
+use crm_graph::{NODE_UNFENCED, UNFENCING_FAILED};
 
 use super::Constrained;
 use crate::base::{NodeIx, RscFlags, RscIx};
@@ -22,6 +22,32 @@ impl Constrained {
             }
             self.trigger_unfencing(None, Some(node), "the last attempt failed");
         }
+    }
+
+    /// A probe calls for the unfencing of its node, but goes ahead without quorum. A spare node would then stay
+    /// without access to the disks, and so could not fence the others.
+    pub(super) fn catch_up_on_unfencing(&mut self) {
+        if !self.config.production_mode || !self.config.unfencing {
+            return;
+        }
+
+        for node in self.node_order.clone() {
+            if self.is_unfenced(node) || self[node].maintenance || self.is_remote_kind(node) {
+                continue;
+            }
+            let was_probed = (0..self.rscs.len()).map(|at| RscIx(at as u32)).any(|rsc| {
+                self[rsc].is(RscFlags::MANAGED)
+                    && self[rsc].is_known_on(node)
+                    && self.waits_for_unfencing(rsc)
+            });
+            if was_probed {
+                self.trigger_unfencing(None, Some(node), "it was probed without being unfenced");
+            }
+        }
+    }
+
+    pub(crate) fn is_unfenced(&self, node: NodeIx) -> bool {
+        self.attr(node, NODE_UNFENCED).is_some_and(|since| since != "0")
     }
 
     pub(crate) fn has_failed_unfencing(&self, node: NodeIx) -> bool {

@@ -165,6 +165,12 @@ impl World {
         if self.workload.reservations {
             return;
         }
+        // Without a monitor, as in maintenance, the device's reading is the first sign that the host is off.
+        if readiness.node == self.workload.far_name()
+            && (self.is_far_off() || readiness.problems.is_empty())
+        {
+            return;
+        }
         let has_failed = |node: &String| {
             let mut failed = self.once_dead_bmcs.iter();
             failed.any(|id| self.names[id] == *node)

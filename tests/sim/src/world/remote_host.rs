@@ -416,6 +416,10 @@ impl World {
         self.far.calls.clear();
     }
 
+    pub(super) fn is_far_off(&self) -> bool {
+        self.far.down
+    }
+
     pub(super) fn boot_far(&mut self) {
         self.far.down = self.workload.has_guest() && self.far.home.is_none();
         self.far.daemon = Daemon::Up;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cib_model::reachability::{self, Unreachable};
 use crm_api::Membership;
 use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
+use crm_graph::NODE_UNFENCED;
 use crm_history::Absence;
 use crm_scheduler::overview::{NodeSort, NodeView, Overview};
 
@@ -237,13 +238,34 @@ pub(super) fn fence_readiness(cluster: &ClusterState) -> Vec<Problem> {
             Ready::No => Code::CannotFence,
         };
         let details = "See 'systole stonith readiness'";
-        let remedy =
-            if verdict.state == Ready::Unknown { Remedy::wait(details) } else { details.into() };
+        let remedy = if verdict.state != Ready::Unknown {
+            details.into()
+        } else if let Some(node) = without_disks_in_maintenance(&cluster.view, &verdict.nodes) {
+            let lead = format!("{node} is not unfenced during its maintenance. To end that, run");
+            Remedy::run(&lead, Command::EndNodeMaintenance { node: node.to_owned() })
+        } else {
+            Remedy::wait(details)
+        };
         let mut problem = Problem::new(code, verdict.to_string(), remedy);
         problem.subject.nodes = verdict.nodes;
         found.push(problem);
     }
     found
+}
+
+/// A member that would fence `targets` through shared disks, if maintenance keeps all such members from being unfenced.
+fn without_disks_in_maintenance<'a>(view: &'a Overview, targets: &[String]) -> Option<&'a str> {
+    let is_unfenced =
+        |node: &&NodeView| node.attrs.iter().any(|(name, _)| **name == *NODE_UNFENCED);
+    let members = view.nodes.iter().filter(|node| node.online && node.sort == NodeSort::Cluster);
+    let (victims, others): (Vec<_>, Vec<_>) =
+        members.partition(|node| targets.iter().any(|target| **target == *node.name));
+
+    let are_kept_out = others.iter().all(|node| node.maintenance && !is_unfenced(node));
+    if !are_kept_out || !victims.iter().any(is_unfenced) {
+        return None;
+    }
+    others.first().map(|node| &*node.name)
 }
 
 fn replaced_edits(node: &NodeView) -> Vec<Problem> {
