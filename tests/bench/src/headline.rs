@@ -64,6 +64,13 @@ fn measure(stack: Stack, resources: usize, report: &mut Report) -> anyhow::Resul
         "their probes and starts from a shell",
         agents_alone(&testbed, resources)?,
     );
+
+    // The nodes share the pages of programs and libraries, which a node on its own machine pays for alone.
+    for node in testbed.nodes().iter().filter(|node| **node != dc) {
+        testbed.power_off(node)?;
+    }
+    let kib = footprint::memory(&testbed, &dc)?.pss;
+    report.add(stack, "memory of the DC (PSS), once the other nodes are off", "MiB", kib / 1024.0);
     Ok(())
 }
 

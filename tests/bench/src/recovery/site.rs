@@ -7,8 +7,8 @@
 //! | two nodes and a witness | `quorum device setup` | `corosync-qnetd`; for the loss of power, diskless `sbd` as the second level |
 //! | three nodes | `stonith watchdog enable` | diskless `sbd` as the second fencing level |
 //!
-//! Systole uses no watchdog in a container, so for the fault that needs one its nodes are guests. Programs start far
-//! more slowly there. With the other faults, the BMC confirms the fence before a watchdog could.
+//! Systole uses no watchdog in a container, so with watchdogs its nodes are guests, where programs start far more
+//! slowly. Three nodes always have them, as in the quick start. A pair with a witness has them for the loss of power.
 
 use std::time::Instant;
 
@@ -74,8 +74,8 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn start(stack: Stack, layout: Layout, fault: Fault) -> anyhow::Result<Site> {
-        let has_watchdogs = layout.has_third_vote()
-            && ((stack, layout) == (Stack::Pacemaker, Layout::Three) || fault == Fault::NoPower);
+        let has_watchdogs =
+            layout == Layout::Three || (layout, fault) == (Layout::Witness, Fault::NoPower);
         let mut lab = Lab::cluster("recovery", layout.nodes());
         if (stack, layout) == (Stack::Pacemaker, Layout::Witness) {
             lab = if has_watchdogs {

@@ -133,12 +133,20 @@ fn switch_off(testbed: &Testbed, off: u32, outlets: &Path) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Includes the monitor's interval of 1 s.
+/// The mean of several failures, which are spread over the monitor's interval of 1 s.
 fn restart_time(testbed: &Testbed) -> anyhow::Result<Duration> {
-    let began = Instant::now();
-    testbed.sh("node1", "rm /run/local.state")?;
-    testbed.poll("the service is restarted", || {
-        testbed.sh("node1", "test -e /run/local.state").is_ok()
-    })?;
-    Ok(began.elapsed())
+    const FAILURES: u32 = 5;
+
+    let mut total = Duration::ZERO;
+    for number in 1..=FAILURES {
+        let began = Instant::now();
+        testbed.sh("node1", "rm /run/local.state")?;
+        testbed.poll("the service is restarted", || {
+            testbed.sh("node1", "test -e /run/local.state").is_ok()
+        })?;
+        total += began.elapsed();
+
+        std::thread::sleep(Duration::from_secs(1) * (FAILURES + number) / FAILURES);
+    }
+    Ok(total / FAILURES)
 }
