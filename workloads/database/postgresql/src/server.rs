@@ -228,20 +228,15 @@ pub(super) struct Others<'a> {
 impl Stopping {
     fn needless_senders(&mut self, data: &Path, others: &Others<'_>) -> Vec<i32> {
         let senders = senders::list(data);
-        let is_handed_over = match self.checkpoint {
-            None => false,
-            // The successor of a database that is about to follow is no member, so it has no report.
-            Some(_) if others.policy.resigned_timeline.is_some() => {
-                self.shutdown.has_served_successor(&senders)
-            }
-            Some(checkpoint) => {
-                let reports = (others.reports)();
-                shutdown::is_handed_over(others.own, checkpoint, &others.policy.members, &reports)
-            }
-        };
+        let is_handed_over = self.checkpoint.is_some_and(|checkpoint| {
+            let reports = (others.reports)();
+            shutdown::is_handed_over(others.own, checkpoint, &others.policy.members, &reports)
+        });
 
         let elapsed = self.since.elapsed();
-        for (pid, kind) in self.shutdown.watch_consumers(elapsed, &senders) {
+        for (pid, kind) in
+            self.shutdown.watch_consumers(elapsed, &senders, self.checkpoint.is_some())
+        {
             if kind == Consumer::Logical {
                 others.journal.note(&format!(
                     "the logical consumer of WAL sender {pid} has not caught up in {} s, and is cut off: check that it \

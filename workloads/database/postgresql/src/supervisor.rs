@@ -294,12 +294,9 @@ impl Supervisor {
         let Some(postmaster) = &mut self.postmaster else { return };
         let policy = &self.config.policy;
 
-        let mut successors = self.observer.outside_senders.clone();
-        if policy.resigned_timeline.is_none() {
-            let senders = self.observer.senders.iter();
-            let eligible = senders.filter(|(node, _)| policy.members.may_lead(node));
-            successors = eligible.map(|(_, pid)| *pid).collect();
-        }
+        let senders = self.observer.senders.iter();
+        let eligible = senders.filter(|(node, _)| policy.members.may_lead(node));
+        let successors = eligible.map(|(_, pid)| *pid).collect();
         postmaster
             .stop(Shutdown::with_successors(successors).awaiting(self.observer.consumers.clone()));
     }

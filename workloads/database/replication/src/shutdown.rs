@@ -74,6 +74,8 @@ pub enum Consumer {
 struct Awaited {
     kind: Consumer,
     last: Option<Sender>,
+    /// It has everything so far, and the server has yet to write its checkpoint.
+    is_level: bool,
     stalled: Stopwatch,
 }
 
@@ -133,8 +135,10 @@ impl Shutdown {
     pub fn awaiting(mut self, consumers: impl IntoIterator<Item = (i32, Consumer)>) -> Shutdown {
         for (pid, kind) in consumers {
             if !self.successors.contains(&pid) {
-                self.consumers
-                    .insert(pid, Awaited { kind, last: None, stalled: Stopwatch::default() });
+                self.consumers.insert(
+                    pid,
+                    Awaited { kind, last: None, is_level: false, stalled: Stopwatch::default() },
+                );
             }
         }
         self
@@ -145,13 +149,18 @@ impl Shutdown {
         &mut self,
         elapsed: Duration,
         senders: &[Sender],
+        has_checkpoint: bool,
     ) -> Vec<(i32, Consumer)> {
         let mut given_up = Vec::new();
         self.consumers.retain(|pid, awaited| {
             let Some(sender) = senders.iter().find(|sender| sender.pid == *pid) else {
                 return false;
             };
-            awaited.stalled.observe(elapsed, awaited.last.replace(*sender) == Some(*sender));
+            // The checkpoint waits for a logical consumer's confirmation, which no backlog shows.
+            awaited.is_level =
+                awaited.kind == Consumer::Physical && sender.backlog == 0 && !has_checkpoint;
+            let is_unchanged = awaited.last.replace(*sender) == Some(*sender);
+            awaited.stalled.observe(elapsed, is_unchanged && !awaited.is_level);
 
             let stall_time = match awaited.kind {
                 Consumer::Physical => PHYSICAL_STALL_TIME,
@@ -203,12 +212,6 @@ impl Shutdown {
         laggards
     }
 
-    /// After the checkpoint, a sender exits once its standby has the whole log. It may also have failed, so this
-    /// only ends a wait: a promotion needs evidence of its own.
-    pub fn has_served_successor(&self, senders: &[Sender]) -> bool {
-        self.successors.iter().any(|pid| senders.iter().all(|sender| sender.pid != *pid))
-    }
-
     /// Takes the result of [`is_handed_over`], and returns whether to disconnect the remaining standbys.
     fn ends_streams(&mut self, elapsed: Duration, is_handed_over: bool) -> bool {
         self.handed_over.observe(elapsed, is_handed_over);
@@ -239,7 +242,7 @@ impl Shutdown {
     }
 
     fn is_overdue(&mut self, elapsed: Duration, activity: Activity, is_urgent: bool) -> bool {
-        if !self.consumers.is_empty() {
+        if self.consumers.values().any(|awaited| !awaited.is_level) {
             self.consumed_at = elapsed;
             return false;
         }
@@ -306,7 +309,7 @@ mod tests {
     }
 
     /// The laggards among these senders after a second. 1 and 2 feed successors.
-    fn laggards(backlogs: &[(i32, bool)]) -> (Shutdown, Vec<i32>) {
+    fn laggards(backlogs: &[(i32, bool)]) -> Vec<i32> {
         let senders: Vec<Sender> = backlogs
             .iter()
             .map(|&(pid, has_backlog)| Sender { pid, backlog: has_backlog.into(), read: 0 })
@@ -314,14 +317,13 @@ mod tests {
         let mut shutdown = Shutdown::with_successors([1, 2].into());
 
         assert_eq!(shutdown.laggards(Duration::ZERO, &senders), [0; 0]);
-        let laggards = shutdown.laggards(Duration::from_secs(1), &senders);
-        (shutdown, laggards)
+        shutdown.laggards(Duration::from_secs(1), &senders)
     }
 
     #[test]
     fn a_laggard_is_disconnected_only_while_a_successor_keeps_up() {
-        assert_eq!(laggards(&[(1, false), (2, true), (3, true), (4, false)]).1, [2, 3]);
-        assert_eq!(laggards(&[(1, true), (2, true), (3, true), (4, false)]).1, [0; 0]);
+        assert_eq!(laggards(&[(1, false), (2, true), (3, true), (4, false)]), [2, 3]);
+        assert_eq!(laggards(&[(1, true), (2, true), (3, true), (4, false)]), [0; 0]);
     }
 
     #[test]
@@ -331,7 +333,7 @@ mod tests {
             (0..100).find(|second| {
                 let elapsed = Duration::from_secs(*second);
                 let senders = [Sender { pid: 2, backlog: 1, read: advances_until.min(*second) }];
-                shutdown.watch_consumers(elapsed, &senders);
+                shutdown.watch_consumers(elapsed, &senders, false);
                 assert_eq!(
                     shutdown.step(elapsed, Activity::Idle, Transfer::None, true),
                     Step::Wait
@@ -345,10 +347,29 @@ mod tests {
     }
 
     #[test]
-    fn a_disconnected_successor_has_not_been_served() {
-        let (shutdown, _) = laggards(&[(1, false), (2, true)]);
-        assert!(!shutdown.has_served_successor(&[Sender { pid: 1, backlog: 0, read: 0 }]));
-        assert!(shutdown.has_served_successor(&[]));
+    fn a_consumer_that_keeps_up_is_not_cut_off_while_a_hung_one_delays_the_checkpoint() {
+        let senders =
+            [Sender { pid: 1, backlog: 0, read: 0 }, Sender { pid: 2, backlog: 1, read: 0 }];
+        let mut shutdown =
+            Shutdown::default().awaiting([(1, Consumer::Physical), (2, Consumer::Physical)]);
+
+        let mut cut_off = Vec::new();
+        for second in 0..20 {
+            let given_up =
+                shutdown.watch_consumers(Duration::from_secs(second), &senders, second >= 6);
+            cut_off.extend(given_up.into_iter().map(|(pid, _)| (pid, second)));
+        }
+        assert_eq!(cut_off, [(2, 3), (1, 8)]);
+    }
+
+    #[test]
+    fn a_consumer_that_keeps_up_gives_a_hung_server_no_more_time() {
+        let mut shutdown = Shutdown::default().awaiting([(1, Consumer::Physical)]);
+        let overdue_at = (0..100).map(Duration::from_secs).find(|elapsed| {
+            shutdown.watch_consumers(*elapsed, &[Sender { pid: 1, backlog: 0, read: 0 }], false);
+            shutdown.is_overdue(*elapsed, Activity::Idle, true)
+        });
+        assert_eq!(overdue_at, Some(IDLE_TIME));
     }
 
     #[test]
