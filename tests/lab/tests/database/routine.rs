@@ -144,7 +144,7 @@ fn a_backup_restores_a_running_and_a_wiped_cluster_without_losing_rows() {
     for node in db.nodes() {
         db.must_sh(
             node,
-            "systole cluster stop; rm -rf /etc/corosync/* /var/lib/pacemaker/* /run/systole/*",
+            "systole cluster stop --force; rm -rf /etc/corosync/* /var/lib/pacemaker/* /run/systole/*",
         );
         assert!(restore(node).contains("create /etc/corosync/authkey"));
     }

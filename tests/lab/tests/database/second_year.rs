@@ -113,8 +113,8 @@ impl Site {
     /// Starts a server on the client's host, and returns how to connect to it.
     fn serve(&self, data: &str, port: u16, options: &str) -> String {
         let options =
-            format!("-p {port} -k /tmp -c max_wal_senders=32 -c archive_mode=off {options}");
-        self.run(CLIENT, &format!("echo 'host all all all trust' >{data}/pg_hba.conf; pg_ctl -D {data} -l {data}.log -o \"{options}\" start"));
+            format!("-p {port} -k $PWD -c max_wal_senders=32 -c archive_mode=off {options}");
+        self.run(CLIENT, &format!("echo 'host all all all trust' >{data}/pg_hba.conf; pg_ctl -D {data} -l {data}.log -o \"{options}\" start || {{ cat {data}.log; false; }}"));
         let connection = format!("host=127.0.0.1 port={port}");
         self.db.until("its recovery ends", || {
             client_sql(&self.db, &connection, "select pg_is_in_recovery()")
