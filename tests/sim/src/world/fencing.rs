@@ -166,8 +166,11 @@ impl World {
             return;
         }
         // Without a monitor, as in maintenance, the device's reading is the first sign that the host is off.
+        let is_true_reading = |problem: &crm_fencer::Problem| {
+            self.is_far_off() && problem.reason == format!("it reads {} as off", readiness.node)
+        };
         if readiness.node == self.workload.far_name()
-            && (self.is_far_off() || readiness.problems.is_empty())
+            && readiness.problems.iter().all(is_true_reading)
         {
             return;
         }
