@@ -142,6 +142,8 @@ pub(crate) struct Verifier {
     /// End of each device's cooldown.
     rests: BTreeMap<String, Instant>,
     checks: Checks,
+    /// A device, and the member that it has just read as off. See [`Fencer::doubt_device`].
+    off_reading: Option<(String, String)>,
     /// Last reported state of each node.
     reported: BTreeMap<String, Ready>,
     /// Time of the oldest unreported change.
@@ -580,8 +582,8 @@ impl Fencer {
             self.plan_next_check(now, &key, is_certain, has_answered);
 
             let (device, target) = key;
-            if let (Some(node), Some(_)) = (&target, &problem) {
-                self.trust.doubt(&device, node);
+            if let (Some(node), Some(fault)) = (&target, &problem) {
+                self.doubt_device(&device, node, fault);
             }
             if is_certain {
                 found.push(Check { device, target, lists, problem, at_s: self.wall_s(now) });
@@ -589,6 +591,19 @@ impl Fencer {
         }
         self.effects.push_back(Effect::Broadcast(Message::Verified(found)));
         self.reread_agent_of(device);
+    }
+
+    /// Withdraws the trust in a device after a failed check.
+    ///
+    /// A member that reads as off may just have lost power, and then the trust is needed at once. That reading
+    /// counts only if the ring goes on to deliver the check's result with the node as a member.
+    fn doubt_device(&mut self, device: &str, node: &str, fault: &Fault) {
+        let reads_off = matches!(fault, Fault::Contradicted(Contradiction::ReadsOff { .. }));
+        if reads_off && self.members.contains(node) {
+            self.verifier.off_reading = Some((device.to_owned(), node.to_owned()));
+        } else {
+            self.trust.doubt(device, node);
+        }
     }
 
     /// Schedules the repetition of a check whose result has just been counted.
@@ -673,6 +688,13 @@ impl Fencer {
 
     /// Handles a member's check results and releases its claim.
     pub(crate) fn learn_checks(&mut self, now: Instant, member: &str, found: Vec<Check>) {
+        if member == self.local
+            && let Some((device, node)) = self.verifier.off_reading.take()
+            && self.members.contains(&node)
+        {
+            self.trust.doubt(&device, &node);
+        }
+
         let Verifier { claims, rests, .. } = &mut self.verifier;
         let mut took = None;
         for (device, (_, since)) in claims.extract_if(.., |_, (owner, _)| owner == member) {

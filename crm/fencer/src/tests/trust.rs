@@ -259,3 +259,28 @@ fn queries_stay_within_the_action_limit_of_a_shared_device() {
         assert_eq!(bench.started().len(), limit);
     }
 }
+
+#[test]
+fn an_off_reading_counts_against_a_device_only_if_the_node_outlives_it() {
+    for has_lost_power in [false, true] {
+        let mut bench = cluster(BUILT_IN_BMC);
+        bench.run_until(50_000, works);
+        bench.log.clear();
+
+        // The periodic check reads "off". Its result has yet to go round the ring.
+        bench.fencers[0].verify_again(at(bench.now), "c");
+        bench.now += 1;
+        bench.fencers[0].verify(at(bench.now));
+        while !bench.log.contains(&"a: action=status ip=c".to_owned()) {
+            let effect = bench.fencers[0].poll_effect().unwrap();
+            bench.carry_out(0, effect, &mut lies);
+        }
+
+        if !has_lost_power {
+            bench.run_until(bench.now, lies);
+        }
+        lose_c(&mut bench);
+        bench.run_until(bench.now, lies);
+        assert_eq!(is_believed(&mut bench), has_lost_power);
+    }
+}
