@@ -78,7 +78,7 @@ pub fn problems(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
 pub struct Review {
     /// See [`problems`].
     pub problems: Vec<String>,
-    /// The warnings of [`new_by_metadata`].
+    /// The warnings that the change adds, and that only the agents' metadata shows.
     pub doubts: Vec<String>,
 }
 
@@ -113,32 +113,30 @@ fn changes_resources(before: &Doc, after: &Doc) -> bool {
     changed_elements(before, after).iter().any(|element| KINDS.contains(&element.name()))
 }
 
-/// The mistakes that a change adds, and that only the agents' metadata shows.
-pub fn new_by_metadata(before: &Doc, after: &Doc, agents: &dyn Agents) -> Mistakes {
-    if !changes_resources(before, after) {
-        return Mistakes::default();
-    }
-    Mistakes::added(before, after, |cib| Mistakes::by_metadata(cib, agents))
-}
-
 /// The [`problems`] without the [`Mistakes`], which Pacemaker accepts, and a cluster can run with.
 pub fn problems_without_mistakes(before: &Doc, after: &Doc, agents: &dyn Agents) -> Vec<String> {
     let unsupported = |doc: &Doc| {
         doc.root().child("configuration").map(cib_model::unsupported).unwrap_or_default()
     };
-    let mut found = added(&unsupported(before), unsupported(after));
+    let mut found = newly_found(before, after, unsupported);
     found.extend(of_elements(after, changed_elements(before, after), agents));
     crate::addresses::add_new_problems(&mut found, before, after);
     found.extend(crate::fence_targets::newly_shared(before, after));
     found.extend(crate::takeover::abandoned(before, after));
-    found.extend(added(&values::unusable(before), values::unusable(after)));
-    found.extend(added(&passed_secrets::unusable(before), passed_secrets::unusable(after)));
-    found.extend(added(&container_names::conflicts(before), container_names::conflicts(after)));
-    let loops = orders::loops(after);
-    if !loops.is_empty() {
-        found.extend(added(&orders::loops(before), loops));
-    }
+    found.extend(newly_found(before, after, values::unusable));
+    found.extend(newly_found(before, after, passed_secrets::unusable));
+    found.extend(newly_found(before, after, container_names::conflicts));
+    found.extend(newly_found(before, after, orders::loops));
     found
+}
+
+/// What `find` reports for `after`, but not for `before`. Usually that is nothing, and `before` need not be read.
+fn newly_found(before: &Doc, after: &Doc, find: impl Fn(&Doc) -> Vec<String>) -> Vec<String> {
+    let found = find(after);
+    if found.is_empty() {
+        return found;
+    }
+    added(&find(before), found)
 }
 
 /// Like [`problems`], but without existing problems of the changed elements: for tools that cannot

@@ -72,11 +72,6 @@ impl Mistakes {
         found
     }
 
-    /// Those that `find` reports for `after`, but not for `before`.
-    pub fn added(before: &Doc, after: &Doc, find: impl Fn(&Doc) -> Mistakes) -> Mistakes {
-        find(after).without(|| find(before))
-    }
-
     /// Removes the mistakes that existed before. Finding those is slow, and seldom needed.
     pub(super) fn without(self, find_old: impl FnOnce() -> Mistakes) -> Mistakes {
         if self.impossible.is_empty() && self.invalid.is_empty() && self.doubtful.is_empty() {

@@ -78,7 +78,7 @@ fn an_existing_mistake_does_not_block_other_changes() {
     let after = with_constraint(&format!("{wrong}<rsc_order id='p' first='app' then='pods'/>"));
 
     assert_eq!(Mistakes::of(&before).refusals().len(), 1);
-    assert_eq!(Mistakes::added(&before, &after, Mistakes::of).refusals(), [""; 0]);
+    assert_eq!(Mistakes::of(&after).without(|| Mistakes::of(&before)).refusals(), [""; 0]);
 }
 
 /// An agent of this OCF version that cannot promote.
