@@ -50,6 +50,11 @@ impl Access {
         (!file.exists() && self.certificates.is_none()).then_some(file)
     }
 
+    /// Whether this host connects with a key other than `expected`.
+    pub fn has_other_key(&self, expected: &[u8]) -> bool {
+        self.certificates.is_none() && matches!(self.key(), Ok(Some(own)) if *own != expected)
+    }
+
     /// Reads the settings from the environment file.
     pub fn new(environment: &Environment) -> Access {
         let file = |name| environment.get(name).map(PathBuf::from);
