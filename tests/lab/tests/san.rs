@@ -119,6 +119,15 @@ impl San {
 
     /// Fences the writer's node as soon as the cluster says that it could, and brings it back.
     fn fence_after(&self, event: &str, disks: &[&str]) {
+        let victim = self.freeze_and_fence(event, disks);
+
+        // Without its network, only the disk tells it of the fence.
+        self.set_cable(victim, false).unwrap();
+        self.thaw_and_bring_back(victim, event);
+    }
+
+    /// Returns the fenced node.
+    fn freeze_and_fence(&self, event: &str, disks: &[&str]) -> &'static str {
         println!("a fence after {event}");
         self.wait_readiness("yes");
         let victim = self.writer();
@@ -138,8 +147,10 @@ impl San {
             assert!(!self.can_write(victim, disk), "{victim} writes to {disk} after {event}");
             assert!(others.iter().all(|node| self.can_write(node, disk)), "{disk}, after {event}");
         }
+        victim
+    }
 
-        self.set_cable(victim, false).unwrap();
+    fn thaw_and_bring_back(&self, victim: &str, event: &str) {
         self.run(victim, "pkill -CONT -fx 'systole daemon'");
         self.until(victim, "! pgrep -fx 'systole daemon' && test ! -e /run/writing");
         assert!(!self.can_write(victim, FIRST), "{victim} has registered again after {event}");
@@ -328,7 +339,9 @@ fn reservations_of_an_earlier_version_fence_during_and_after_the_upgrade() {
         "node1",
         "systole resource move writer node1 --wait=120; systole resource clear writer",
     );
-    san.fence_after("the upgrade of one node", &[FIRST]);
+    // No node inspects the disks while the versions are mixed, so the victim learns of its fence from the others.
+    let victim = san.freeze_and_fence("the upgrade of one node", &[FIRST]);
+    san.thaw_and_bring_back(victim, "the upgrade of one node");
 
     upgrade("node2");
     san.run(
