@@ -1,11 +1,11 @@
 //! The definitions of deleted volumes, which the CIB keeps so that their disks can be taken back.
 
 use cib_store::Operation;
-use cib_xml::Doc;
+use cib_xml::{Doc, Node};
 use crm_procedures::edit;
 use serde::{Deserialize, Serialize};
 
-use crate::definition::{Definition, FileSystem, check_path};
+use crate::definition::{Definition, FileSystem, check_path, disk_id};
 use crate::resources;
 
 /// The id of their block of cluster properties.
@@ -32,7 +32,41 @@ fn remove(id: &str) -> Operation {
     }
 }
 
+/// Whether both nodes have refused the probe of the volume's disk, as they do without its secret. That is the state of
+/// a deleted volume whose resources an old configuration has brought back.
+pub(crate) fn lacks_secret(cib: &Doc, name: &str) -> bool {
+    const INVALID_PARAMETER: &str = "2";
+    let probe = format!("{}_monitor_0", disk_id(name));
+    let is_refusal = |operation: Node<'_>| {
+        operation.attr("operation_key") == Some(&probe)
+            && operation.attr("rc-code") == Some(INVALID_PARAMETER)
+    };
+
+    let Ok(volume) = Definition::of(cib, name) else { return false };
+    let Some(status) = cib.root().child("status") else { return false };
+    volume.nodes().into_iter().all(|node| {
+        let state = status.children().find(|state| state.attr("uname") == Some(node));
+        state.is_some_and(|state| state.descendants().any(is_refusal))
+    })
+}
+
 impl Deleted {
+    /// What `volume reclaim` takes back. The record is newer than a restored configuration, unless it belongs to an
+    /// earlier volume of the same name.
+    pub(crate) fn to_reclaim(cib: &Doc, name: &str) -> Option<Deleted> {
+        match (Deleted::find(cib, name), Deleted::describe(cib, name)) {
+            (Some(recorded), Some(configured)) if !recorded.shares_disk(&configured) => {
+                Some(configured)
+            }
+            (recorded, configured) => recorded.or(configured),
+        }
+    }
+
+    fn shares_disk(&self, other: &Deleted) -> bool {
+        let marks = other.volume.disks.each_ref().map(|disk| disk.mark);
+        self.volume.disks.iter().any(|disk| marks.contains(&disk.mark))
+    }
+
     /// What is to be kept of a configured volume.
     pub(crate) fn describe(cib: &Doc, name: &str) -> Option<Deleted> {
         let (directory, file_system) = resources::mount(cib, name)?;

@@ -8,11 +8,14 @@ use cib_xml::{Doc, Node, NodeId};
 use crm_procedures::edit;
 
 use crate::definition::{self, Disk, disk_id};
+use crate::deleted::Deleted;
 use crate::{resources, size};
 
 /// Gives the volumes that are in both configurations the disks, size and nodes that they have in `live`. Returns the
 /// names and disks of those for which `wanted` had others. Ports and minor numbers are ordinary settings.
 pub fn keep<'a>(live: &'a Doc, wanted: &mut Doc) -> Vec<(&'a str, [Disk; 2])> {
+    keep_deletions(live, wanted);
+
     let mut kept = Vec::new();
     for name in names(live) {
         if definition::exists(wanted, name)
@@ -23,6 +26,20 @@ pub fn keep<'a>(live: &'a Doc, wanted: &mut Doc) -> Vec<(&'a str, [Disk; 2])> {
         }
     }
     kept
+}
+
+/// If `wanted` brings a deleted volume back, only the record of the deletion tells which disks it had last.
+fn keep_deletions(live: &Doc, wanted: &mut Doc) {
+    let returning = names(wanted).into_iter().filter(|name| !definition::exists(live, name));
+    let records: Vec<Deleted> = returning.filter_map(|name| Deleted::find(live, name)).collect();
+
+    for record in records {
+        // The edit fails only on an invalid configuration, which is refused anyway.
+        if let Ok(mut kept) = edit::after(wanted, &record.keep(wanted)) {
+            cib_store::Version::of(wanted).write(&mut kept);
+            *wanted = kept;
+        }
+    }
 }
 
 /// A configuration is often restored to repair a damaged one, so a volume counts even if parts of it are missing.
@@ -159,6 +176,25 @@ mod tests {
         keep(&edit::after(&whole, &damage).unwrap(), &mut restored);
 
         assert_eq!(text(&restored), text(&whole));
+    }
+
+    #[test]
+    fn a_restored_volume_is_reclaimed_with_its_last_disks_but_not_with_those_of_a_namesake() {
+        let mut replaced = example();
+        replaced.disks[1].mark += 100;
+        let mut namesake = replaced.clone();
+        namesake.disks[0].mark += 100;
+
+        for (last, expected) in [(&replaced, &replaced), (&namesake, &example())] {
+            let empty = Doc::parse(EMPTY).unwrap();
+            let record = Deleted::describe(&cib(last, "/srv"), &last.name).unwrap();
+            let live = edit::after(&empty, &record.keep(&empty)).unwrap();
+            let mut restored = cib(&example(), "/srv");
+
+            keep(&live, &mut restored);
+
+            assert_eq!(Deleted::to_reclaim(&restored, &last.name).unwrap().volume, *expected);
+        }
     }
 
     #[test]

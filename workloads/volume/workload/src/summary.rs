@@ -7,7 +7,7 @@ use crm_service::{Code, Command, Freshness, Member, Problem, Remedy, Sacrifice, 
 use crate::copies::{Condition, Copies};
 use crate::definition::Definition;
 use crate::report::{DiskState, Link, State, Writing};
-use crate::{resources, size};
+use crate::{deleted, resources, size};
 
 /// With less free space or fewer free inodes, health warns.
 const FREE_PERCENT_MIN: u64 = 10;
@@ -27,7 +27,10 @@ pub(crate) fn summarize(cib: &Doc, replicated: &Replicated) -> Service {
         instances: replicated.instances,
         needed: 1,
         leader: copies.primary().map(|(node, _)| node.to_owned()),
-        lack_of_copies: subject.lack_of_copies().map(|problem| problem.of(&replicated.id)),
+        lack_of_copies: subject
+            .lack_of_secret(cib)
+            .or_else(|| subject.lack_of_copies())
+            .map(|problem| problem.of(&replicated.id)),
         problems: Vec::from_iter(
             subject
                 .blocked_writes()
@@ -148,6 +151,19 @@ impl Subject<'_> {
             }
         };
         Some(problem.on(node))
+    }
+
+    fn lack_of_secret(&self, cib: &Doc) -> Option<Problem> {
+        let name = self.name;
+        if !self.copies.states.is_empty() || !deleted::lacks_secret(cib, name) {
+            return None;
+        }
+
+        let cause = format!(
+            "The volume {name} cannot start: it was deleted, or neither of its nodes has its secret"
+        );
+        let remedy = Remedy::run("To use its disks again, run", self.command("reclaim", &[], None));
+        Some(Problem::new(Code::VolumeDegraded, cause, remedy))
     }
 
     fn lack_of_copies(&self) -> Option<Problem> {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Jobs, await_mount, copies, unavailable};
 use crate::definition::{self, Standing, disk_id};
-use crate::deleted::Deleted;
+use crate::deleted::{Deleted, lacks_secret};
 use crate::job::Job;
 use crate::resources;
 
@@ -51,14 +51,14 @@ impl Reclaim {
         let cib = &seen.facts.cib;
         let name = &self.jobs.volume;
         let refused = |reason: String| Err(Cause::Refused.because(reason));
-        let Some(mut deleted) = Deleted::find(cib, name).or_else(|| Deleted::describe(cib, name))
-        else {
+        let Some(mut deleted) = Deleted::to_reclaim(cib, name) else {
             return refused(format!(
                 "no deleted volume {name} is known; restore a configuration that has it first"
             ));
         };
 
-        let has_failed_disk = seen.failures_of(&disk_id(name)).next().is_some();
+        let has_failed_disk =
+            seen.failures_of(&disk_id(name)).next().is_some() || lacks_secret(cib, name);
         let is_in_use = copies(seen, name).primary().is_some() || !has_failed_disk;
         if definition::exists(cib, name) && is_in_use {
             return refused(format!("the volume {name} exists"));
