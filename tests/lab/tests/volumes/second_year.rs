@@ -32,7 +32,7 @@ fn a_volume_is_checked_taken_back_and_left_with_one_copy() {
     until(servers, home, "systole health | grep volume-full");
     servers.run(
         home,
-        "rm /srv/data/filler; mount -o remount,abort /srv/data; ! touch /srv/data/probe",
+        "rm /srv/data/filler; sync; mount -o remount,abort /srv/data; ! touch /srv/data/probe",
     );
     until(servers, home, "mountpoint /srv/data && touch /srv/data/probe");
     servers.run(home, "systole resource cleanup data");
