@@ -59,7 +59,7 @@ fn a_volume_is_checked_taken_back_and_left_with_one_copy() {
     servers.power_on(home).unwrap();
     until(servers, home, "systole quorum unblock");
     until(servers, home, "systole health | grep 'systole volume promote data --accept-data-loss'");
-    servers.run(home, &recipe("Continue with one copy"));
+    servers.run(home, &recipe("Failures"));
     assert_eq!(servers.run(home, "cat /srv/data/file").trim(), "kept");
 
     servers.power_on(other).unwrap();
