@@ -1,5 +1,6 @@
 //! Runs child processes in their own process group and captures their output.
 
+mod capture;
 mod exec;
 mod spawn;
 
@@ -7,17 +8,16 @@ use std::collections::BTreeMap;
 use std::io;
 use std::pin::pin;
 use std::process::ExitStatus;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::{Gid, Pid, Uid};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use self::capture::Capture;
 use crate::orphans::{self, Actions, Recorded};
 use crate::{procfs, tasks};
 
@@ -193,8 +193,8 @@ async fn run_recorded(
         // An agent that does not read its input closes the pipe, which is legitimate.
         let _ = stdin.write_all(&input).await;
     });
-    let stdout = capture(stdout);
-    let stderr = capture(stderr);
+    let stdout = Capture::start(stdout);
+    let stderr = Capture::start(stderr);
 
     let mut was_terminated = false;
     let status = tokio::select! {
@@ -212,8 +212,8 @@ async fn run_recorded(
     record.into_iter().for_each(Recorded::end);
 
     let status = status?;
-    let stdout = collected(stdout).await;
-    let stderr = collected(stderr).await;
+    let stdout = stdout.finish().await;
+    let stderr = stderr.finish().await;
     Ok(Ended { status, stdout, stderr, was_terminated })
 }
 
@@ -240,35 +240,6 @@ async fn has_ended(group: Pid) {
 
 fn has_living_process(group: Pid) -> bool {
     procfs::all().iter().any(|process| process.group == group.as_raw() && !process.is_zombie)
-}
-
-struct Capture {
-    text: Arc<Mutex<Vec<u8>>>,
-    reader: JoinHandle<()>,
-}
-
-/// Reads a stream until end of file. That may be long after the process exits, because servers started by an
-/// agent inherit its output.
-fn capture(mut stream: impl AsyncRead + Unpin + Send + 'static) -> Capture {
-    let text = Arc::new(Mutex::new(Vec::new()));
-    let sink = Arc::clone(&text);
-    let reader = tokio::spawn(async move {
-        let mut buffer = [0; 8192];
-        while let Ok(n @ 1..) = stream.read(&mut buffer).await {
-            let mut sink = sink.lock().unwrap_or_else(|e| e.into_inner());
-            let room = OUTPUT_MAX.saturating_sub(sink.len());
-            sink.extend_from_slice(&buffer[..n.min(room)]);
-        }
-    });
-    Capture { text, reader }
-}
-
-async fn collected(Capture { text, reader }: Capture) -> String {
-    // The pipe already contains everything that the process itself wrote; its descendants are not
-    // waited for.
-    let _ = tokio::time::timeout(Duration::from_millis(20), reader).await;
-    let text = text.lock().unwrap_or_else(|e| e.into_inner());
-    String::from_utf8_lossy(&text).into_owned()
 }
 
 #[cfg(test)]
