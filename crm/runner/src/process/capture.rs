@@ -10,6 +10,8 @@ use tokio::task::JoinHandle;
 use super::OUTPUT_MAX;
 
 /// How long the output of a process's descendants, such as a `tee`, is waited for after its exit.
+/// It is short because a server never closes the pipe, so each start of one takes this much longer. The process's own
+/// output does not depend on it.
 const DESCENDANTS_WAIT: Duration = Duration::from_millis(20);
 
 pub(super) struct Capture {
