@@ -42,10 +42,7 @@ pub(crate) fn perform(act: Act<'_>) -> Result<(), String> {
         }
         Act::ChangeMark { device, mark } => superblock::set_uuid(device, mark)
             .map_err(|error| format!("cannot mark {device}: {error}")),
-        Act::DeclareCurrent { name } => {
-            drbdadm(&["primary", "--force", name])?;
-            drbdadm(&["secondary", name])
-        }
+        Act::DeclareCurrent { name } => declare_current(name),
         Act::TrackMetadata { name, minor } => {
             run("drbdadm", &["check-resize", name])?;
             sync(&format!("{DRBD_STATE}/drbd-minor-{minor}.lkbd"))?;
@@ -77,6 +74,16 @@ pub(crate) fn perform(act: Act<'_>) -> Result<(), String> {
             sync(&format!("{}/", path.rsplit_once('/').unwrap_or_default().0))
         }
     }
+}
+
+/// With `--force`, DRBD 8.4 begins two data generations at once, and forgets the one that it shares with its peer. The
+/// peer would return as a split brain, even without newer writes. Only an outdated copy needs that option: for a
+/// consistent one, it is enough that the fence handler finds its constraint.
+fn declare_current(name: &str) -> Result<(), String> {
+    if drbdadm(&["primary", name]).is_err() {
+        drbdadm(&["primary", "--force", name])?;
+    }
+    drbdadm(&["secondary", name])
 }
 
 fn lvm(arguments: &[&str]) -> Result<(), String> {

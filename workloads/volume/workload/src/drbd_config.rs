@@ -28,6 +28,9 @@ pub fn handler_path(name: &str) -> String {
 ///
 /// It repeats the call only while there is no constraint. The handler would take one from a failed write for stored,
 /// although the peer may not have it.
+///
+/// DRBD 8.4's handler compares constraints as text, and calls the role `Master`. So it gets a second call for the
+/// constraint that `volume promote` has placed.
 pub fn handler(volume: &Definition, is_drbd_9: bool) -> String {
     let Definition { name, minor, .. } = volume;
     let clone = clone_id(&drbd_id(name));
@@ -43,12 +46,15 @@ pub fn handler(volume: &Definition, is_drbd_9: bool) -> String {
     format!(
         r#"# Written by Systole, which overwrites any change.
 fence() {{
-    /usr/lib/drbd/crm-fence-peer.{suffix} --master-id {clone} --timeout {FENCE_TIMEOUT_S} --dc-timeout {FENCE_TIMEOUT_S}
+    /usr/lib/drbd/crm-fence-peer.{suffix} --master-id {clone} --timeout {FENCE_TIMEOUT_S} --dc-timeout {FENCE_TIMEOUT_S} "$@"
     status=$?
     [ $status = 1 ] || exit $status
 }}
 
 fence
+if grep -qs '^ *{minor}: .* ro:Secondary/Unknown ds:Consistent/' /proc/drbd; then
+    fence --role Promoted
+fi
 while sleep 1; {is_frozen}; do
     cibadmin --query --xpath "//rsc_location[@rsc='{clone}'][starts-with(@id,'{FENCE_PREFIX}')]" >/dev/null 2>&1
     [ $? != {NOSUCH} ] || fence
