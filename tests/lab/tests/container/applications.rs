@@ -62,10 +62,13 @@ fn deployments_lose_no_request(runtime: Runtime) {
     assert_says(&shop.run("node2", "systole app status shop").unwrap(), "rolled back to 1");
 
     assert_eq!(shop.get(Shop::DATABASE).unwrap(), "0 1 2 broken-3");
+    let lost = client.samples().into_iter().filter(|sample| sample.answer.is_none());
+    let lost = Vec::from_iter(lost.map(|sample| (sample.asked.elapsed(), sample.ended.elapsed())));
     assert_eq!(
         client.failures(),
         0,
-        "{:?}\n{}",
+        "ages of the lost requests' starts and ends at {:?}: {lost:?}\n{:?}\n{}",
+        std::time::SystemTime::now(),
         shop.run("client", "cat /run/haproxy.log"),
         shop.consoles()
     );
