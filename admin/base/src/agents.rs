@@ -149,7 +149,9 @@ impl Agent {
 
     /// What to do if the agent is missing. `similar` is an installed one with a similar name.
     pub fn remedy(&self, similar: Option<String>) -> String {
-        match (similar, self.package()) {
+        let package =
+            crm_executor::packages::package_of(&self.class, self.provider.as_deref(), &self.name);
+        match (similar, package) {
             (Some(other), Some(package)) => {
                 format!("did you mean {other}? If not, look for it in the package {package}")
             }
@@ -157,22 +159,6 @@ impl Agent {
             (None, Some(package)) => format!("look for it in the package {package}"),
             (None, None) => "install it, or see 'systole resource agents'".to_owned(),
         }
-    }
-
-    /// Where distributions ship the agents of this class and provider.
-    fn package(&self) -> Option<String> {
-        let package = match (self.class.as_str(), self.provider.as_deref()) {
-            // Debian 13 and RHEL have a package for each device.
-            ("stonith", _) => {
-                let device = self.name.strip_prefix("fence_")?.replace('_', "-");
-                return Some(format!("fence-agents-{device} or fence-agents"));
-            }
-            ("ocf", Some("heartbeat")) => "resource-agents",
-            ("ocf", Some("pacemaker")) => "pacemaker-resource-agents",
-            ("ocf", Some("linbit")) => "drbd-utils",
-            _ => return None,
-        };
-        Some(package.to_owned())
     }
 
     /// The agent's systemd unit file.

@@ -20,6 +20,7 @@
 mod activity;
 mod agent;
 pub mod environment;
+pub mod packages;
 mod queue;
 mod started;
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use cib_model::EXIT_REASON_MAX;
 use common_text::shortened;
 use crm_executor::Operation;
+use crm_executor::packages::{not_installed, package_of};
 use crm_fencer::{
     AGENT_DIRS, BUILT_IN, Cause, Device, complaint, is_agent_name, is_bmc_agent, lacks_sbd_disks,
 };
@@ -184,7 +185,10 @@ async fn command(agent: &str, kill: &mut oneshot::Receiver<()>) -> Result<Comman
         command.arg(agent);
         return Ok(command);
     }
-    Err(missing(format!("the fence agent {agent} is not installed on this node")))
+    Err(missing(not_installed(
+        &format!("the fence agent {agent}"),
+        package_of("stonith", None, agent),
+    )))
 }
 
 /// Builds the device from an operation on a fence device resource.

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crm_executor::environment::{self, INHERITED, NATIVE_PROVIDER};
+use crm_executor::packages::{not_installed, package_of};
 use crm_executor::{Agent, Operation, Outcome, RunId, Status, code};
 use crm_logging::Log;
 use crm_node::{Input, fill_in_secrets};
@@ -441,7 +442,8 @@ fn outcome(operation: &Operation, secrets: &[String], ended: std::io::Result<End
     let ended = match ended {
         Ok(ended) => ended,
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            let reason = format!("the agent {agent} is not installed on this node");
+            let package = package_of(&agent.class, agent.provider.as_deref(), &agent.name);
+            let reason = not_installed(&format!("the agent {agent}"), package);
             return Outcome::broken(Status::NotInstalled, code::NOT_INSTALLED, reason);
         }
         // A file that cannot be executed is not an agent; other errors may be temporary.
