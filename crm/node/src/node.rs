@@ -947,7 +947,7 @@ impl Node {
 
     /// Like [`Node::configure`], but for a single change.
     fn reconfigure(&mut self, now: Instant, patch: &cib_xml::Doc) {
-        self.note_added_remotes(now);
+        self.note_added_remotes(now, patch);
         self.monitor_timeouts = None;
         self.monitor_retries = None;
         self.note_used_disks();

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cib_model::RecordedNode;
+use cib_xml::Doc;
 use crm_attributes::{Change, Update};
 use crm_controller::Level;
 use crm_fencer::RemoteContact;
@@ -64,7 +65,12 @@ impl Node {
     }
 
     /// Call after an edit of the configuration. A node in a CIB that is loaded or adopted may have run resources.
-    pub(super) fn note_added_remotes(&mut self, now: Instant) {
+    pub(super) fn note_added_remotes(&mut self, now: Instant, patch: &Doc) {
+        // Reading all resources would triple the cost of a small change to a large CIB.
+        if changes_only_values(patch) {
+            return;
+        }
+
         for node in self.read_remote_hosts(now) {
             if self.config_seen && self.recorded_remote(&node).is_none() {
                 self.controller.handle(now, crm_controller::Input::RemoteAdded { node });
@@ -153,5 +159,37 @@ impl Node {
         } else {
             RemoteContact::Elsewhere
         }
+    }
+}
+
+/// Whether a patchset changes only attributes of the root and name-value pairs. No remote host is defined by those.
+fn changes_only_values(patch: &Doc) -> bool {
+    patch.root().children_named("change").all(|change| {
+        let path = change.attr("path").unwrap_or_default();
+        let is_of_root = path == "/cib" && change.attr("operation") == Some("modify");
+        is_of_root || path.contains("_attributes[") || path.contains("/cluster_property_set[")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_of_a_resource_itself_is_more_than_values() {
+        let is_skipped = |operation: &str, path: &str| {
+            let mut patch = Doc::with_attrs("diff", &[]);
+            let root = patch.root_id();
+            patch.append_with(root, "change", &[("operation", "modify"), ("path", "/cib")]);
+            patch.append_with(root, "change", &[("operation", operation), ("path", path)]);
+            changes_only_values(&patch)
+        };
+        let resource = "/cib/configuration/resources/primitive[@id='r_attributes']";
+
+        assert!(is_skipped("create", &format!("{resource}/instance_attributes[@id='i']")));
+        assert!(!is_skipped("modify", resource));
+        assert!(!is_skipped("delete", resource));
+        assert!(!is_skipped("create", "/cib/configuration/resources"));
+        assert!(!is_skipped("create", "/cib"));
     }
 }
