@@ -13,11 +13,13 @@ const COMPOSE_LIMIT: Duration = Duration::from_secs(45);
 const SYSTOLE_LIMIT: Duration = Duration::from_secs(240);
 /// Gives each of Podman's bridges a fixed MAC address, as Debian's udev does and as Docker does itself. With netavark
 /// 1.4 alone, it changes when a container comes or goes, and the others then cannot resolve names for seconds.
-const FIX_BRIDGE_ADDRESSES: &str = r#"ip -o monitor link | while read -r _ name _; do
+const FIX_BRIDGE_ADDRESSES: &str = r#"ip -o monitor link | while read -r _ name details; do
     bridge=${name%:}
     case $bridge in podman*) ;; *) continue ;; esac
-    [ "$(cat "/sys/class/net/$bridge/addr_assign_type")" = 3 ] ||
-        ip link set "$bridge" address "02:00:00:00:00:$(printf %02x "${bridge#podman}")"
+    address=02:00:00:00:00:$(printf %02x "${bridge#podman}")
+    # Setting the address causes another event.
+    case $details in *"$address"*) continue ;; esac
+    ip link set "$bridge" address "$address"
 done 2>/dev/null"#;
 
 struct Project<'a> {
