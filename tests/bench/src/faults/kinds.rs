@@ -105,6 +105,7 @@ impl Fault {
             Fault::LargePacketsLost => {
                 run(site, &drop_packets(site, "ip length > 1000")?)?;
                 change_configuration(site)?;
+                write_large_wal_record(site)?;
             }
             Fault::LinkFlapping => {
                 let cut = drop_packets(site, "")?;
@@ -201,4 +202,13 @@ fn change_configuration(site: &Site) -> anyhow::Result<()> {
         site.spawn(site.observer(), &["sh", "-c", change])?;
     }
     Ok(())
+}
+
+/// The clients' rows are small, so replication would otherwise send its first large packet at a random time, or never.
+fn write_large_wal_record(site: &Site) -> anyhow::Result<()> {
+    if site.manager == Manager::Pacemaker {
+        return Ok(());
+    }
+    let query = "select pg_logical_emit_message(false, 'bench', repeat('x', 6000))";
+    run(site, &format!("cd /; runuser -u postgres -- psql -h /run/postgresql -c \"{query}\""))
 }
