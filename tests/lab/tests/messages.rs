@@ -60,9 +60,13 @@ fn commands_report_their_results_and_a_removed_node_is_forgotten() {
         assert!(!said.contains("node3"), "{said}");
     }
 
-    // The delay keeps the resource unprobed.
+    // The delay keeps both resources unprobed. The one that was running still counts as running.
     cluster.must("node1", "property set transition-delay=1h");
     cluster.must("node1", "resource cleanup web");
+    let status = cluster.must("node1", "status");
+    assert!(!status.contains("Stopped") && !status.contains("Checking"), "{status}");
+
+    cluster.must("node1", "resource create new ocf:systole:dummy");
     cluster.wait("the state is unknown", || {
         let status = cluster.must("node1", "status");
         assert!(!status.contains("Stopped"), "{status}");

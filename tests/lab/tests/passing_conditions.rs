@@ -208,6 +208,14 @@ fn systemd_keeps_a_daemon_that_waits_for_disk_space() {
         let status = cluster.sh("node3", "systemctl show -p StatusText systole");
         status.is_ok_and(|text| text.contains("free space"))
     };
+    // A running daemon stays in the cluster.
+    cluster.wait("the disk is reported", || {
+        let health = cluster.sh("node3", "systole health || true").unwrap();
+        health.contains("state-disk-failing")
+    });
+    assert!(!is_waiting());
+
+    cluster.sh("node3", "systemctl restart systole").unwrap();
     cluster.wait("the next daemon waits", is_waiting);
     cluster.sh("node3", "systemctl restart systole").unwrap();
     cluster.stays(Duration::from_secs(3), "it keeps waiting", is_waiting);

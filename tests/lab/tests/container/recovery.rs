@@ -158,7 +158,7 @@ fn a_task_runs_once_and_a_restart_limit_holds_on_all_nodes() {
         });
         assert_eq!(runs(&shop, "worker"), before + 2, "one run and one restart have failed");
         let health = shop.run("node1", "systole health || true").unwrap();
-        assert!(health.contains("and use 'systole app restart'"), "{health}");
+        assert!(health.contains("and use 'systole app restart shop'"), "{health}");
 
         for node in NODES {
             shop.follow(node, "rm /srv/shop/log/fail");
