@@ -152,6 +152,10 @@ impl San {
 
     fn thaw_and_bring_back(&self, victim: &str, event: &str) {
         self.run(victim, "pkill -CONT -fx 'systole daemon'");
+        self.bring_back(victim, event);
+    }
+
+    fn bring_back(&self, victim: &str, event: &str) {
         self.until(victim, "! pgrep -fx 'systole daemon' && test ! -e /run/writing");
         assert!(!self.can_write(victim, FIRST), "{victim} has registered again after {event}");
 
@@ -352,13 +356,10 @@ fn reservations_of_an_earlier_version_fence_during_and_after_the_upgrade() {
     san.until("node1", "systole explain | grep 'Node node3 is down'");
     assert!(!san.can_write("node3", FIRST));
 
-    san.run(
-        "node3",
-        &format!(
-            "rm /run/writing; sleep 2; rm -f /run/errors; ln -sfn {} {PROGRAM}",
-            current.display()
-        ),
-    );
+    // The new daemon learns of its predecessor's fence, stops that one's resources, and exits.
+    san.run("node3", &format!("ln -sfn {} {PROGRAM}", current.display()));
     san.start_systole("node3");
+    san.bring_back("node3", "the upgrade of a fenced node");
+
     san.fence_after("the whole upgrade", &[FIRST]);
 }
