@@ -66,7 +66,7 @@ impl Node {
 
     /// Call after an edit of the configuration. A node in a CIB that is loaded or adopted may have run resources.
     pub(super) fn note_added_remotes(&mut self, now: Instant, patch: &Doc) {
-        // Reading all resources would triple the cost of a small change to a large CIB.
+        // Reading all resources would nearly double the cost of a small change to a large CIB.
         if changes_only_values(patch) {
             return;
         }
