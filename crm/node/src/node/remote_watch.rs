@@ -162,34 +162,33 @@ impl Node {
     }
 }
 
-/// Whether a patchset changes only attributes of the root and name-value pairs. No remote host is defined by those.
+/// Whether a patchset changes only name-value pairs. No remote host is defined by those.
 fn changes_only_values(patch: &Doc) -> bool {
-    patch.root().children_named("change").all(|change| {
-        let path = change.attr("path").unwrap_or_default();
-        let is_of_root = path == "/cib" && change.attr("operation") == Some("modify");
-        is_of_root || path.contains("_attributes[") || path.contains("/cluster_property_set[")
-    })
+    cib_xml::patch::elements(patch).all(|(_, path)| path.contains("/nvpair["))
 }
 
 #[cfg(test)]
 mod tests {
+    use cib_xml::patch::{Positions, make};
+
     use super::*;
 
     #[test]
     fn a_change_of_a_resource_itself_is_more_than_values() {
-        let is_skipped = |operation: &str, path: &str| {
-            let mut patch = Doc::with_attrs("diff", &[]);
-            let root = patch.root_id();
-            patch.append_with(root, "change", &[("operation", "modify"), ("path", "/cib")]);
-            patch.append_with(root, "change", &[("operation", operation), ("path", path)]);
-            changes_only_values(&patch)
+        let cib = |epoch: u32, resources: &str| {
+            let configuration =
+                format!("<configuration><resources>{resources}</resources></configuration>");
+            Doc::parse(&format!("<cib epoch='{epoch}'>{configuration}</cib>")).unwrap()
         };
-        let resource = "/cib/configuration/resources/primitive[@id='r_attributes']";
+        let resource = "<primitive id='r' type='Dummy'><instance_attributes id='i'>\
+            <nvpair id='p' name='server' value='old'/></instance_attributes></primitive>";
+        let is_skipped = |before: &str, after: &str| {
+            changes_only_values(&make(&cib(1, before), &cib(2, after), Positions::Ignore).unwrap())
+        };
 
-        assert!(is_skipped("create", &format!("{resource}/instance_attributes[@id='i']")));
-        assert!(!is_skipped("modify", resource));
-        assert!(!is_skipped("delete", resource));
-        assert!(!is_skipped("create", "/cib/configuration/resources"));
-        assert!(!is_skipped("create", "/cib"));
+        assert!(is_skipped(resource, &resource.replace("old", "new")));
+        assert!(!is_skipped(resource, &resource.replace("Dummy", "remote")));
+        assert!(!is_skipped(resource, ""));
+        assert!(!is_skipped("", resource));
     }
 }
