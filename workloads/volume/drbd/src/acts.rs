@@ -42,7 +42,7 @@ pub(crate) fn perform(act: Act<'_>) -> Result<(), String> {
         }
         Act::ChangeMark { device, mark } => superblock::set_uuid(device, mark)
             .map_err(|error| format!("cannot mark {device}: {error}")),
-        Act::DeclareCurrent { name } => declare_current(name),
+        Act::DeclareCurrent { name, is_outdated } => declare_current(name, is_outdated),
         Act::TrackMetadata { name, minor } => {
             run("drbdadm", &["check-resize", name])?;
             sync(&format!("{DRBD_STATE}/drbd-minor-{minor}.lkbd"))?;
@@ -78,10 +78,12 @@ pub(crate) fn perform(act: Act<'_>) -> Result<(), String> {
 
 /// With `--force`, DRBD 8.4 begins two data generations at once, and forgets the one that it shares with its peer. The
 /// peer would return as a split brain, even without newer writes. Only an outdated copy needs that option: for a
-/// consistent one, it is enough that the fence handler finds its constraint.
-fn declare_current(name: &str) -> Result<(), String> {
-    if drbdadm(&["primary", name]).is_err() {
+/// consistent one, it is enough that the fence handler finds its constraint. With DRBD 9 it would not find it.
+fn declare_current(name: &str, is_outdated: bool) -> Result<(), String> {
+    if is_outdated || module::is_drbd_9() {
         drbdadm(&["primary", "--force", name])?;
+    } else {
+        drbdadm(&["primary", name])?;
     }
     drbdadm(&["secondary", name])
 }

@@ -205,7 +205,8 @@ pub(super) fn declare_current(host: &mut dyn Host, name: &str) -> Result<(), Str
     match state.disk {
         _ if state.link == Link::Connected => Err("the other copy has returned".to_owned()),
         DiskState::UpToDate => Ok(()),
-        DiskState::Consistent | DiskState::Outdated => host.act(Act::DeclareCurrent { name }),
+        DiskState::Consistent => host.act(Act::DeclareCurrent { name, is_outdated: false }),
+        DiskState::Outdated => host.act(Act::DeclareCurrent { name, is_outdated: true }),
         _ => Err("the copy is incomplete".to_owned()),
     }
 }

@@ -143,6 +143,7 @@ pub enum Act<'a> {
     /// Makes a lone secondary's copy the current one.
     DeclareCurrent {
         name: &'a str,
+        is_outdated: bool,
     },
     /// Notes where the metadata is. If the device has grown while DRBD was down, moves it to the new end.
     TrackMetadata {
