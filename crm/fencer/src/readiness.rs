@@ -152,8 +152,8 @@ impl fmt::Display for Verdict {
         };
         let node = format!("{node} {}", nodes.join(", "));
         let remedy = if problems.iter().any(|problem| problem.device.is_some()) {
-            "Check the power, the network and the parameters of the device, such as its password \
-             ('systole resource update')"
+            "Check the power, the network, the agent and the parameters of the device, such as its \
+             password ('systole resource update')"
         } else {
             "Add a fence device ('systole stonith create'), or correct the host lists and fencing levels"
         };
