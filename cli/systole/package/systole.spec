@@ -30,6 +30,7 @@ BuildRequires: cargo >= @RUST@, rust >= @RUST@
 %endif
 Requires: gnutls, systemd
 Requires(preun): systemd
+# As a mere suggestion, 'dnf autoremove' would remove agents that are in use.
 Recommends: fence-agents-all
 Recommends: iputils
 Recommends: logrotate
