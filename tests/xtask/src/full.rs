@@ -367,13 +367,11 @@ fn documentation() -> anyhow::Result<()> {
 }
 
 fn model() -> anyhow::Result<()> {
-    let mut test = cargo(&["test", "--locked", "-p", "tests-sim", "-p", "tests-features"]);
-    run(test.args(["--lib", "fates"]).env("MODEL", "large"))
+    let mut test = cargo(&["test", "--lib", "--quiet", "fates"]);
+    run(test.args(nextest::WORKSPACE).env("MODEL", "large"))
 }
 
 fn mutants() -> anyhow::Result<()> {
-    let mut build = cargo(&["build", "--locked", "--bin", "tests-sim"]);
-    run(build.args(["-p", "tests-sim", "-p", "tests-features"]))?;
     // Always the same seeds, so that a mutant only goes undetected because of a change.
     run(gate::simulator().args(["--mutants", "--from", "1"]))
 }
