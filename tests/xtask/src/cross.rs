@@ -56,8 +56,11 @@ impl Architecture {
         }
         let linker = format!("CARGO_TARGET_{}_LINKER", triple.to_uppercase().replace('-', "_"));
         command.env(linker, format!("{name}-linux-gnu-gcc"));
-        let flags = self.linker_flags()?.into_iter().map(|flag| format!("-Clink-arg={flag}"));
-        command.env("CARGO_ENCODED_RUSTFLAGS", flags.collect::<Vec<_>>().join("\x1f"));
+
+        // The profile inherits the optimization of some crates, which takes longer than it saves here.
+        let mut flags = vec!["-Copt-level=0".to_owned()];
+        flags.extend(self.linker_flags()?.into_iter().map(|flag| format!("-Clink-arg={flag}")));
+        command.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
         Ok(command)
     }
 
