@@ -28,6 +28,9 @@ pub const NODE_UNFENCED: &str = "#node-unfenced";
 /// The node attribute that is set from a failed unfencing until a successful one.
 pub const UNFENCING_FAILED: &str = "#unfencing-failed";
 
+/// The attribute of a node that has rejoined during its fence, for as long as its device may still power it off.
+pub const FENCE_RECALLED: &str = "#fence-recalled";
+
 /// A complete plan, computed from one CIB at one point in time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transition {

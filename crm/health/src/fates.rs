@@ -71,6 +71,12 @@ fn proof_of(cluster: &ClusterState, node: &NodeView) -> Option<Down> {
     is_current.then(|| Down::after_fence(name, fence.device.as_deref(), &cluster.view))
 }
 
+/// Whether the target has rejoined during its fence, which is therefore not retried.
+pub(crate) fn is_recalled(cluster: &ClusterState, target: &str) -> bool {
+    let mut waits = cluster.fence_waits.iter();
+    waits.any(|wait| wait.target == target && wait.awaited == crm_fencer::Awaited::SentCommand)
+}
+
 /// Continues "the fence waits for", with the latest end of each wait.
 pub(crate) fn waits_of(cluster: &ClusterState, target: &str) -> Option<String> {
     let mut parts = Vec::new();

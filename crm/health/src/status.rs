@@ -264,6 +264,9 @@ fn fencing(cluster: &ClusterState, nodes: &[Node]) -> Vec<Fencing> {
         let newest_first = history.iter().rev().map(|record| (&*record.target, &record.state));
         let (state, reason) = match &record.state {
             State::Failed(reason) => (FenceState::Failed, Some(reason.clone())),
+            State::Pending if fates::is_recalled(cluster, &record.target) => {
+                (FenceState::Pending, None)
+            }
             State::Pending => (FenceState::Pending, failed_before(&history, record)),
             State::Done => (FenceState::Done, None),
         };

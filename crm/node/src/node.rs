@@ -880,6 +880,7 @@ impl Node {
         }
         self.note_last_standing();
         self.observe_fence_waits();
+        self.observe_recalled_fence();
         self.publish_observations();
         self.end_inherited_waits();
         while self.waiting_replies.front().is_some_and(|(at, ..)| *at <= self.own_delivered) {

@@ -1,4 +1,4 @@
-//! The private node attribute in which a member lists what its fences are waiting for. It is only displayed.
+//! The private node attribute in which a member lists what its fences are waiting for. Safety does not depend on it.
 
 use crm_fencer::FenceWait;
 

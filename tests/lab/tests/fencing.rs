@@ -1,8 +1,9 @@
 //! Fence devices as their agents and the configuration describe them.
 
-use std::time::Instant;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
 
-use tests_lab::{Cluster, UNPACKED};
+use tests_lab::{Bmc, Cluster, UNPACKED};
 
 /// An agent that cuts a node off from its storage, like `fence_scsi`: `on` only works on the node itself. It
 /// logs each action and node to a file next to it, after a delay that exposes anything that does not wait for
@@ -162,4 +163,30 @@ fn a_node_that_writes_a_crash_dump_is_recovered_and_keeps_its_power() {
     assert!(status.contains("Node node3 crashed and has been writing a crash dump"), "{status}");
     let told = cluster.whole_consoles();
     assert!(told.contains("node3 is writing a crash dump, as reported by dump"), "{told}");
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_service_starts_elsewhere_while_the_fence_of_its_node_is_recalled() {
+    let lab = Cluster::lab("late-return", 3).bmc(Bmc::Embedded).build().unwrap();
+    let cluster = Cluster::start_lab(lab);
+    let (watch, owner) = cluster.make_fenced_vip(Ipv4Addr::new(10, 77, 0, 100));
+    let peer = cluster.nodes().iter().find(|node| **node != owner).unwrap();
+    let preference = format!("<rsc_location id='home' rsc='vip' node='{owner}' score='INFINITY'/>");
+    cluster.sh(peer, &format!("cibadmin --create -o constraints -X \"{preference}\"")).unwrap();
+    cluster.settle();
+
+    let since = Instant::now();
+    cluster.restart_bmc(&owner, Duration::from_secs(25)).unwrap();
+    cluster.isolate(&owner);
+    cluster.wait_says(peer, "status", "The fence waits for the agent");
+    cluster.wait("the address is stopped", || {
+        !cluster.sh(&owner, "ip address").unwrap().contains("10.77.0.100/")
+    });
+
+    cluster.lose_nothing(&owner).unwrap();
+    cluster.wait_owner(&watch, Some(&owner));
+    cluster.wait_says(peer, "status", "it waits for a command that may have been sent");
+    cluster.wait("the address returns", || cluster.owner(&watch).as_ref() == Some(&owner));
+    assert!(cluster.fenced(since).is_empty());
 }

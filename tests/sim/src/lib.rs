@@ -41,17 +41,17 @@ pub use disk::Forgetting;
 pub use world::{
     Fault, Kind, Often, Planned, Quirk, Report, Scenario, Told, all_stops_fail, bad_devices,
     bad_storage, cut_off_migration, deployment, draw, fence_that_does_nothing, forgetful_node,
-    incompatible_release, one_stop_fails_everywhere, past, play, play_recorded, procedure_pairs,
-    refused_everywhere, remote_life, rolling_update, rolling_upgrade, run, run_with_readiness,
-    short_disturbances, short_outages, slow_start, switch_outage, two_nodes_apart,
-    upgrade_from_previous, verdicts, volumes,
+    incompatible_release, late_return, one_stop_fails_everywhere, past, play, play_recorded,
+    procedure_pairs, refused_everywhere, remote_life, rolling_update, rolling_upgrade, run,
+    run_with_readiness, short_disturbances, short_outages, slow_start, switch_outage,
+    two_nodes_apart, upgrade_from_previous, verdicts, volumes,
 };
 
 /// A run with predefined events.
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 18] = [
+pub const SCRIPTS: [(&str, Script); 19] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -64,6 +64,7 @@ pub const SCRIPTS: [(&str, Script); 18] = [
     ("deployment", deployment),
     ("bad-devices", bad_devices),
     ("switch-outage", switch_outage),
+    ("late-return", late_return),
     ("bad-storage", bad_storage),
     ("past", past),
     ("remote-life", remote_life),

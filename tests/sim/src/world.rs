@@ -63,7 +63,7 @@ use membership_totem as totem;
 use crate::check::{Checker, Mark};
 
 pub(crate) use agents::Run;
-pub use bad_devices::{bad_devices, switch_outage};
+pub use bad_devices::{bad_devices, late_return, switch_outage};
 pub use bad_storage::bad_storage;
 pub use bmc::Quirk;
 pub use deployments::deployment;

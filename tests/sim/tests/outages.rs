@@ -27,6 +27,11 @@ fn a_disturbance_within_the_token_timeout_has_no_consequences() {
 }
 
 #[test]
+fn services_do_not_wait_for_a_node_whose_fence_was_recalled() {
+    holds(tests_sim::late_return, &[3], 3);
+}
+
+#[test]
 fn a_cluster_with_a_past_becomes_healthy_by_its_own_remedies() {
     holds(tests_sim::past, &[3], 4);
 }

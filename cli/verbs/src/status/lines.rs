@@ -87,8 +87,15 @@ pub(super) fn lines(shown: &Status) -> Vec<Line> {
             let ago = f.at_s.map(|at_s| {
                 format!(" ({} ago)", approximate_duration(shown.at_s.saturating_sub(at_s)))
             });
-            let text =
+            let mut text =
                 format!("  {} of {}: {state}{why}{}", f.action, f.target, ago.unwrap_or_default());
+
+            // For a lost node, its health problem names the wait.
+            let is_online =
+                shown.nodes.iter().any(|node| node.name == f.target && node.is_online());
+            if is_online && let Some(awaited) = &f.waits_for {
+                text += &format!("; it waits for {awaited}");
+            }
             all.push(Line::new(Subject::Node(f.target.clone()), f.reason.is_some(), text));
         }
     }

@@ -1,8 +1,10 @@
 //! Keeps resources off nodes where clients could not reach them, unless no better node can run them.
+//! That includes a node that may be about to lose its power, where the DC holds back all starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::{INFINITY, Role, Str, parse_score};
+use crm_graph::FENCE_RECALLED;
 
 use super::{Coloc, Constrained};
 use crate::base::{NodeIx, RscFlags, RscIx};
@@ -24,13 +26,15 @@ struct Unit {
 impl Constrained {
     pub(super) fn avoid_unreachable_nodes(&mut self) {
         let mut reports = self.unreachable_reports();
+        self.report_recalled_fences(&mut reports);
 
         // Clones come first, because they limit where the resources that need them can go.
         let mut of_clones: BTreeMap<RscIx, Reports> = BTreeMap::new();
         for (rsc, found) in reports.extract_if(.., |rsc, _| self.replicated(*rsc).is_some()) {
             of_clones.entry(self.top_of(rsc, true)).or_default().extend(found);
         }
-        for (clone, found) in of_clones {
+        for (clone, mut found) in of_clones {
+            found.dedup();
             self.withdraw_instances(clone, &found);
         }
 
@@ -121,11 +125,53 @@ impl Constrained {
         if by_id.is_empty() {
             return BTreeMap::new();
         }
-        let all = (0..self.rscs.len()).map(|at| RscIx(at as u32));
-        let primitives = all.filter(|rsc| {
-            self.is_primitive(*rsc) && !self.is_bundled(*rsc) && !self[*rsc].is(RscFlags::REMOVED)
-        });
+        let primitives = self.reportable_primitives();
         primitives.filter_map(|rsc| Some((rsc, by_id.remove(&*self[rsc].def.id)?))).collect()
+    }
+
+    /// Adds a report for each resource that might be started on a node whose fence was recalled. A unit that
+    /// runs there completely gets none, and stays.
+    fn report_recalled_fences(&self, reports: &mut BTreeMap<RscIx, Reports>) {
+        for node in self.node_order.iter().copied() {
+            if !self[node].online || self.attr(node, FENCE_RECALLED).is_none() {
+                continue;
+            }
+
+            let name = &self[node].name;
+            let text = format!("{name} rejoined during its fence, and may still lose its power");
+            for rsc in self.reportable_primitives() {
+                if self.may_be_started_on(rsc, node) {
+                    let must_leave = self[rsc].pending_stops.contains(&node);
+                    reports.entry(rsc).or_default().push((node, must_leave, text.as_str().into()));
+                }
+            }
+        }
+    }
+
+    fn may_be_started_on(&self, rsc: RscIx, node: NodeIx) -> bool {
+        let resource = &self[rsc];
+        let is_allowed = resource.allowed.get(node).is_some_and(|slot| slot.score >= 0);
+        let keeps_running = self.works_on(rsc, node) && !resource.pending_stops.contains(&node);
+        is_allowed
+            && resource.is(RscFlags::MANAGED)
+            && !self.is_disabled(rsc)
+            && !self.follows_disabled_member(rsc)
+            && !keeps_running
+    }
+
+    fn follows_disabled_member(&self, rsc: RscIx) -> bool {
+        let Some(group) = self[rsc].parent.filter(|parent| self.is_group(*parent)) else {
+            return false;
+        };
+        let mut earlier = self[group].children.iter().take_while(|member| **member != rsc);
+        earlier.any(|member| self.is_disabled(*member))
+    }
+
+    fn reportable_primitives(&self) -> impl Iterator<Item = RscIx> {
+        let all = (0..self.rscs.len()).map(|at| RscIx(at as u32));
+        all.filter(|rsc| {
+            self.is_primitive(*rsc) && !self.is_bundled(*rsc) && !self[*rsc].is(RscFlags::REMOVED)
+        })
     }
 
     /// The clone or bundle that a resource is, or is part of.

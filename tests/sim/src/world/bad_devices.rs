@@ -9,7 +9,7 @@ use membership_base::NodeId;
 use super::bmc::Quirk;
 use super::fault::Fault;
 use super::host::TIME_LIMIT;
-use super::resources::Workload;
+use super::resources::{Workload, move_to};
 use super::{Network, Report, Scenario, World, ms, operator, option, scenario, votes};
 use crate::check::Checker;
 
@@ -49,6 +49,34 @@ pub fn switch_outage(scenario: &Scenario) -> Report {
         format!("invariant 14: both nodes were fenced after an outage of {outage_ms} ms")
     });
     world.require_well("after the outage");
+    world.report()
+}
+
+/// The node that `vip` prefers is cut off for a little more than its grace period, and stops its resources. It returns
+/// while the fence agent waits for its BMC. The services must not wait for the end of the recalled fence.
+pub fn late_return(scenario: &Scenario) -> Report {
+    const VIP: usize = 0;
+    let workload = [either_agent(scenario), "shop", "net", "pg"];
+    let mut world = cluster(scenario, scenario.nodes.max(3), &workload);
+    let node = world.home("vip");
+    world.operate(move_to(world.workload, VIP, node.0.into()).1);
+    world.spend(5000, 10_000);
+
+    if scenario.seed.is_multiple_of(2) {
+        // This stop is still running when the node returns.
+        world.durations.insert(("vip".to_owned(), "stop".to_owned()), ms(4000));
+    }
+    world.strike(&Fault::Bmc(node, Quirk::Unreachable(ms(30_000))));
+    world.isolate(node, 7700, 10_000);
+    world.spend(8000, 8000);
+    for id in world.workload.once() {
+        let runs = world.checker.active(id).len() == 1;
+        world.checker.require(runs, || format!("{id} waits for the recalled fence of node {node}"));
+    }
+
+    world.spend(30_000, 30_000);
+    world.require_fences(0);
+    world.require_well("after the recalled fence");
     world.report()
 }
 
