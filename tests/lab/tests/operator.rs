@@ -333,10 +333,11 @@ fn planned_changes_leave_enough_running_and_respect_holds() {
 #[test]
 #[ignore = "needs root and packages"]
 fn of_nodes_that_are_stopped_at_once_only_as_many_leave_as_the_limit_allows() {
-    let cluster = Cluster::start("stops", 4);
+    // With four nodes, a command that comes after the first node has left would be refused for the sake of quorum.
+    let cluster = Cluster::start("stops", 5);
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.must("node1", "resource create web ocf:systole:dummy --clone --wait=60");
-    cluster.must("node1", "resource meta web-clone disruption-min-running=3");
+    cluster.must("node1", "resource meta web-clone disruption-min-running=4");
     cluster.settle();
 
     let results = std::thread::scope(|scope| {
@@ -347,9 +348,9 @@ fn of_nodes_that_are_stopped_at_once_only_as_many_leave_as_the_limit_allows() {
 
     assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1, "{results:?}");
     for error in results.iter().filter_map(|result| result.as_ref().err()) {
-        assert!(format!("{error:#}").contains("2 instances of web-clone"), "{error:#}");
+        assert!(format!("{error:#}").contains("3 instances of web-clone"), "{error:#}");
     }
-    assert_eq!(instances(&cluster, "web-clone").0.len(), 3);
+    assert_eq!(instances(&cluster, "web-clone").0.len(), 4);
 }
 
 /// Verbs that need no cluster are checked in `cli/systole/tests/json.rs`.
