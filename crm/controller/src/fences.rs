@@ -47,6 +47,8 @@ pub(crate) struct Fence {
     incarnation: Option<Incarnation>,
     /// The action of the current transition that waits for the result.
     pub(crate) action_id: Option<u32>,
+    /// See [`crm_graph::PlannedFence::needs_next_plan`].
+    pub(crate) needs_next_plan: bool,
     /// Earliest time for the request.
     not_before: Instant,
     /// The resource whose failure is the reason, if any; without the number of an instance.
@@ -160,6 +162,7 @@ impl Fences {
             action: how(action),
             incarnation,
             action_id: Some(action.id),
+            needs_next_plan: action.fence.as_ref().is_some_and(|fence| fence.needs_next_plan),
             not_before: retry.max(back),
             failed: failed.map(|id| cib_model::base_name(id).to_owned()),
             delay_ms: delay_ms("CRM_meta_priority_fencing_delay"),

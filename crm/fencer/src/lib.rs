@@ -157,6 +157,8 @@ enum RunFor {
         device: String,
         asked_at: Instant,
         attempt: Option<(OperationId, u64)>,
+        /// The node has been a member since, so the result says nothing about a later race.
+        is_outdated: bool,
     },
     /// Verification of a device, with its configuration at the start of the run.
     Verification { key: verify::Key, device: Box<Device> },
@@ -768,9 +770,11 @@ impl Fencer {
                 self.note_contact(now, (&target, &device), asked_at, result.is_ok() || is_off);
                 self.power_checked(now, target, device, is_off);
             }
-            Some(RunFor::Contact { target, device, asked_at, attempt }) => {
+            Some(RunFor::Contact { target, device, asked_at, attempt, is_outdated }) => {
                 let failure = result.err().filter(|failure| failure.code != Some(STATUS_OFF));
-                self.note_contact(now, (&target, &device), asked_at, failure.is_none());
+                if !is_outdated {
+                    self.note_contact(now, (&target, &device), asked_at, failure.is_none());
+                }
                 if let Some((id, attempt)) = attempt
                     && let Some(operation) = self.owned.get_mut(&id)
                 {

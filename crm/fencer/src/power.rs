@@ -102,6 +102,11 @@ impl Fencer {
         self.running.retain(
             |_, purpose| !matches!(purpose, RunFor::Power { target, .. } if nodes.contains(target)),
         );
+        for purpose in self.running.values_mut() {
+            if let RunFor::Contact { target, is_outdated, .. } = purpose {
+                *is_outdated |= nodes.contains(target);
+            }
+        }
     }
 
     pub(crate) fn queries_of(&self, device: &str) -> Vec<RunId> {

@@ -6,14 +6,14 @@
 //! Invariants:
 //! - a failed command counts only if the device was known to answer. A BMC without power has refused nothing;
 //! - only a command that succeeds ends a refusal;
-//! - the attribute is written only while its node is up, so two partitions never write it against each other.
+//! - the attribute is written only while its node is up or fenced, so two partitions never write it against each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::WATCHDOG_AGENT;
 
 use crate::device::Configuration;
-use crate::{AgentFailure, Cause, Effect, Fencer, OperationId};
+use crate::{AgentFailure, Cause, Effect, Fencer, OperationId, State};
 
 /// The permanent node attribute with the ids of the devices whose last command to fence the node has failed.
 pub const REFUSED_ATTRIBUTE: &str = "fence-refused";
@@ -91,10 +91,16 @@ impl Fencer {
         of_target.insert(device.id.clone(), outcome);
     }
 
-    /// Stores the outcomes for the nodes that are up and no longer being fenced.
+    /// Whether the node's latest operation has cut it off.
+    fn is_fenced(&self, node: &str) -> bool {
+        let latest = self.history().filter(|record| record.target == node).last();
+        latest.is_some_and(|record| record.state == State::Done && record.action.cuts_off())
+    }
+
+    /// Stores the outcomes for the nodes that are up or fenced. Any other is tried again, also by a later daemon.
     pub(crate) fn store_commands(&mut self) {
         let is_due = |node: &&String| {
-            self.verified_nodes().any(|up| up == *node)
+            (self.verified_nodes().any(|up| up == *node) || self.is_fenced(node))
                 && self.pending.values().all(|record| record.target != **node)
         };
         let due: Vec<String> = self.commands.outcomes.keys().filter(is_due).cloned().collect();

@@ -7,6 +7,7 @@
 //! pauses while a node is being fenced, and a single failure is not reported. What no member has checked yet is
 //! checked at once, because [`trust`](crate::trust) depends on it.
 
+mod off_readings;
 mod remotes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use std::time::Duration;
 use cib_model::WATCHDOG_AGENT;
 use membership_base::Instant;
 
+use self::off_readings::OffReadings;
 use crate::agent::SYSTEM_UUID;
 use crate::device::{Configuration, Device, HostCheck, listed_hosts};
 use crate::fault::{Contradiction, Fault};
@@ -142,8 +144,7 @@ pub(crate) struct Verifier {
     /// End of each device's cooldown.
     rests: BTreeMap<String, Instant>,
     checks: Checks,
-    /// A device, and the member that it has just read as off. See [`Fencer::doubt_device`].
-    off_reading: Option<(String, String)>,
+    off_readings: OffReadings,
     /// Last reported state of each node.
     reported: BTreeMap<String, Ready>,
     /// Time of the oldest unreported change.
@@ -430,14 +431,19 @@ impl Fencer {
     }
 
     pub(crate) fn verification_due(&self) -> Option<Instant> {
-        match self.verifier.stage {
+        let step_due = match self.verifier.stage {
             Stage::Claiming(_, until) | Stage::Running { until, .. } => Some(until),
             Stage::Idle => self.next_check().map(|(due, _)| due),
-        }
+        };
+        step_due.into_iter().chain(self.verifier.off_readings.deadline()).min()
     }
 
     /// Claims the device of the next check if that check is due.
     pub(crate) fn verify(&mut self, now: Instant) {
+        for (device, node) in self.verifier.off_readings.take_outlived(now, &self.members) {
+            self.trust.doubt(&device, &node);
+        }
+
         match self.verifier.stage {
             Stage::Claiming(_, until) if until <= now => self.verifier.stage = Stage::Idle,
             Stage::Running { run, until, .. } if until <= now => self.abandon_hung(now, run),
@@ -605,13 +611,10 @@ impl Fencer {
     }
 
     /// Withdraws the trust in a device after a failed check.
-    ///
-    /// A member that reads as off may just have lost power, and then the trust is needed at once. That reading
-    /// counts only if the ring goes on to deliver the check's result with the node as a member.
     fn doubt_device(&mut self, device: &str, node: &str, fault: &Fault) {
         let reads_off = matches!(fault, Fault::Contradicted(Contradiction::ReadsOff { .. }));
         if reads_off && self.members.contains(node) {
-            self.verifier.off_reading = Some((device.to_owned(), node.to_owned()));
+            self.verifier.off_readings.add(device, node);
         } else {
             self.trust.doubt(device, node);
         }
@@ -699,11 +702,8 @@ impl Fencer {
 
     /// Handles a member's check results and releases its claim.
     pub(crate) fn learn_checks(&mut self, now: Instant, member: &str, found: Vec<Check>) {
-        if member == self.local
-            && let Some((device, node)) = self.verifier.off_reading.take()
-            && self.members.contains(&node)
-        {
-            self.trust.doubt(&device, &node);
+        if member == self.local {
+            self.verifier.off_readings.delivered(now);
         }
 
         let Verifier { claims, rests, .. } = &mut self.verifier;

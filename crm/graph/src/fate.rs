@@ -219,4 +219,13 @@ pub struct PlannedFence {
     pub action: FenceAction,
     /// The first one that the scheduler has found; `None` for unfencing.
     pub ground: Option<Ground>,
+    /// The node is in maintenance. Its resources count as unmanaged until it is fenced, so this plan leaves them out.
+    #[serde(default)]
+    pub needs_next_plan: bool,
+}
+
+impl PlannedFence {
+    pub fn new(action: FenceAction, ground: Option<Ground>) -> PlannedFence {
+        PlannedFence { action, ground, needs_next_plan: false }
+    }
 }

@@ -406,8 +406,7 @@ fn planner(cib: &cib_xml::Doc, _plan: u32) -> Transition {
     if let Some(state) = unclean {
         let lost: u32 = state.attr("id").and_then(|id| id.parse().ok()).expect("a node id");
         let mut fence = action(1, ActionKind::Cluster, "stonith", lost);
-        fence.fence =
-            Some(crm_graph::PlannedFence { action: crm_graph::FenceAction::Off, ground: None });
+        fence.fence = Some(crm_graph::PlannedFence::new(crm_graph::FenceAction::Off, None));
         return plan(vec![(fence, vec![]), (action(2, ActionKind::Resource, "start", 2), vec![1])]);
     }
     if op_count(cib, "start") == 0 && cib.root().find_id("r").is_some() {

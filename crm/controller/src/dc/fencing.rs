@@ -147,6 +147,7 @@ impl Dc {
         let Fenced { ref target, action, .. } = *fenced;
         let fence = self.fences.confirmed(target, action);
         let was_awaited = fence.as_ref().is_some_and(|fence| fence.action_id.is_some());
+        let needs_next_plan = fence.as_ref().is_some_and(|fence| fence.needs_next_plan);
         if let Some(fence) = fence {
             fence.action_id.into_iter().for_each(|id| self.completed(id));
             if let Some(request) = fence.request {
@@ -155,7 +156,7 @@ impl Dc {
             }
         }
         // A plan that is being made, or has yet to reach its fence, would repeat it.
-        if !requested || (action.cuts_off() && !was_awaited) {
+        if !requested || needs_next_plan || (action.cuts_off() && !was_awaited) {
             self.want("a node was fenced");
         }
         let text = match action {

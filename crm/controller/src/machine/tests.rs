@@ -586,7 +586,7 @@ fn fencing_for(plan: u32, nodes: &[&str], ground: Option<Ground>) -> Input {
         shutdown_lock: None,
         own_params: Vec::new(),
         reason: None,
-        fence: Some(PlannedFence { action: FenceAction::Reboot, ground: ground.clone() }),
+        fence: Some(PlannedFence::new(FenceAction::Reboot, ground.clone())),
     };
     let synapse = |action: Action| Synapse { id: action.id, priority: 0, action, inputs: vec![] };
     let synapses = (1..).zip(nodes).map(action).map(synapse).collect();

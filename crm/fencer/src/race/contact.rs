@@ -172,6 +172,7 @@ impl Fencer {
             device: device.id.clone(),
             asked_at: now,
             attempt,
+            is_outdated: false,
         };
         if self.trust.reading_takes(&device.id, target).is_some() {
             self.start_run(purpose, device, "status", Some(target), timeout_ms);

@@ -262,7 +262,8 @@ fn queries_stay_within_the_action_limit_of_a_shared_device() {
 
 #[test]
 fn an_off_reading_counts_against_a_device_only_if_the_node_outlives_it() {
-    for has_lost_power in [false, true] {
+    for (leaves_after_ms, has_lost_power) in [(None, true), (Some(300), true), (Some(4000), false)]
+    {
         let mut bench = cluster(BUILT_IN_BMC);
         bench.run_until(50_000, works);
         bench.log.clear();
@@ -276,8 +277,8 @@ fn an_off_reading_counts_against_a_device_only_if_the_node_outlives_it() {
             bench.carry_out(0, effect, &mut lies);
         }
 
-        if !has_lost_power {
-            bench.run_until(bench.now, lies);
+        if let Some(ms) = leaves_after_ms {
+            bench.run_until(bench.now + ms, lies);
         }
         lose_c(&mut bench);
         bench.run_until(bench.now, lies);

@@ -127,8 +127,14 @@ impl Forecast<'_> {
         for node in view.nodes.iter().filter(|node| partition.lost.contains(&*node.name)) {
             if node.sort == NodeSort::Cluster {
                 mark_as_lost(&mut model, node);
+                // Its fence ends the effect of its maintenance, and the DC then plans again.
+                if node.maintenance && self.fences.are_enabled() && self.may_fence(partition) {
+                    set_attribute(&mut model, node, ("maintenance", "false"));
+                }
             } else {
-                put_into_standby(&mut model, node);
+                // The recovery of a remote node takes several plans, which end like this one. Its stops stand for
+                // its fence.
+                set_attribute(&mut model, node, ("standby", "on"));
             }
         }
         model
@@ -146,18 +152,17 @@ fn mark_as_lost(model: &mut Model, node: &NodeView) {
     }
 }
 
-/// The recovery of a remote node takes several plans, which end like this one. Its stops stand for its fence.
-fn put_into_standby(model: &mut Model, host: &NodeView) {
-    let standby = Blocks::of(&[("standby", "on")]);
+fn set_attribute(model: &mut Model, host: &NodeView, pair: (&str, &str)) {
+    let attrs = Blocks::of(&[pair]);
     match model.nodes.iter_mut().find(|node| node.name == host.name) {
-        Some(node) => node.attrs.0 = [standby.0, node.attrs.0.clone()].concat(),
+        Some(node) => node.attrs.0 = [attrs.0, node.attrs.0.clone()].concat(),
         // A remote node need not have an entry.
         None => model.nodes.push(NodeDef {
             id: host.id.clone(),
             name: host.name.clone(),
             kind: Some(NodeType::Remote),
             score: 0,
-            attrs: standby,
+            attrs,
             utilization: Blocks::default(),
         }),
     }

@@ -326,7 +326,7 @@ fn dc_being_unfenced_also_unfences_others_and_records_the_devices() {
         panic!("it is a plan")
     };
     for synapse in &mut transition.synapses {
-        synapse.action.fence = Some(PlannedFence { action: FenceAction::On, ground: None });
+        synapse.action.fence = Some(PlannedFence::new(FenceAction::On, None));
         synapse.action.attributes =
             vec![("CRM_meta_digests_all".into(), "scsi:fence_scsi:abc,".into())];
     }
@@ -424,7 +424,7 @@ fn a_node_that_is_unfenced_does_not_count_as_fenced() {
         let mut unfencing = fencing(plan, &["n3"]);
         if let Input::Planned { result: Ok(transition), .. } = &mut unfencing {
             let action = &mut transition.synapses[0].action;
-            action.fence = Some(PlannedFence { action: FenceAction::On, ground: None });
+            action.fence = Some(PlannedFence::new(FenceAction::On, None));
         }
         effects.extend(test.handle(unfencing));
         if test.plans() == plan {

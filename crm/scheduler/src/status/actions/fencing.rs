@@ -56,7 +56,8 @@ impl Status {
     ) -> ActionIx {
         let reason = ground.as_ref().map(Ground::to_string);
         let op = op.unwrap_or(self.config.fence_action);
-        self.stonith_action(node, PlannedFence { action: op, ground }, optional, reason.as_deref())
+        let fence = PlannedFence { action: op, ground, needs_next_plan: self[node].maintenance };
+        self.stonith_action(node, fence, optional, reason.as_deref())
     }
 
     /// Like [`Status::fence_op`], for unfencing.
@@ -66,7 +67,7 @@ impl Status {
         optional: bool,
         reason: Option<&str>,
     ) -> ActionIx {
-        let fence = PlannedFence { action: FenceAction::On, ground: None };
+        let fence = PlannedFence::new(FenceAction::On, None);
         self.stonith_action(node, fence, optional, reason)
     }
 
