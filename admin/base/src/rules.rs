@@ -150,10 +150,17 @@ impl Input<'_> {
     pub fn findings(&self, is_wanted: impl Fn(&Rule) -> bool) -> Vec<Finding> {
         let rules = RULES.iter().filter(|rule| is_wanted(rule));
         let mut seen = BTreeSet::new();
-        rules
-            .flat_map(|rule| (rule.find)(self))
-            .filter(|found| seen.insert(found.identity()))
-            .collect()
+        let mut found = Vec::from_iter(rules.flat_map(|rule| (rule.find)(self)));
+        found.retain(|finding| seen.insert(finding.identity()));
+
+        // That a setting is ignored is no news beside a finding that says what was meant.
+        let specific = found.iter().filter(|finding| finding.class != Class::Ignored);
+        let explained = BTreeSet::from_iter(specific.filter_map(|finding| finding.pair.clone()));
+        found.retain(|finding| {
+            finding.class != Class::Ignored
+                || finding.pair.as_ref().is_none_or(|id| !explained.contains(id))
+        });
+        found
     }
 }
 

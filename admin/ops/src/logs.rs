@@ -121,8 +121,8 @@ fn collect(
     lines.sort_by_key(|line| line.at_ms);
     // Every member logs a failure, in a message that names the failed node.
     lines.dedup_by(|next, last| {
-        let is_shared = next.level != LogLine::OUTPUT
-            && names.iter().any(|name| next.text.contains(&format!(" on {name} ")));
+        let names_node = next.text.split(' ').any(|word| names.contains(&word));
+        let is_shared = next.level != LogLine::OUTPUT && names_node;
         is_shared && next.text == last.text && next.node != last.node
     });
     lines.drain(..lines.len().saturating_sub(count as usize));

@@ -95,7 +95,7 @@ pub use secret::{HIDDEN, SECRET_NAMES, is_secret_name};
 pub use section::section;
 pub use settings::{
     ALERT_META, CIB, CLONE_META, FENCE_DEVICE, IDLE_ATTRIBUTES, Ignored, META, OPERATION,
-    ignored_settings, invalid_values, without_effect,
+    ignored_pairs, ignored_settings, invalid_values, without_effect,
 };
 pub use status::{
     ExecStatus, HistoryOp, NodeHistory, NodeState, ResourceHistory, expected_status, parse_op_key,

@@ -334,6 +334,11 @@ pub fn ignored_settings(cib: Node<'_>) -> BTreeMap<String, Ignored> {
     find_idle(cib, None)
 }
 
+/// The id of the `nvpair` that each message of [`ignored_settings`] is about, if it is about one.
+pub fn ignored_pairs(cib: Node<'_>) -> BTreeMap<String, String> {
+    search_from(cib, None).pairs
+}
+
 /// Lists the ignored settings and unsupported resources in a CIB, CIB fragment or patchset, with reasons.
 /// `section` is the section that a fragment belongs to.
 pub fn without_effect(element: Node<'_>, section: Option<&str>) -> Vec<String> {
@@ -347,9 +352,20 @@ pub fn invalid_values(cib: Node<'_>) -> Vec<String> {
     found.map(|(text, _)| text).collect()
 }
 
+/// Both by the text of the message.
+#[derive(Default)]
+struct Found {
+    causes: IgnoredSettings,
+    pairs: BTreeMap<String, String>,
+}
+
 fn find_idle(element: Node<'_>, section: Option<&str>) -> IgnoredSettings {
+    search_from(element, section).causes
+}
+
+fn search_from(element: Node<'_>, section: Option<&str>) -> Found {
     let outside = Place { kind: Kind::Free, resource: None, in_operation: false, in_alert: false };
-    let mut found = IgnoredSettings::new();
+    let mut found = Found::default();
     let place = section.map_or(outside, |name| outside.enter(name, None));
     place.search(element, &mut found);
     found
@@ -378,21 +394,30 @@ impl<'a> Place<'a> {
         }
     }
 
-    fn search(self, element: Node<'a>, found: &mut IgnoredSettings) {
+    fn search(self, element: Node<'a>, found: &mut Found) {
         match element.name() {
             "status" => return,
-            "cib" => self.attributes(element, CIB, "the CIB", found),
-            "op" => self.attributes(element, OPERATION, &self.whose("operations"), found),
-            "nvpair" => found.extend(self.pair(element)),
+            "cib" => self.attributes(element, CIB, "the CIB", &mut found.causes),
+            "op" => {
+                self.attributes(element, OPERATION, &self.whose("operations"), &mut found.causes)
+            }
+            "nvpair" => {
+                if let Some((text, why)) = self.pair(element) {
+                    found.pairs.extend(element.attr("id").map(|id| (text.clone(), id.to_owned())));
+                    found.causes.insert(text, why);
+                }
+            }
             _ => {}
         }
         for (name, why) in IDLE_ATTRIBUTES {
             if element.attr(name).is_some() {
                 let holder = element.attr("id").unwrap_or(element.name());
-                found.insert(format!("{name} in {holder} has no effect: {why}"), Ignored::Idle);
+                found
+                    .causes
+                    .insert(format!("{name} in {holder} has no effect: {why}"), Ignored::Idle);
             }
         }
-        found.extend(unsupported::reason(element).map(|text| (text, Ignored::Unsupported)));
+        found.causes.extend(unsupported::reason(element).map(|text| (text, Ignored::Unsupported)));
         // In a patchset, the path locates the changed element.
         let path = element.attr("path").filter(|_| element.name() == "change").unwrap_or_default();
         let names = path.split('/').filter_map(|step| step.split('[').next());

@@ -14,6 +14,9 @@ pub struct Progress {
     pub kind: String,
     /// A noun phrase, such as `restart of web`.
     pub title: String,
+    /// The name of what it works on, if its kind has one. Release 0.4.0 has that only in the title.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
     pub user: Option<String>,
     /// In seconds since the epoch.
     pub started_s: Option<i64>,

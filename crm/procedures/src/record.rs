@@ -100,6 +100,7 @@ impl Record {
             id: self.id.clone(),
             kind: kind.name().to_owned(),
             title: kind.title(),
+            subject: kind.subject(),
             user: Some(self.user.clone()),
             started_s: Some(self.started_s),
             claims: self.claims.clone(),

@@ -28,6 +28,11 @@ pub trait Kind {
     /// A noun phrase, such as `restart of web`.
     fn title(&self) -> String;
 
+    /// See [`Progress::subject`](crate::Progress::subject).
+    fn subject(&self) -> Option<String> {
+        None
+    }
+
     fn claims(&self) -> Claims;
 
     /// Requests that the user must be allowed to make. The DC takes the steps with its own rights.

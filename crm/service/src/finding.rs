@@ -62,6 +62,8 @@ pub struct Finding {
     pub remedy: Option<Remedy>,
     /// A second way to fence the nodes would end it, together with all others that have this flag.
     pub needs_fallback: bool,
+    /// The id of the `nvpair` that it is about. Several rules may object to the same one.
+    pub pair: Option<String>,
 }
 
 impl Finding {
@@ -74,6 +76,7 @@ impl Finding {
             why: None,
             remedy: None,
             needs_fallback: false,
+            pair: None,
         }
     }
 
@@ -108,6 +111,11 @@ impl Finding {
     pub fn on(mut self, node: &str) -> Finding {
         self.subject.nodes.push(node.to_owned());
         self
+    }
+
+    #[must_use]
+    pub fn about_pair(self, id: Option<&str>) -> Finding {
+        Finding { pair: id.map(str::to_owned), ..self }
     }
 
     /// Begins the text with a place in the configuration, such as `constraint c`.

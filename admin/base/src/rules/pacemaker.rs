@@ -113,6 +113,14 @@ pub(super) fn unsupported(input: &Input<'_>) -> Vec<Finding> {
 }
 
 pub(super) fn ignored(input: &Input<'_>) -> Vec<Finding> {
-    let texts = ignored_because(input, |why| why == Ignored::Idle);
-    texts.map(|text| Finding::new(Class::Ignored, text)).collect()
+    let texts = Vec::from_iter(ignored_because(input, |why| why == Ignored::Idle));
+    if texts.is_empty() {
+        return Vec::new();
+    }
+
+    let pairs = cib_model::ignored_pairs(input.cib.root());
+    let finding = |text: &String| {
+        Finding::new(Class::Ignored, text).about_pair(pairs.get(text).map(String::as_str))
+    };
+    texts.into_iter().map(finding).collect()
 }

@@ -57,7 +57,8 @@ pub(super) fn unknown_meta_attributes(input: &Input<'_>) -> Vec<Finding> {
         {
             let unknown =
                 || impossible(format!("unknown meta-attribute '{name}'{}", hint(name, known())));
-            found.push(in_wrong_place(name).unwrap_or_else(unknown).in_resource(id));
+            let finding = in_wrong_place(name).unwrap_or_else(unknown).in_resource(id);
+            found.push(finding.about_pair(pair_id(resource, "meta_attributes", name)));
         }
     }
     found
@@ -83,12 +84,19 @@ pub(super) fn check(input: &Input<'_>) -> Vec<Finding> {
                 )));
             }
             let mistake = misplaced(section, name).or_else(|| misread(section, name, value));
-            own.extend(mistake.or_else(|| doubt(section, name, value)));
-            own.extend(misspelled(section, name));
+            let mistake = mistake.or_else(|| doubt(section, name, value));
+            for finding in mistake.into_iter().chain(misspelled(section, name)) {
+                own.push(finding.about_pair(pair.attr("id")));
+            }
         }
         found.extend(own.into_iter().map(|finding| placed(finding, owner)));
     }
     found
+}
+
+fn pair_id<'a>(element: Node<'a>, block: &'a str, name: &str) -> Option<&'a str> {
+    let mut all = element.children_named(block).flat_map(Node::children);
+    all.find(|pair| pair.attr("name") == Some(name))?.attr("id")
 }
 
 fn section_of<'a>(block: Node<'a>, owner: Node<'a>) -> Section<'a> {

@@ -151,9 +151,12 @@ fn describe(
     let services: Vec<ServiceState> =
         definition.services.iter().map(|service| service_state(cib, view, name, service)).collect();
 
-    let mut own = procedures
-        .iter()
-        .filter(|one| one.kind == "deployment" && one.title.ends_with(&format!(" of {name}")));
+    let is_own = |one: &&crm_procedures::Progress| match &one.subject {
+        Some(subject) => subject == name,
+        // This reads the results that release 0.4.0 has stored.
+        None => one.title.rsplit(' ').next() == Some(name),
+    };
+    let mut own = procedures.iter().filter(|one| one.kind == "deployment").filter(is_own);
     let procedure =
         own.next_back().filter(|latest| latest.state != crm_procedures::State::Succeeded);
     let latest = history.revisions.last();

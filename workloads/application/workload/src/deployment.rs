@@ -495,6 +495,10 @@ impl Kind for Deployment {
         format!("{noun} of {}", self.order.application)
     }
 
+    fn subject(&self) -> Option<String> {
+        Some(self.order.application.clone())
+    }
+
     /// The name keeps two deployments apart that have no service in common.
     fn claims(&self) -> Claims {
         let name = format!("{}{}", history::PREFIX, self.order.application);
