@@ -103,6 +103,8 @@ pub enum Writes {
     Refused,
     /// The commit waits for copies.
     Waiting,
+    /// The commit is often held up.
+    Slow,
     Committed,
     /// Its state could not be read.
     Unknown,

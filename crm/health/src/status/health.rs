@@ -200,6 +200,7 @@ fn summary(problems: &[Problem], status: &Status, parts: &BTreeSet<&String>) -> 
         Code::InstancesMissing,
         Code::AgentProblem,
         Code::StandbyLagging,
+        Code::CommitsSlow,
         Code::VolumeDegraded,
         Code::VolumeDiskFailed,
     ];

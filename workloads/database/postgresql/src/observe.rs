@@ -36,7 +36,10 @@ const STATE: &str = "
             where state in ('catchup', 'streaming') and application_name !~ '^(systole|pg_basebackup$)'),
            current_setting('primary_conninfo') || current_setting('restore_command') <> '',
            (select min(coalesce(write_lsn, confirmed_flush_lsn))
-            from pg_stat_replication join pg_replication_slots on active_pid = pid where slot_type = 'logical')
+            from pg_stat_replication join pg_replication_slots on active_pid = pid where slot_type = 'logical'),
+           (select string_agg(pid || '@' || coalesce(backend_xid::text, ''), ' ')
+            from (select pid, backend_xid from pg_stat_activity
+                  where wait_event = 'SyncRep' order by query_start limit 16) oldest)
     from pg_stat_activity;
     select r, case when r then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end,
            pg_last_wal_receive_lsn(), redo_lsn, timeline_id, current_setting('synchronous_standby_names'),
@@ -75,6 +78,8 @@ pub(super) struct Observer {
     pub(super) receiver_pid: Option<i32>,
     /// A session waits to write WAL.
     pub(super) awaits_wal: bool,
+    /// See [`Symptoms::waiting_commits`](database_replication::Symptoms::waiting_commits).
+    pub(super) waiting_commits: BTreeSet<String>,
     /// The WAL senders for standbys outside the cluster.
     pub(super) outside_senders: BTreeSet<i32>,
     /// Those for all receivers outside the cluster.
@@ -120,6 +125,7 @@ impl Observer {
                 consumers,
                 has_source,
                 subscribers_at,
+                waiting_commits,
             ],
             [recovers, end, received, redo, checkpoint, names, is_paused],
         ) = (&first[..], &second[..])
@@ -145,6 +151,7 @@ impl Observer {
         self.session_pid = session.parse().ok();
         self.receiver_pid = pid.parse().ok();
         self.awaits_wal = awaits_wal == "t";
+        self.waiting_commits = waiting_commits.split_whitespace().map(str::to_owned).collect();
         self.outside_senders = outside_senders.split(' ').flat_map(str::parse).collect();
         self.consumers = consumers.split(' ').filter_map(parse_consumer).collect();
         self.subscribers_at = offset(subscribers_at);
@@ -170,8 +177,7 @@ impl Observer {
             }
 
             let is_in_effect = *names == standby_names(known.quorum);
-            let unknown = Quorum { copies: u32::MAX, ..Quorum::default() };
-            let enforced = if is_in_effect { known.quorum.clone() } else { unknown };
+            let enforced = if is_in_effect { known.quorum.clone() } else { Quorum::unknown() };
             return Ok(Server::Primary {
                 log,
                 enforced,

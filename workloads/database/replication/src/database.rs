@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use common_text::command;
 
-use crate::{Durability, Members, OUTSIDE, Record, Report, Reports, State, election};
+use crate::{Commits, Durability, Members, OUTSIDE, Record, Report, Reports, State, election};
 
 /// A streaming standby has caught up once it lags by less than one WAL segment.
 pub(crate) const LAG_MAX_BYTES: u64 = 16 << 20;
@@ -114,10 +114,19 @@ impl Database {
 
     /// Whether a node is the primary, and has the standbys that its commits wait for.
     pub fn commits_on(&self, node: &str) -> bool {
-        let (Some(record), Some((primary, _))) = (&self.record, self.primary()) else {
+        let (Some(copies), Some((primary, report))) = (self.awaited_copies(), self.primary())
+        else {
             return false;
         };
-        primary == node && self.connected_voters().count() >= record.quorum.copies as usize
+        primary == node
+            && report.commits != Commits::Waiting
+            && self.connected_voters().count() >= copies as usize
+    }
+
+    /// The number of standbys that a commit waits for.
+    pub(crate) fn awaited_copies(&self) -> Option<u32> {
+        let enforced = self.primary().and_then(|(_, report)| report.enforced_copies);
+        Some(self.record.as_ref()?.quorum.copies.max(enforced.unwrap_or(0)))
     }
 
     /// The voters that are connected to the primary, and keep up with it.

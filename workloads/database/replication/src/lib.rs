@@ -59,6 +59,6 @@ pub use preflight::{Question, Survey};
 pub use profile::Profile;
 pub use progress::Progress;
 pub use record::{Quorum, Record};
-pub use report::{Answer, Archiving, Details, Outcome, Report, Reports, State};
+pub use report::{Answer, Archiving, Commits, Details, Outcome, Report, Reports, State};
 pub use request::{Request, RestoreOrder};
 pub use shared_stall::SharedStall;

@@ -223,6 +223,8 @@ pub struct Symptoms {
     pub has_receiver: bool,
     /// Sessions of a primary wait to write its log.
     pub awaits_log: bool,
+    /// The oldest commits of a primary that wait for standbys. Each has a name that no other commit has.
+    pub waiting_commits: BTreeSet<String>,
     /// Those of [`Decision::probes`](crate::Decision::probes) that have just accepted a replication connection.
     pub reaches: BTreeSet<String>,
     /// `None` until the running server has been examined.

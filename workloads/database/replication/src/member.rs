@@ -3,6 +3,7 @@
 //! It is level-triggered: each step compares the desired role with the observed state and returns at most one
 //! action. The driver steps it again after that action, after any event, and periodically.
 
+mod commit_waits;
 mod flow;
 mod hand_back;
 mod hands_off;
@@ -21,6 +22,7 @@ mod standby;
 
 use std::time::Duration;
 
+use self::commit_waits::CommitWaits;
 use self::hand_back::HandBack;
 pub use self::poolers::DRAIN_TIME;
 use self::recovery::Recovery;
@@ -191,6 +193,7 @@ pub struct Member {
     confirmed_at: Option<Position>,
     voters: Voters,
     flow: flow::Flow,
+    commit_waits: CommitWaits,
     relief: relief::Relief,
     stalls: stalls::Stalls,
     poolers: poolers::Poolers,
@@ -237,6 +240,7 @@ impl Member {
             confirmed_at: None,
             voters: Voters::default(),
             flow: flow::Flow::default(),
+            commit_waits: CommitWaits::default(),
             relief: relief::Relief::default(),
             stalls: stalls::Stalls::default(),
             poolers: poolers::Poolers::default(),
@@ -402,6 +406,7 @@ impl Member {
             };
             self.flow.observe(now, log.position.offset, links, written.quorum.copies, counts);
         }
+        self.commit_waits.observe(now, &local.server, &local.symptoms.waiting_commits);
         self.track_relief(View { now, local, shared });
         self.track_readiness(View { now, local, shared });
 
@@ -666,13 +671,15 @@ impl Member {
             }
         }
 
-        if let Server::Primary { log, has_checkpoint, .. } = &local.server {
+        if let Server::Primary { log, has_checkpoint, enforced, .. } = &local.server {
             if let Some(acknowledged) = self.progress.acknowledged
                 && acknowledged.timeline == log.position.timeline
             {
                 report.acknowledged = acknowledged.offset;
             }
             report.is_rewind_source = *has_checkpoint;
+            report.commits = self.commit_waits.verdict;
+            report.enforced_copies = (*enforced != Quorum::unknown()).then_some(enforced.copies);
             report.lagging.clone_from(&self.flow.lagging);
             for (node, link) in &self.flow.links {
                 report.lag.insert(node.clone(), log.position.offset.saturating_sub(link.flushed));

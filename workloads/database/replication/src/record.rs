@@ -20,6 +20,11 @@ pub struct Quorum {
 }
 
 impl Quorum {
+    /// Stands for a server's setting that no member has made, or that is not yet in effect.
+    pub fn unknown() -> Quorum {
+        Quorum { copies: u32::MAX, ..Quorum::default() }
+    }
+
     /// Blocks all commits.
     pub fn closed() -> Quorum {
         Quorum { voters: BTreeSet::new(), copies: 1 }

@@ -57,6 +57,19 @@ impl State {
     }
 }
 
+/// How a primary's clients fare, by the time that their commits wait for standbys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Commits {
+    /// A commit has been waiting for seconds.
+    Waiting,
+    /// Commits keep being held up, although there is little to send.
+    Slow,
+    #[default]
+    #[serde(other)]
+    Prompt,
+}
+
 /// The state of one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -117,6 +130,10 @@ pub struct Report {
     pub lag: BTreeMap<String, u64>,
     /// For the primary: those of them that take seconds to acknowledge a commit.
     pub lagging: BTreeSet<String>,
+    pub commits: Commits,
+    /// For the primary: the number of standbys that its server waits for. It stays above the record's until the
+    /// cluster has acknowledged that record. Release 0.4.0 does not report it.
+    pub enforced_copies: Option<u32>,
     /// A persistent problem and its remedy.
     pub problem: Option<String>,
     /// What the member knows about the log archive.

@@ -6,7 +6,7 @@ use crm_service::{
 };
 
 use crate::database::{Database, LAG_MAX_BYTES};
-use crate::{Durability, Report, State, election};
+use crate::{Commits, Durability, Record, Report, State, election};
 
 impl Database {
     /// `now_s` is the wall clock, by which reports become stale.
@@ -89,10 +89,12 @@ impl Database {
             Writes::Stalled
         } else if report.details.refuses_connections {
             Writes::Refused
-        } else if self.commits_on(node) {
-            Writes::Committed
-        } else {
+        } else if !self.commits_on(node) {
             Writes::Waiting
+        } else if report.commits == Commits::Slow {
+            Writes::Slow
+        } else {
+            Writes::Committed
         }
     }
 
@@ -128,24 +130,12 @@ impl Database {
             return found;
         }
 
-        if let (Some(record), Some(primary)) = (&self.record, service.primary())
-            && service.has(primary, |member| member.writes == Writes::Waiting)
-        {
-            let cause = format!(
-                "Commits of {id} are waiting: {} of the {} required standbys are connected and keep up",
-                self.connected_voters().count(),
-                record.quorum.copies
-            );
-            let mut problem =
-                Problem::new(Code::WritesBlocked, cause, service.see_also.clone()).of(id);
-            if self.durability == Durability::Strict {
-                let words = ["database", "set", id, "durability=degrade"];
-                problem.set_remedy(service.see_also.clone().then(
-                    ", and repair a standby. To commit on fewer disks instead, run",
-                    Command::of_workload(&words, Some(Sacrifice::Safety)),
-                ));
+        if let (Some(record), Some(primary)) = (&self.record, service.primary()) {
+            if service.has(primary, |member| member.writes == Writes::Waiting) {
+                found.push(self.waiting_commits(record, service));
+            } else if service.has(primary, |member| member.writes == Writes::Slow) {
+                found.push(self.slow_commits(primary));
             }
-            found.push(problem);
         }
 
         for (node, standby) in &self.reports {
@@ -156,6 +146,51 @@ impl Database {
         }
         found
     }
+
+    fn waiting_commits(&self, record: &Record, service: &Service) -> Problem {
+        let id = &self.id;
+        let awaited = self.awaited_copies().unwrap_or(0);
+        let connected = self.connected_voters().count();
+        let reason = if connected >= awaited as usize {
+            "no standby has acknowledged them for seconds".to_owned()
+        } else if awaited > record.quorum.copies {
+            "a standby is gone, and the primary may go on without it only once that node is back or fenced"
+                .to_owned()
+        } else {
+            format!("{connected} of the {awaited} required standbys are connected and keep up")
+        };
+
+        let cause = format!("Commits of {id} are waiting: {reason}");
+        let mut problem = Problem::new(Code::WritesBlocked, cause, service.see_also.clone()).of(id);
+        if self.durability == Durability::Strict {
+            let words = ["database", "set", id, "durability=degrade"];
+            problem.set_remedy(service.see_also.clone().then(
+                ", and repair a standby. To commit on fewer disks instead, run",
+                Command::of_workload(&words, Some(Sacrifice::Safety)),
+            ));
+        }
+        problem
+    }
+
+    /// A commit needs only the fastest standbys. If there are more, what they share is the primary's own link.
+    fn slow_commits(&self, primary: &str) -> Problem {
+        let id = &self.id;
+        let standbys = self.reports.keys().filter(|node| *node != primary);
+        let voting = standbys.filter(|node| self.members.may_vote(node)).count();
+
+        let remedy = if voting > 1 {
+            let lead = format!("Check the network link of {primary}. To move the primary, run");
+            Remedy::run(&lead, Command::of_workload(&["database", "switchover", id], None))
+        } else {
+            Remedy::repair(format!(
+                "Check the network between {primary} and its standby, and that standby's disk"
+            ))
+        };
+        let cause = format!(
+            "Commits of {id} are slow: they keep waiting half a second or more for the standbys of {primary}"
+        );
+        Problem::new(Code::CommitsSlow, cause, remedy).of(id).on(primary)
+    }
 }
 
 fn alarms(report: &Report, writes: Writes) -> Vec<Code> {
@@ -163,7 +198,11 @@ fn alarms(report: &Report, writes: Writes) -> Vec<Code> {
     match writes {
         Writes::Refused => codes.push(Code::PrimaryRefusesConnections),
         Writes::Stalled => codes.push(Code::WritesBlocked),
-        Writes::NotPrimary | Writes::Waiting | Writes::Committed | Writes::Unknown => {}
+        Writes::NotPrimary
+        | Writes::Waiting
+        | Writes::Slow
+        | Writes::Committed
+        | Writes::Unknown => {}
     }
     if report.details.is_archive_failing {
         codes.push(Code::ArchiveFailing);

@@ -93,6 +93,7 @@ impl Supervisor {
             symptoms.has_forked = self.observer.fork.is_some();
             symptoms.has_low_limits = self.observer.has_low_limits;
             symptoms.has_receiver = self.observer.receiver_pid.is_some();
+            symptoms.waiting_commits.clone_from(&self.observer.waiting_commits);
             symptoms.awaits_log = is_primary && self.observer.awaits_wal;
         }
         if *data == Data::Foreign {
