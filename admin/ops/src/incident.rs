@@ -31,15 +31,17 @@ pub(crate) use report::past_tense;
 pub struct Incident {
     /// The start time in UTC, such as `20261227-115344`, with a suffix if that is not unique.
     pub id: String,
-    /// When the cluster noticed the failure.
+    /// When the node fell silent, or the cluster noticed another failure.
     pub at_ms: u64,
     /// The time of the last event.
     pub last_ms: u64,
     pub state: State,
     pub cause: Cause,
+    /// Whether a drill has caused it.
+    pub is_drill: bool,
     /// The cause and the recovery in one line.
     pub summary: String,
-    /// The time in which any service was down, from when the cluster noticed; `null` if none was interrupted, or
+    /// The time in which any service was down, from `at_ms`; `null` if none was interrupted, or
     /// one is not back.
     pub downtime_ms: Option<u64>,
     /// The shortest downtime that clients can have seen.
@@ -126,7 +128,7 @@ pub struct Interruption {
     pub from: String,
     /// The node where the resource came back, if it has.
     pub to: Option<String>,
-    /// When the cluster noticed the failure, or began to stop the resource.
+    /// When its node fell silent, or the cluster noticed its failure or began to stop it.
     pub since_ms: u64,
     /// The earliest time at which clients can have lost the resource.
     pub earliest_ms: u64,
@@ -148,6 +150,19 @@ pub enum Role {
 }
 
 impl Interruption {
+    fn begun(since_ms: u64, resource: &str, role: Role, node: &str) -> Interruption {
+        Interruption {
+            resource: resource.to_owned(),
+            role,
+            from: node.to_owned(),
+            to: None,
+            since_ms,
+            earliest_ms: since_ms,
+            latest_ms: since_ms,
+            downtime_ms: None,
+        }
+    }
+
     /// The resource with its role.
     pub fn name(&self) -> String {
         match self.role {

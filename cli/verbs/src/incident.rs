@@ -68,7 +68,7 @@ fn print(incident: &Incident, is_full: bool) {
     if let Some(downtime) = incident.downtime() {
         let phases =
             incident.phases.iter().map(|it| format!("{} {}", it.name, duration(it.duration_ms)));
-        outln!("Downtime: {downtime} (once noticed: {})", phases.collect::<Vec<_>>().join(", "));
+        outln!("Downtime: {downtime} ({})", phases.collect::<Vec<_>>().join(", "));
     }
     let rows: Vec<_> =
         incident.resources.iter().map(|it| [it.name(), it.movement(), it.downtime()]).collect();

@@ -47,6 +47,8 @@ pub(crate) struct Cluster {
     quorum_lost_at: Option<Instant>,
     /// The last time at which it gained quorum, unless all nodes have been members since.
     pub(crate) quorum_gained_at: Option<Instant>,
+    /// When each node fell silent before it last left the membership. Only for reports.
+    pub(crate) silent_since: BTreeMap<NodeId, Instant>,
     /// The last ring whose views may wait for a witness, and when it was installed.
     pub(crate) ring: Option<(u64, Instant)>,
     /// Whether this daemon has been without quorum.
@@ -97,6 +99,7 @@ impl Cluster {
             voter_missing: None,
             quorum_lost_at: None,
             quorum_gained_at: None,
+            silent_since: BTreeMap::new(),
             ring: None,
             has_lacked_quorum: false,
             precedence: Precedence::default(),

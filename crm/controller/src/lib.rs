@@ -489,6 +489,8 @@ pub enum Input {
     Clock(u64),
     /// A new membership.
     View(View),
+    /// The next view lacks these members, which fell silent at this time.
+    Silent { nodes: Vec<NodeId>, since: Instant },
     /// A ring was installed, whose views may wait for a witness.
     RingInstalled { ring: u64 },
     /// The previous daemon of this node was alone with quorum, and knew these nodes to be down. Follows a view in

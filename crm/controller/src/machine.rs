@@ -103,6 +103,9 @@ impl Controller {
                 self.quorum_lost = self.cancelled_quorum_lost.take();
                 self.watch_quorum(now);
             }
+            Input::Silent { nodes, since } => {
+                self.cluster.silent_since.extend(nodes.into_iter().map(|node| (node, since)));
+            }
             Input::RingInstalled { ring } => self.cluster.ring = Some((ring, now)),
             Input::Resumed { down } => self.cluster.resume(&down),
             Input::Joining(nodes) => self.cluster.joining = nodes,

@@ -3,6 +3,8 @@
 //! The DC maintains them and broadcasts every update. Any member can therefore be queried, including the node
 //! that returned, and the next DC continues them.
 
+use std::collections::BTreeMap;
+
 use crm_history::{Absence, DeclaredLost, Reason};
 use membership_base::Instant;
 
@@ -97,6 +99,7 @@ impl Absences {
             }
             // The fencing of a member is confirmed at about the time when it leaves the membership.
             let fenced_ms = cluster.fate(id).is_fenced().then_some(at_ms);
+            let since = cluster.silent_since.get(&id).map_or(since, |silent| since.min(*silent));
             let since_ms = cluster.wall_ms(since);
             self.timelines.push(Absence {
                 node,
@@ -130,16 +133,15 @@ impl Absences {
             return Vec::new();
         }
         let (at_ms, by) = (cluster.wall_ms(now), cluster.local_name());
-        let lost: Vec<&str> = cluster.lost().map(|(id, _)| cluster.name(id)).collect();
+        let lost: BTreeMap<&str, Instant> =
+            cluster.lost().map(|(id, since)| (cluster.name(id), since)).collect();
         let mut effects = Vec::new();
         for story in self.timelines.iter_mut().filter(|story| is_open(story)) {
-            if !lost.contains(&story.node.as_str()) {
-                continue;
-            }
+            let Some(missing_since) = lost.get(story.node.as_str()) else { continue };
             story.given_up =
                 Some(DeclaredLost { at_ms, by: by.to_owned(), reason: Reason::TimeOver });
             self.is_new = true;
-            let waited = at_ms.saturating_sub(story.since_ms);
+            let waited = at_ms.saturating_sub(cluster.wall_ms(*missing_since));
             let text = format!(
                 "{} did not return within {}.{} s: the cluster continues without it",
                 story.node,

@@ -42,7 +42,8 @@ pub struct Event {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// A new membership, with the nodes that are no longer in it and the resources that were active there.
+    /// A new membership, with the nodes that are no longer in it and the resources that were active there. A
+    /// loss has the time at which the nodes fell silent; in release 0.4.0 and before, that of the view.
     Members {
         members: Vec<String>,
         quorate: bool,

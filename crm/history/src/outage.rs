@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A period in which a node was not a member, starting when its peers detected the loss. Times are wall-clock
+/// A period in which a node was not a member, starting when it fell silent. Times are wall-clock
 /// milliseconds since the epoch, by the clocks of the DCs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Absence {

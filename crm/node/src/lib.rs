@@ -153,6 +153,8 @@ pub enum Input {
     },
     /// The ring has a new membership.
     View(View),
+    /// A member that the view with this id will lack has been silent for this long.
+    Silent { view: u64, node: NodeId, time: Duration },
     /// A ring was installed in a cluster with a witness. Its view may wait for the witness's vote.
     WitnessAsked { ring: u64, members: Vec<NodeId> },
     /// These nodes are not members, but are in contact with all members.

@@ -32,6 +32,7 @@ mod saved_attributes;
 mod sbd;
 mod self_fence;
 mod shared_disks;
+mod silences;
 mod tasks;
 mod timeouts;
 mod trials;
@@ -116,6 +117,7 @@ pub struct Node {
     names: Names,
     voters: Voters,
     vote_wait: Option<vote_wait::VoteWait>,
+    silences: silences::Silences,
     last_standing: last_standing::Memory,
     /// Nodes that were removed from the configuration or converted to vote-only, but may still run resources.
     removed: BTreeSet<NodeId>,
@@ -221,6 +223,7 @@ impl Node {
             removed: voters.in_doubt(setup.local),
             voters,
             vote_wait: None,
+            silences: silences::Silences::default(),
             last_standing: last_standing::Memory::None,
             store,
             attributes: Attributes::new(&name).with_own(FEATURE_SET_OF, cib_model::FEATURE_SET),
@@ -296,6 +299,7 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::Clock(wall_ms));
             }
             Input::View(view) => self.view_changed(now, view),
+            Input::Silent { view, node, time } => self.silences.note(now, view, node, time),
             Input::WitnessAsked { ring, members } => self.begin_vote_wait(now, ring, &members),
             Input::Joining(nodes) => {
                 self.controller.handle(now, crm_controller::Input::Joining(nodes));
@@ -677,7 +681,12 @@ impl Node {
         }
         self.forget_last_standing_unless_alone();
         self.sync_unreported = false;
-        self.witness_view(now, &lost);
+        let changes = self.silences.changes(now, &before, &view);
+        self.witness_view(now, &changes);
+        for change in changes {
+            let input = crm_controller::Input::Silent { nodes: change.lost, since: change.at };
+            self.controller.handle(now, input);
+        }
         if !lost.is_empty() {
             self.reprobes = Reprobes::default();
         }

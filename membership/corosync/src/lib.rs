@@ -363,6 +363,10 @@ impl Driver {
                     tracing::info!(id = view.id, ?members, quorate = view.quorate, "view");
                     (self.sink)(Event::View(view));
                 }
+                Effect::Silent { view, node, since } => {
+                    let time = self.now().since(since);
+                    (self.sink)(Event::Silent { view, node, time });
+                }
                 Effect::Deliver(delivered) => (self.sink)(Event::Delivered(delivered)),
                 Effect::Configure => self.configure(),
                 Effect::Warning(text) => tracing::warn!("{text}"),

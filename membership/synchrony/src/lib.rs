@@ -99,6 +99,8 @@ pub enum Effect {
     Send(Vec<u8>),
     /// A new membership or quorum decision.
     View(View),
+    /// The view with this id will lack a member, which missed its first heartbeat at this time.
+    Silent { view: u64, node: NodeId, since: Instant },
     /// A message, in order.
     Deliver(Delivered),
     /// Reload the configuration; all members use the new one from this point.
@@ -225,6 +227,8 @@ pub struct Group {
     in_flight_bytes: usize,
     /// Local heartbeats delivered since the last message from each member.
     missed: BTreeMap<Process, u32>,
+    /// When the last message of each node was delivered. Corosync does not say when it last heard one.
+    heard_at: BTreeMap<NodeId, Instant>,
     /// When to send the next heartbeat; `None` until the previous one is delivered.
     beat_at: Option<Instant>,
     effects: VecDeque<Effect>,
@@ -261,6 +265,7 @@ impl Group {
             outbox_bytes: 0,
             in_flight_bytes: 0,
             missed: BTreeMap::new(),
+            heard_at: BTreeMap::new(),
             beat_at: Some(now + HEARTBEAT_INTERVAL),
             effects: VecDeque::new(),
         }
@@ -402,6 +407,13 @@ impl Group {
         self.held_bytes = 0;
     }
 
+    fn report_silence(&mut self, next: &View) {
+        for (node, at) in self.heard_at.extract_if(.., |node, _| !next.members.contains(node)) {
+            let since = at + HEARTBEAT_INTERVAL;
+            self.effects.push_back(Effect::Silent { view: next.id, node, since });
+        }
+    }
+
     fn announce(&mut self, view: View) {
         self.view = view.clone();
         self.effects.push_back(Effect::View(view));
@@ -412,6 +424,7 @@ impl Group {
             return;
         }
         self.missed.insert(from, 0);
+        self.heard_at.insert(from.node, now);
         let Some(message) = Message::decode(bytes) else {
             return self.warn(format!("the daemon on node {} sent a malformed message", from.node));
         };
@@ -539,6 +552,7 @@ impl Group {
             met,
             version,
         };
+        self.report_silence(&next);
         self.end_view(&next);
         self.announce(next);
         self.end_wait();

@@ -257,6 +257,7 @@ impl Member {
                     payloads.push((delivered.sender, Payload::read(&delivered.bytes)));
                 }
                 Effect::Configure | Effect::Warning(_) => {}
+                Effect::Silent { .. } => {}
                 Effect::Excluded(_) => self.excluded = true,
             }
         }

@@ -116,6 +116,8 @@ pub struct RingView {
     /// Nodes whose latest known incarnation has announced its leave, ascending. Members may know of different
     /// ones. Empty in a transitional view.
     pub left: Vec<NodeId>,
+    /// The members of the previous ring that this one lacks, each with the time of the first heartbeat that it missed.
+    pub silent: Vec<(NodeId, Instant)>,
     /// Each member's attachment at the time the view was agreed; the same on all members. Empty in
     /// a transitional view.
     pub attachments: BTreeMap<NodeId, Vec<u8>>,

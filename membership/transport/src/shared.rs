@@ -190,6 +190,8 @@ pub enum Event {
     Faults(BTreeMap<NodeId, membership_totem::Fault>),
     /// See [`membership_totem::Effect::Joining`].
     Joining(Vec<NodeId>),
+    /// A member that the view with this id will lack has been silent for this long. The view may be held back.
+    Silent { view: u64, node: NodeId, time: std::time::Duration },
     /// The host of an evicted node reports that its daemon has exited and was not restarted. Resources it
     /// started may still be running.
     Ended(NodeId),

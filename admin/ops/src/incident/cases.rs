@@ -6,6 +6,7 @@ use crm_history::Reason;
 use crm_history::incident::{
     Active, Event, HOST, Kind, Operation, SECOND_COPY, SERVE, UncleanExit,
 };
+use crm_procedures::kinds::drill;
 
 use super::losses::{self, Loss};
 use super::services::Services;
@@ -35,6 +36,8 @@ pub(super) struct Case<'a> {
     pub(super) shutdown_ms: Option<u64>,
     /// When the surviving nodes first completed a transition without quorum.
     pub(super) no_quorum_ms: Option<u64>,
+    /// If a host was reset without a witness: the last time before that at which the cluster is known to have worked.
+    pub(super) worked_ms: Option<u64>,
     /// Whether no transition that was planned after the last failure has completed yet.
     is_recovering: bool,
     is_planned: bool,
@@ -67,6 +70,16 @@ pub(super) struct NodeFault<'a> {
 }
 
 impl NodeFault<'_> {
+    /// Whether the host booted without anyone having seen it fail.
+    pub(super) fn is_unseen(&self) -> bool {
+        self.loss.is_none() && self.restart == Some((self.at_ms, UncleanExit::HostReset))
+    }
+
+    pub(super) fn is_drill(&self) -> bool {
+        let client = self.fence_begun.and_then(|(_, client)| client);
+        self.is_deliberate && client.is_some_and(drill::is_client)
+    }
+
     /// Whether the node is stopping its resources because of a partial fault.
     fn is_leaving(&self, at_ms: u64) -> bool {
         self.diagnosis.is_some() && self.back_ms.is_none() && at_ms < self.at_ms + STALLED_MS
@@ -110,17 +123,7 @@ impl Case<'_> {
 
     fn interrupt(&mut self, since_ms: u64, resource: &str, role: Role, node: &str) {
         if self.awaited(resource, role, node).is_none() {
-            let (resource, from) = (resource.to_owned(), node.to_owned());
-            self.interruptions.push(Interruption {
-                resource,
-                role,
-                from,
-                to: None,
-                since_ms,
-                earliest_ms: since_ms,
-                latest_ms: since_ms,
-                downtime_ms: None,
-            });
+            self.interruptions.push(Interruption::begun(since_ms, resource, role, node));
         }
     }
 
@@ -130,6 +133,31 @@ impl Case<'_> {
                 self.interrupt(at_ms, resource, Role::Promoted, node);
             }
             self.interrupt(at_ms, resource, started(*instance), node);
+        }
+    }
+
+    /// Nobody has recorded what was running when all nodes were reset. What the cluster then starts was down.
+    fn interrupt_unseen(&mut self, at_ms: u64, op: &Operation) {
+        let (Some(worked_ms), Some(boot)) =
+            (self.worked_ms, self.nodes.iter().find(|n| n.is_unseen()))
+        else {
+            return;
+        };
+        if !self.recovers_at(at_ms) && at_ms >= self.last_ms + RELAPSE_MS {
+            return;
+        }
+
+        let boot_ms = boot.at_ms;
+        for role in roles(op) {
+            let is_known = |it: &Interruption| {
+                (&it.resource, it.role) == (&op.resource, role)
+                    && (role != Role::Instance || it.to.is_none() || it.from == op.node)
+            };
+            if !self.interruptions.iter().any(is_known) {
+                let one = Interruption::begun(boot_ms, &op.resource, role, &op.node);
+                self.interruptions
+                    .push(Interruption { earliest_ms: worked_ms.min(boot_ms), ..one });
+            }
         }
     }
 
@@ -185,6 +213,7 @@ pub(super) fn of<'a>(events: &'a [Event], services: &Services<'_>) -> Vec<Case<'
             cases.lost(loss);
         }
         cases.add(event, services);
+        cases.note_sign_of_life(event);
     }
     events.iter().for_each(|event| cases.add_output(event));
     cases.all
@@ -195,11 +224,20 @@ struct Cases<'a> {
     all: Vec<Case<'a>>,
     /// The nodes whose last membership had no quorum.
     inquorate: Vec<&'a String>,
+    /// The time of the latest event from a node with quorum.
+    worked_ms: Option<u64>,
     /// The time and node of each resource's stop outside of an incident, until its next start.
     planned_stops: BTreeMap<&'a str, (u64, &'a str)>,
 }
 
 impl<'a> Cases<'a> {
+    fn note_sign_of_life(&mut self, event: &Event) {
+        let is_of_member = !matches!(event.kind, Kind::Restarted { .. } | Kind::Output { .. });
+        if is_of_member && !self.inquorate.contains(&&event.author) {
+            self.worked_ms = Some(event.at_ms);
+        }
+    }
+
     /// The latest case that matches, or a new one.
     fn join(&mut self, at_ms: u64, matches: impl Fn(&Case<'a>) -> bool) -> usize {
         self.all.iter().rposition(matches).unwrap_or_else(|| {
@@ -222,9 +260,7 @@ impl<'a> Cases<'a> {
     fn new_fault(&mut self, at_ms: u64, node: &'a str, is_deliberate: bool) -> (usize, usize) {
         let ix = self.join(at_ms, |case| {
             // After a power failure of all nodes, the last ones return to a cluster that has recovered.
-            let is_restart = case.nodes.first().is_some_and(|first| {
-                first.loss.is_none() && first.restart == Some((case.at_ms, UncleanExit::HostReset))
-            });
+            let is_restart = case.nodes.first().is_some_and(NodeFault::is_unseen);
             case.recovers_at(at_ms) && (!case.is_of_resource || case.involves(node))
                 || is_restart && !case.involves(node) && at_ms < case.last_ms + RELAPSE_MS
         });
@@ -243,6 +279,9 @@ impl<'a> Cases<'a> {
         if case.nodes[ix].loss.is_none() {
             if case.nodes[ix].fenced.is_none() {
                 case.interrupt_all(case.nodes[ix].requested_ms.unwrap_or(at_ms), node, loss.active);
+            }
+            if loss.is_mutual {
+                case.no_quorum_ms.get_or_insert(at_ms);
             }
             case.nodes[ix].loss = Some(loss);
         }
@@ -282,6 +321,9 @@ impl<'a> Cases<'a> {
                 if case.nodes[ix].restart.is_none() {
                     case.nodes[ix].restart = Some((at_ms, *after));
                     case.logs.extend(LogExcerpt::of(event, None, lines));
+                    if case.nodes[ix].is_unseen() {
+                        case.worked_ms = case.worked_ms.or(self.worked_ms);
+                    }
                 }
             }
             Kind::Operation(op) if op.action == HOST => {
@@ -431,6 +473,12 @@ impl<'a> Cases<'a> {
             // This is the connection to a remote node.
             self.all[case].rejoin(at_ms, ix);
         }
+        if let Some(case) = self.all.last_mut()
+            && matches!(&*op.action, "start" | "promote")
+        {
+            case.interrupt_unseen(at_ms, op);
+        }
+
         let roles = roles(op);
         for case in &mut self.all {
             for role in &roles {

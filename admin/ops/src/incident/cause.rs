@@ -23,21 +23,31 @@ pub(super) fn of(case: &Case<'_>) -> Cause {
     }
 
     let mut cause = of_node(&case.nodes[0]);
-    let reset = reset_together(case);
-    if let [others @ .., last] = &reset[..]
+    if let [others @ .., last] = &failed_together(case)[..]
         && !others.is_empty()
     {
-        cause.text = format!("{} and {last} were reset or lost power", others.join(", "));
+        let what = if case.nodes[0].is_unseen() {
+            "were reset or lost power"
+        } else {
+            "lost their network connections to each other"
+        };
+        cause.text = format!("{} and {last} {what}", others.join(", "));
     }
     cause
 }
 
-/// The first nodes of a case, if they booted without anyone having seen them fail.
-pub(super) fn reset_together<'a>(case: &Case<'a>) -> Vec<&'a str> {
-    let is_unseen = |fault: &&NodeFault<'_>| {
-        fault.loss.is_none() && fault.restart == Some((fault.at_ms, UncleanExit::HostReset))
+/// The first nodes of a case, if no node was left that saw them fail and continued.
+pub(super) fn failed_together<'a>(case: &Case<'a>) -> Vec<&'a str> {
+    let is_reset = case.nodes.first().is_some_and(NodeFault::is_unseen);
+    let is_alike = |fault: &&NodeFault<'_>| match &fault.loss {
+        Some(loss) => loss.is_mutual && !is_reset,
+        None => fault.is_unseen() && is_reset,
     };
-    case.nodes.iter().take_while(is_unseen).map(|fault| fault.node).collect()
+
+    let together = case.nodes.iter().take_while(is_alike);
+    let mut nodes: Vec<&str> = together.map(|fault| fault.node).collect();
+    nodes.sort_unstable();
+    nodes
 }
 
 pub(super) fn of_node(fault: &NodeFault<'_>) -> Cause {
@@ -47,6 +57,11 @@ pub(super) fn of_node(fault: &NodeFault<'_>) -> Cause {
     let is_by_fence =
         |at_ms| fault.fenced.is_some() && fault.fence_begun.is_none_or(|(ms, _)| ms <= at_ms);
     let (kind, text, evidence) = match fault.restart {
+        _ if fault.is_drill() => (
+            "fenced",
+            format!("a drill requested fencing of {node}"),
+            "This was a planned test, and not a failure of the node.",
+        ),
         _ if fault.is_deliberate => (
             "fenced",
             format!("{} requested fencing of {node}", client.unwrap_or("the cluster")),
@@ -93,8 +108,8 @@ pub(super) fn of_node(fault: &NodeFault<'_>) -> Cause {
             match fault.loss {
                 Some(_) => "The host booted again, although it was neither shut down nor fenced.",
                 None => {
-                    "The host booted without a shutdown. No other node saw it fail, so the time of the \
-                    failure and the downtime are unknown."
+                    "The host booted without a shutdown. No other node saw it fail, so it failed at some \
+                    time between the cluster's last record and that boot."
                 }
             },
         ),

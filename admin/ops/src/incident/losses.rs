@@ -20,6 +20,10 @@ pub(super) struct Loss<'a> {
     pub(super) is_failure: bool,
     /// Whether the node kept running, and lost its peers.
     pub(super) is_cut_off: bool,
+    /// Whether the nodes lost each other, and no side continued.
+    pub(super) is_mutual: bool,
+    /// Whether the witnesses had quorum without the node, at once or later.
+    have_continued: bool,
     witnesses: &'a [String],
     quorate: bool,
     is_fenced: bool,
@@ -34,13 +38,18 @@ impl Loss<'_> {
         sees(self, other) && sees(other, self)
     }
 
+    fn overlaps(&self, other: &Loss<'_>) -> bool {
+        let ends_after = |one: &Loss<'_>, at_ms: u64| one.back_ms.is_none_or(|ms| at_ms < ms);
+        ends_after(self, other.at_ms) && ends_after(other, self.at_ms)
+    }
+
     /// Of two mirrored reports, the one with the higher rank is from the side that continued.
     fn rank(&self) -> impl Ord + use<> {
         (self.is_fenced, self.quorate, Reverse(self.event))
     }
 }
 
-/// The losses as seen by the side that continued, oldest first.
+/// The losses as seen by the side that continued, or by every side if none did. The oldest is first.
 pub(super) fn of(events: &[Event]) -> Vec<Loss<'_>> {
     let mut all = Vec::new();
     for (ix, event) in events.iter().enumerate() {
@@ -54,6 +63,8 @@ pub(super) fn of(events: &[Event]) -> Vec<Loss<'_>> {
                 back_ms: None,
                 is_failure: false,
                 is_cut_off: false,
+                is_mutual: false,
+                have_continued: *quorate,
                 witnesses: members,
                 quorate: *quorate,
                 is_fenced: false,
@@ -62,13 +73,17 @@ pub(super) fn of(events: &[Event]) -> Vec<Loss<'_>> {
             all.push(loss);
         }
     }
+
     let mut kept = Vec::new();
     for loss in &all {
-        let mut mirrors = all.iter().filter(|other| loss.mirrors(other));
-        if mirrors.clone().all(|other| other.rank() < loss.rank()) {
-            let is_cut_off =
-                mirrors.any(|other| loss.back_ms.is_none_or(|ms| other.at_ms + RESUME_MS < ms));
-            kept.push(Loss { is_cut_off, ..loss.clone() });
+        let mirrors: Vec<&Loss<'_>> = all.iter().filter(|other| loss.mirrors(other)).collect();
+        let is_cut_off =
+            mirrors.iter().any(|other| loss.back_ms.is_none_or(|ms| other.at_ms + RESUME_MS < ms));
+
+        let has_winner = |other: &Loss<'_>| other.have_continued && other.overlaps(loss);
+        let is_mutual = is_cut_off && !all.iter().any(has_winner);
+        if is_mutual || mirrors.iter().all(|other| other.rank() < loss.rank()) {
+            kept.push(Loss { is_cut_off, is_mutual, ..loss.clone() });
         }
     }
     kept
@@ -93,6 +108,9 @@ fn follow(loss: &mut Loss<'_>, later: &[Event]) {
                     loss.back_ms = Some(event.at_ms);
                     break;
                 }
+            }
+            Kind::Members { members, quorate: true, .. } => {
+                loss.have_continued |= members.iter().all(|node| loss.witnesses.contains(node));
             }
             _ => {}
         }

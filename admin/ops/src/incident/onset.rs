@@ -7,7 +7,7 @@ use super::Interruption;
 use super::cases::{Case, NodeFault};
 use super::services::Services;
 
-/// A silent node leaves the membership within this time.
+/// A node fails at most this long before its loss: it misses a heartbeat, or is evicted for not hearing the others.
 const SILENCE_MS: u64 = 1000;
 
 /// Sets the earliest and latest beginning of each interruption.
@@ -36,12 +36,13 @@ fn widen_for_failures(one: &mut Interruption, case: &Case<'_>, services: &Servic
         one.earliest_ms = one.earliest_ms.min(earliest_ms);
 
         // An agent can hang, or be refused, while its service works.
+        let is_first = began_ms(failure) == one.since_ms;
         let is_in_doubt = op.failure.as_ref().is_some_and(|failure| match &*op.action {
-            "monitor" => failure.timed_out,
+            "monitor" => failure.timed_out && is_first,
             SERVE => failure.code == PARTLY_SERVED,
             _ => false,
         });
-        if is_in_doubt && began_ms(failure) == one.since_ms {
+        if is_in_doubt {
             one.latest_ms = ended_ms(one, case);
         }
     }
@@ -70,7 +71,7 @@ fn widen_for_node(one: &mut Interruption, case: &Case<'_>, services: &Services<'
     };
     let Some(fault) = case.nodes.iter().find(is_cause) else { return };
     if !fault.is_deliberate {
-        one.earliest_ms = one.since_ms.saturating_sub(SILENCE_MS);
+        one.earliest_ms = one.earliest_ms.min(one.since_ms.saturating_sub(SILENCE_MS));
     }
 
     // Otherwise the node may have served clients until the resource was stopped.

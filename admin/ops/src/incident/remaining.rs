@@ -18,7 +18,7 @@ pub(super) fn of(case: &Case<'_>, later: &[Case<'_>], view: &Overview) -> (State
             if is_unavailable(it, case, view) {
                 is_ongoing = true;
                 texts.push(format!(
-                    "{id} is running, but does not serve clients: see 'systole health'."
+                    "{id} is running, but does not serve all clients: see 'systole health'."
                 ));
             }
             continue;

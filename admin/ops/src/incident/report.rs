@@ -39,6 +39,7 @@ pub(super) fn of(
         state,
         summary: summary(case, &cause.text, &resources, downtime),
         cause,
+        is_drill: !case.is_of_resource && case.nodes.first().is_some_and(NodeFault::is_drill),
         downtime_ms: total_ms(&noticed),
         downtime_min_ms,
         downtime_max_ms,
@@ -155,7 +156,7 @@ fn summary(
         [(_, op)] => parts.push(format!("{} of {} failed on {}", op.action, op.resource, op.node)),
         all => parts.push(format!("{} more operations failed", all.len())),
     }
-    let causes = cause::reset_together(case).len().max(1);
+    let causes = cause::failed_together(case).len().max(1);
     for (ix, fault) in case.nodes.iter().enumerate() {
         let is_cause = ix < causes && !case.is_of_resource;
         if !is_cause && !fault.is_deliberate {

@@ -1,6 +1,6 @@
 use cib_xml::Doc;
 use crm_history::Reason;
-use crm_history::incident::{Active, Failure, Kind, Operation, UncleanExit};
+use crm_history::incident::{Active, Failure, Kind, Operation, PARTLY_SERVED, UncleanExit};
 
 use super::*;
 
@@ -43,6 +43,11 @@ fn incidents(script: &str) -> Vec<Incident> {
             ["fence", node] => {
                 Kind::FenceBegun { node: node.into(), client: None, active: active(node) }
             }
+            ["drill", node] => Kind::FenceBegun {
+                node: node.into(),
+                client: Some(crm_procedures::kinds::drill::client()),
+                active: active(node),
+            },
             [how @ ("fenced" | "unfenced"), node] => Kind::FenceEnded {
                 node: node.into(),
                 device: Some("bmc".into()),
@@ -61,7 +66,10 @@ fn incidents(script: &str) -> Vec<Incident> {
                 ran_ms: 100,
                 instance: resource == "db",
                 promoted: resource == "db" && action == "serve",
-                failure: fails.first().map(|_| Failure { code: 7, ..Failure::default() }),
+                failure: fails.first().map(|word| Failure {
+                    code: if *word == "partly" { PARTLY_SERVED } else { 7 },
+                    ..Failure::default()
+                }),
                 ..Operation::default()
             }),
             _ => panic!("{line}"),
@@ -150,6 +158,45 @@ fn a_power_failure_of_all_nodes_is_one_incident() {
     );
     assert_eq!((&*incident.cause.kind, &*incident.nodes.concat()), ("host-reset", "abc"));
     assert_eq!(incident.cause.text, "a, b and c were reset or lost power");
+}
+
+#[test]
+fn after_a_power_failure_of_all_nodes_the_services_were_down_since_the_last_record() {
+    let [_, incident] = incidents(
+        "1000 a quorate ab; 10000 a boot; 10100 a minority a; 900000 b boot; 900100 a quorate ab; \
+         900200 a plan; 901000 a start db a; 901500 a start vip b; 902000 a promote db a; 902001 a done",
+    )
+    .try_into()
+    .unwrap();
+    let names: Vec<String> = incident.resources.iter().map(Interruption::name).collect();
+    assert_eq!(names, ["db (promoted)", "vip", "db (one instance)"]);
+    assert_eq!((incident.downtime_min_ms, incident.downtime_max_ms), (Some(2000), Some(901_000)));
+}
+
+#[test]
+fn a_split_without_a_winner_blames_no_node_and_counts_every_service() {
+    let incident = one(
+        "1000 b minority b a c; 1001 b missing a; 1001 b missing c; 1002 a minority a b c; 1003 a missing b; \
+         1003 a missing c; 1004 c minority c a b; 1005 c missing a; 1005 c missing b; 8000 a stop vip a; \
+         8100 a demote db a; 20000 a quorate abc; 20100 a plan; 21000 a start vip a; 21000 a promote db a",
+    );
+    assert_eq!(incident.cause.text, "a, b and c lost their network connections to each other");
+    assert_eq!(incident.downtime().unwrap(), "13.0 s to 21.0 s");
+}
+
+#[test]
+fn a_drill_is_marked() {
+    let failover = "1400 b quorate bc a; 1401 b missing a; 1500 b fenced a";
+    let incident = one(&format!("1000 b drill a; {failover}"));
+    assert!(incident.is_drill);
+    assert_eq!(incident.cause.text, "a drill requested fencing of a");
+    assert!(!one(&format!("1000 b fence a; {failover}")).is_drill);
+}
+
+#[test]
+fn a_primary_that_turns_slow_after_a_wait_may_have_served_throughout() {
+    let incident = one("25100 a serve db a !; 27000 a serve db a partly; 60000 a serve db a");
+    assert_eq!(incident.downtime_min_ms, Some(0));
 }
 
 #[test]

@@ -84,6 +84,9 @@ impl Translator {
                 }
                 sink(RingEvent::Node(Input::WitnessAsked { ring: ring.seq, members }));
             }
+            Event::Silent { view, node, time } => {
+                sink(RingEvent::Node(Input::Silent { view, node, time }));
+            }
             Event::DeviceVote { ring, vote } => self.device.lock().told(ring, vote),
             Event::Delivered(delivered) => sink(RingEvent::Node(Input::Delivered(delivered))),
             Event::Configured(mut config) => {

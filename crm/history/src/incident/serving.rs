@@ -24,8 +24,8 @@ pub enum Finding {
     NotPrimary(String),
     /// A primary's commits wait, for this reason.
     Waits(String),
-    /// A primary refuses the agent's new connections, for this reason. It may still serve others.
-    Refuses(String),
+    /// A primary refuses the agent's new connections or commits slowly, for this reason. It may still serve some clients.
+    Impaired(String),
     /// Clients cannot reach an active address, for this reason.
     Unreachable(String),
     Reachable,
@@ -43,6 +43,8 @@ enum State {
     Down {
         is_primary: bool,
     },
+    /// A primary serves some clients, or some of the time.
+    Impaired,
     /// The primary's next outage is planned.
     Withdrawn,
 }
@@ -62,8 +64,12 @@ impl Watch {
                 event = Some(result(&place, is_primary));
                 is_primary.then_some(State::Committing)
             }
+            (Some(State::Impaired), Finding::Commits) => {
+                event = Some(result(&place, true));
+                Some(State::Committing)
+            }
             // The start or promotion elsewhere ends the outage.
-            (Some(State::Down { .. }), Finding::Withdrawn) => None,
+            (Some(State::Down { .. } | State::Impaired), Finding::Withdrawn) => None,
             (Some(State::Withdrawn), Finding::NotPrimary(_)) => None,
             (Some(_), Finding::Withdrawn) => Some(State::Withdrawn),
             (None | Some(State::Waiting { .. }), Finding::Commits) => Some(State::Committing),
@@ -74,10 +80,13 @@ impl Watch {
                 event = Some(outage(&place, true, reason));
                 Some(State::Down { is_primary: true })
             }
-            (Some(State::Committing | State::Waiting { .. }), Finding::Refuses(reason)) => {
+            (
+                Some(State::Committing | State::Waiting { .. } | State::Down { is_primary: true }),
+                Finding::Impaired(reason),
+            ) => {
                 let failure = Some(Failure { code: PARTLY_SERVED, timed_out: false, reason });
                 event = Some(Operation { failure, ..result(&place, true) });
-                Some(State::Down { is_primary: true })
+                Some(State::Impaired)
             }
             (None, Finding::Unreachable(reason)) => {
                 event = Some(outage(&place, false, reason));

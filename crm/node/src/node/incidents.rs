@@ -9,12 +9,13 @@ use crm_history::incident::{
     Active, Failure, Finding, HOST, Input, Kind, Operation, View, active_on, monitored,
 };
 use crm_history::{Absence, Fact, Note, Outcome, TransitionId, finding};
+use crm_procedures::kinds::drill;
 use crm_procedures::replicated::Replicated;
 use crm_procedures::workload::Replication;
 use crm_service::Writes;
 use membership_base::Instant;
 
-use super::Node;
+use super::{Node, silences};
 use crate::{Message, cib};
 
 impl Node {
@@ -23,14 +24,21 @@ impl Node {
     }
 
     /// Call before the controller handles the view: it erases the history of nodes that are down.
-    pub(super) fn witness_view(&mut self, now: Instant, left: &[String]) {
+    pub(super) fn witness_view(&mut self, now: Instant, changes: &[silences::Change]) {
         let members = self.names_of(&self.view.members);
         let transitional = self.names_of(&self.view.transitional_members);
-        let view = View { id: self.view.id, members: members.clone(), transitional };
+        let view = View { id: self.view.id, members, transitional };
         self.record(now, Fact::Incident(Input::View(view)));
-        let left =
-            left.iter().map(|node| (node.clone(), active_on(self.cib().root(), node))).collect();
-        self.witness(now, Kind::Members { members, quorate: self.view.quorate, left });
+
+        for change in changes {
+            let mut left = Vec::new();
+            for node in self.names_of(&change.lost) {
+                let active = active_on(self.cib().root(), &node);
+                left.push((node, active));
+            }
+            let members = self.names_of(&change.members);
+            self.witness(change.at, Kind::Members { members, quorate: self.view.quorate, left });
+        }
     }
 
     pub(super) fn witness_message(&mut self, now: Instant, message: &Message) {
@@ -66,6 +74,11 @@ impl Node {
                     active: active_on(self.cib().root(), target),
                 }
             }
+            Message::ExpireWatchdog { target } => Kind::FenceBegun {
+                node: target.clone(),
+                client: Some(drill::client()),
+                active: active_on(self.cib().root(), target),
+            },
             Message::History(Note::Begun { id, .. }) => {
                 Kind::TransitionBegun { id: id.to_string() }
             }
@@ -126,7 +139,8 @@ impl Node {
                 Finding::NotPrimary("its server stopped accepting writes".to_owned())
             }
             Writes::Stalled => Finding::Waits("its storage is stalled".to_owned()),
-            Writes::Refused => Finding::Refuses("its server refuses connections".to_owned()),
+            Writes::Refused => Finding::Impaired("its server refuses connections".to_owned()),
+            Writes::Slow => Finding::Impaired("its commits are slow".to_owned()),
             Writes::Waiting => Finding::Waits("its commits are waiting".to_owned()),
             Writes::Committed => Finding::Commits,
             Writes::Unknown => return None,

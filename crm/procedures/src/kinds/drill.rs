@@ -32,6 +32,16 @@ pub const FENCED_MS: &str = "fenced_ms";
 pub const BACK_MS: &str = "back_ms";
 
 const TAG: &str = "drill";
+
+/// The requester of a drill's fence, as the histories name it.
+pub fn client() -> String {
+    format!("systole.{TAG}")
+}
+
+/// Whether a fence with this requester belongs to a drill.
+pub fn is_client(client: &str) -> bool {
+    client.rsplit_once('.').is_some_and(|(_, tag)| tag == TAG)
+}
 /// The time limit for all devices and levels together.
 const FENCE_S: u64 = 900;
 /// How long the result waits for the resources to return, so that the next drill finds them running.

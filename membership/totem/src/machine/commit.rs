@@ -220,6 +220,7 @@ impl Totem {
         let same = forming.infos.iter().filter_map(|i| i.old.filter(|o| o.ring == self.ring.id));
         let safe = same.map(|o| o.safe).max().unwrap_or(0).max(self.ring.safe);
         let mut old = std::mem::replace(&mut self.ring, forming.ring);
+        let silent = self.silent_since(&old.members);
         let (mut before, mut after) = (Vec::new(), Vec::new());
         self.drain_regular(&mut old, safe, &mut before);
         self.drain_transitional(&mut old, &forming.came, &mut after);
@@ -232,6 +233,7 @@ impl Totem {
                 transitional_members: forming.came.clone(),
                 met: Vec::new(),
                 left: Vec::new(),
+                silent: silent.clone(),
                 attachments: BTreeMap::new(),
                 version: old_version,
                 transitional: true,
@@ -248,6 +250,7 @@ impl Totem {
             transitional_members: forming.came,
             met,
             left: self.peers.values().filter(|peer| peer.left).map(|peer| peer.id).collect(),
+            silent,
             attachments: forming.infos.into_iter().map(|i| (i.node, i.attachment)).collect(),
             version: self.versions.highest,
             transitional: false,

@@ -449,6 +449,13 @@ impl Totem {
         self.timers.silence = self.silence_deadline().into_iter().chain(next).min();
     }
 
+    /// See [`RingView::silent`](super::RingView::silent).
+    pub(super) fn silent_since(&self, former_members: &[NodeId]) -> Vec<(NodeId, Instant)> {
+        let lost = former_members.iter().filter(|id| !self.ring.members.contains(id));
+        let peers = lost.filter_map(|id| self.peers.get(id));
+        peers.map(|peer| (peer.id, peer.last_heard + self.settings.timing.heartbeat)).collect()
+    }
+
     fn check_silence(&mut self, id: NodeId) {
         let (now, confirm, timing) = (self.now, self.confirm(), &self.settings.timing);
         let Some(peer) = self.peers.get_mut(&id) else { return };

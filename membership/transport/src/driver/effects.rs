@@ -157,6 +157,10 @@ impl Driver {
     }
 
     fn new_view(&mut self, mut view: RingView) {
+        for &(node, since) in &view.silent {
+            (self.sink)(Event::Silent { view: view.id, node, time: realtime::now().since(since) });
+        }
+
         self.agreement.view(view.id, &view.members);
         self.agree();
         let aligns = self.extract_summaries(view.id, &mut view.attachments);

@@ -203,6 +203,7 @@ impl World {
                 let number = self.view_numbers.of(member, &view);
                 self.install(id, number, view, false);
             }
+            Effect::Silent { view, node, since } => self.tell_silence(id, view, node, since),
             Effect::Deliver(delivered) => self.delivered(id, delivered),
             Effect::Configure => {}
             Effect::Warning(text) => self.heard(id, &text),

@@ -200,8 +200,23 @@ impl World {
         }
     }
 
+    pub(super) fn tell_silence(&mut self, id: NodeId, view: u64, node: NodeId, since: Instant) {
+        let now = self.now;
+        let time = now.since(since);
+        let host = self.host(id);
+        let local = host.local(now);
+        if let Some(daemon) = &mut host.daemon {
+            daemon.node.handle(local, crm_node::Input::Silent { view, node, time });
+        }
+    }
+
     fn ring_view(&mut self, id: NodeId, new: totem::RingView) {
         let now = self.now;
+        if !self.on_corosync {
+            for &(node, since) in &new.silent {
+                self.tell_silence(id, new.id, node, since);
+            }
+        }
         if !new.transitional {
             let number = RingId { node: new.ring.rep, seq: new.id };
             self.tell_device(id, number, new.members.clone(), new.left.clone());
