@@ -1,7 +1,7 @@
 //! Faults of one node: the outage that clients saw, and whether Systole's own reports agreed with them.
 //!
-//! Every measurement has a new cluster of three nodes, with all services on one of them. A fault lasts until the
-//! node is fenced, or to the end.
+//! Every measurement has a new cluster, with all services on one node. A fault lasts until the node is fenced, or to the
+//! end. A report that disagrees with the clients fails the run.
 
 mod clients;
 pub(crate) mod differential;
@@ -19,7 +19,7 @@ use clap::ValueEnum;
 
 use clients::{Clients, Outage};
 use kinds::Fault;
-use site::{Manager, Site};
+use site::{Layout, Manager, Site};
 
 /// How long a fault is watched if no client notices it.
 const WATCH_MIN: Duration = Duration::from_secs(25);
@@ -35,6 +35,9 @@ pub(crate) struct Args {
     /// The faults to apply [default: all]
     #[arg(long, value_delimiter = ',')]
     faults: Vec<Fault>,
+    /// Systole's clusters. Its peers always have three nodes
+    #[arg(long, value_delimiter = ',', default_value = "three-nodes,pair-with-witness")]
+    layouts: Vec<Layout>,
     /// Seconds after which an outage is reported as not over
     #[arg(long, default_value_t = 60)]
     limit: u64,
@@ -60,25 +63,53 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     println!("| fault | stack | address | container | database | health | incident |");
     println!("|---|---|---|---|---|---|---|");
     let mut errors = 0;
+    let mut disagreements = 0;
     for &fault in faults {
-        for &manager in args.stacks.iter().filter(|manager| fault.applies_to(**manager)) {
-            match measure(args, manager, fault) {
-                Ok(cells) => println!("| {} | {manager:?} | {} |", fault.name(), cells.join(" | ")),
+        for (manager, layout) in args.clusters_for(fault) {
+            let stack = match layout {
+                Layout::ThreeNodes => format!("{manager:?}"),
+                Layout::PairWithWitness => format!("{manager:?}, pair"),
+            };
+            match measure(args, (manager, layout), fault) {
+                Ok(row) => {
+                    println!("| {} | {stack} | {} |", fault.name(), row.cells.join(" | "));
+                    disagreements += usize::from(!row.agrees);
+                }
                 Err(error) => {
-                    eprintln!("{}, {manager:?}: {error:#}", fault.name());
+                    eprintln!("{}, {stack}: {error:#}", fault.name());
                     errors += 1;
                 }
             }
         }
     }
+
     ensure!(errors == 0, "{errors} measurements failed");
+    ensure!(disagreements == 0, "in {disagreements} rows, a report disagrees with the clients");
     Ok(())
 }
 
-fn measure(args: &Args, manager: Manager, fault: Fault) -> anyhow::Result<Vec<String>> {
+impl Args {
+    fn clusters_for(&self, fault: Fault) -> Vec<(Manager, Layout)> {
+        let mut clusters = Vec::new();
+        for &manager in self.stacks.iter().filter(|manager| fault.applies_to(**manager)) {
+            let layouts =
+                if manager == Manager::Systole { &self.layouts[..] } else { &[Layout::ThreeNodes] };
+            clusters.extend(layouts.iter().map(|layout| (manager, *layout)));
+        }
+        clusters
+    }
+}
+
+struct Row {
+    cells: Vec<String>,
+    /// Health and the incidents agree with the clients.
+    agrees: bool,
+}
+
+fn measure(args: &Args, (manager, layout): (Manager, Layout), fault: Fault) -> anyhow::Result<Row> {
     let disks = Vec::from_iter(fault.disk(manager));
     let site = match manager {
-        Manager::Systole => Site::systole(&disks)?,
+        Manager::Systole => Site::systole(layout, &disks)?,
         Manager::Pacemaker => Site::pacemaker(&disks)?,
         Manager::Patroni => Site::patroni(&disks, &args.patroni, &args.etcd)?,
     };
@@ -95,20 +126,22 @@ fn measure(args: &Args, manager: Manager, fault: Fault) -> anyhow::Result<Vec<St
     })?;
 
     let outages = clients.outages(began);
-    let mut cells: Vec<String> = outages
-        .iter()
-        .map(|outage| outage.as_ref().map(Outage::to_string).unwrap_or_default())
-        .collect();
+    let cell = |outage: &Option<Outage>| outage.as_ref().map(Outage::to_string).unwrap_or_default();
+    let mut row = Row { cells: outages.iter().map(cell).collect(), agrees: true };
     if manager == Manager::Systole {
         let any = Outage::union(outages.iter().flatten());
-        cells.push(reports::judge_health(began, &health, &any));
-        cells.push(reports::judge_incidents(&site, &any)?);
+        let of_incidents = reports::judge_incidents(&site, &any)?;
+        for verdict in [reports::judge_health(began, &health, &any), of_incidents] {
+            row.cells.push(verdict.to_string());
+            row.agrees &= verdict.agrees;
+        }
     }
-    if args.verbose {
+
+    if args.verbose || !row.agrees {
         eprintln!("==== {}\n{}", fault.name(), site.logs());
     }
     clients.check_rows(&site, began)?;
-    Ok(cells)
+    Ok(row)
 }
 
 /// Polls the health until the measurement ends.

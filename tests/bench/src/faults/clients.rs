@@ -160,6 +160,11 @@ impl Outage {
         union
     }
 
+    /// Whether the service has had several outages, and has not been quiet since the last.
+    pub(super) fn keeps_recurring(&self) -> bool {
+        matches!(&self.gaps[..], [_, _, .., last] if last.end.elapsed() < super::QUIET)
+    }
+
     pub(super) fn seconds(&self) -> f64 {
         self.gaps.iter().map(|gap| gap.end - gap.start).sum::<Duration>().as_secs_f64()
     }

@@ -23,7 +23,7 @@ use self::events::Event;
 use self::forecast::Expected;
 use self::growth::Sample;
 use super::clients::{Clients, Outage};
-use super::site::{ADDRESS, CONTAINER, Site};
+use super::site::{ADDRESS, CONTAINER, Layout, Site};
 
 const ADDRESSES: [Ipv4Addr; 3] = [ADDRESS, CONTAINER, Database::ADDRESS];
 const ARP_INTERVAL: Duration = Duration::from_millis(50);
@@ -53,7 +53,8 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let site = if args.pair { Site::pair_with_witness()? } else { Site::systole(&[])? };
+    let layout = if args.pair { Layout::PairWithWitness } else { Layout::ThreeNodes };
+    let site = Site::systole(layout, &[])?;
     let archive = Archive::start(&site)?;
     operator::set_up(&site)?;
     let clients = Clients::start(&site)?;
@@ -103,7 +104,11 @@ fn survive(
     random: &mut Random,
 ) -> anyhow::Result<Duration> {
     let began = Instant::now();
-    let victim = if random.chance(2) { site.active.as_str() } else { site.standby() };
+    let victim = if random.chance(2) || site.nodes().len() == 2 {
+        site.active.as_str()
+    } else {
+        site.standby()
+    };
     event.prepare(site, victim)?;
     let expected = Expected::of(site, event, victim)?;
 

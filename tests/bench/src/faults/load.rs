@@ -6,7 +6,7 @@ use anyhow::ensure;
 use tests_lab::{CLIENT, Database};
 
 use super::clients::Clients;
-use super::site::Site;
+use super::site::{Layout, Site};
 
 const SPIN: &str = "while :; do :; done";
 /// Keeps the disk of the database and the cluster's state busy with large writes.
@@ -25,7 +25,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let site = Site::systole(&[])?;
+    let site = Site::systole(Layout::ThreeNodes, &[])?;
     let pgbench = format!("pgbench -U postgres -h {} postgres", Database::ADDRESS);
     site.sh(CLIENT, &format!("{pgbench} --initialize --scale=2"))?;
     let clients = Clients::start(&site)?;

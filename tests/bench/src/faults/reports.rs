@@ -1,5 +1,6 @@
 //! Compares `systole health` and `systole incident` with what the clients saw.
 
+use std::fmt;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -47,7 +48,8 @@ pub(super) fn wait_for_no_problem(site: &Site) -> anyhow::Result<()> {
 }
 
 /// Health agrees if it reports a problem before an outage ends, and is critical at the end only if a service is down.
-pub(super) fn judge_health(began: Instant, samples: &[Sample], outage: &Outage) -> String {
+/// While outages keep recurring, it has to report some problem.
+pub(super) fn judge_health(began: Instant, samples: &[Sample], outage: &Outage) -> Verdict {
     let noticed = samples.iter().find(|sample| sample.state != State::Ok).map(|sample| sample.at);
     let is_in_time = match outage.gaps.last() {
         Some(gap) if outage.seconds() >= VISIBLE_S => noticed.is_some_and(|at| at <= gap.end),
@@ -59,15 +61,21 @@ pub(super) fn judge_health(began: Instant, samples: &[Sample], outage: &Outage) 
         Some(at) => format!("after {:.0}", (at - began).as_secs_f64()),
         None => "none".to_owned(),
     };
-    marked(text, is_in_time && ends_critical == outage.is_ongoing)
+    let ends_alike = if outage.keeps_recurring() {
+        samples.last().is_some_and(|sample| sample.state != State::Ok)
+    } else {
+        ends_critical == outage.is_ongoing
+    };
+    Verdict { text, agrees: is_in_time && ends_alike }
 }
 
 /// The incidents agree if their range of downtime contains the clients' outage.
-pub(super) fn judge_incidents(site: &Site, outage: &Outage) -> anyhow::Result<String> {
+pub(super) fn judge_incidents(site: &Site, outage: &Outage) -> anyhow::Result<Verdict> {
     let incidents: Vec<Value> =
         serde_json::from_value(site.json(site.observer(), "incident list")?)?;
     if incidents.iter().any(|incident| incident["state"] == "ongoing") {
-        return Ok(marked("ongoing".to_owned(), outage.is_ongoing));
+        let agrees = outage.is_ongoing || outage.keeps_recurring();
+        return Ok(Verdict { text: "ongoing".to_owned(), agrees });
     }
 
     let total_s = |field: &str| {
@@ -80,9 +88,18 @@ pub(super) fn judge_incidents(site: &Site, outage: &Outage) -> anyhow::Result<St
 
     let text =
         if incidents.is_empty() { "none".to_owned() } else { format!("{min_s:.1} to {max_s:.1}") };
-    Ok(marked(text, is_within && !outage.is_ongoing))
+    Ok(Verdict { text, agrees: is_within && !outage.is_ongoing })
 }
 
-fn marked(text: String, agrees: bool) -> String {
-    if agrees { text } else { format!("{text} (disagrees)") }
+/// What Systole has reported, and whether the clients saw the same.
+pub(super) struct Verdict {
+    text: String,
+    pub(super) agrees: bool,
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mark = if self.agrees { "" } else { " (disagrees)" };
+        write!(f, "{}{mark}", self.text)
+    }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, ensure};
 use tempfile::TempDir;
-use tests_lab::{Cluster, Database, Lab, LabBuilder, Writers};
+use tests_lab::{Cluster, Database, Lab, Writers};
 
 use crate::stack::Stack;
 use crate::testbed::Testbed;
@@ -31,6 +31,12 @@ pub(super) enum Manager {
     Pacemaker,
     /// The database
     Patroni,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Layout {
+    ThreeNodes,
+    PairWithWitness,
 }
 
 enum Hosts {
@@ -62,15 +68,13 @@ impl Deref for Site {
 
 impl Site {
     /// Each of `disks` is a directory that gets a file system of its own.
-    pub(super) fn systole(disks: &[&str]) -> anyhow::Result<Site> {
-        Site::systole_on(Database::lab("faults", 3).lossy(disks))
-    }
+    pub(super) fn systole(layout: Layout, disks: &[&str]) -> anyhow::Result<Site> {
+        let lab = match layout {
+            Layout::ThreeNodes => Database::lab("faults", 3),
+            Layout::PairWithWitness => two_nodes::with_witness(Database::lab("faults", 2)),
+        };
+        let lab = lab.lossy(disks);
 
-    pub(super) fn pair_with_witness() -> anyhow::Result<Site> {
-        Site::systole_on(two_nodes::with_witness(Database::lab("faults", 2)))
-    }
-
-    fn systole_on(lab: LabBuilder) -> anyhow::Result<Site> {
         let tools = tempfile::tempdir()?;
         let db = Database::without_database(lab.podman(tools.path())?)?;
         if db.nodes().len() == 2 {
@@ -141,14 +145,18 @@ impl Site {
         }
     }
 
-    /// The node that suffers the faults of a standby. In a pair, one node suffers all.
+    /// The node that suffers the faults of a standby.
     pub(super) fn standby(&self) -> &str {
-        if self.nodes().len() == 2 { &self.active } else { self.another(&[&self.active]) }
+        self.another(&[&self.active])
     }
 
-    /// The node that never has a fault.
+    /// A node whose daemon never has a fault.
     pub(super) fn observer(&self) -> &str {
-        self.another(&[&self.active, self.standby()])
+        if self.nodes().len() == 2 {
+            self.standby()
+        } else {
+            self.another(&[&self.active, self.standby()])
+        }
     }
 
     /// The addresses that a database client tries in turn.
