@@ -43,6 +43,7 @@ mod score;
 mod secret;
 mod section;
 mod settings;
+mod sites;
 mod status;
 pub mod text;
 mod time;
@@ -97,6 +98,7 @@ pub use settings::{
     ALERT_META, CIB, CLONE_META, FENCE_DEVICE, IDLE_ATTRIBUTES, Ignored, META, OPERATION,
     ignored_pairs, ignored_settings, invalid_values, without_effect,
 };
+pub use sites::{SITE_ATTRIBUTE, Sites};
 pub use status::{
     ExecStatus, HistoryOp, NodeHistory, NodeState, ResourceHistory, expected_status, parse_op_key,
 };

@@ -262,6 +262,10 @@ pub const OPTIONS: &[OptionDef] = &[
         Part::Fencer,
         "Time that a node leaves its peer to power it off, if both may have quorum and the peer fences first",
     ),
+    plain("witness-site").about(
+        Part::Controller,
+        "Site in which the witness stands, as the nodes' attribute site-name names it; only the forecast uses it",
+    ),
     option("readiness-check-interval", "5min", Check::Duration).about(
         Part::Controller,
         "Interval at which each node checks that it could take over resources, 0 to disable",

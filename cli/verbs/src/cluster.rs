@@ -12,6 +12,7 @@ mod remote;
 mod service;
 mod setup;
 mod shared_disks;
+mod sites;
 mod stop;
 mod watch;
 pub(crate) mod witness;

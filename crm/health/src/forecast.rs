@@ -19,6 +19,7 @@ mod fences;
 mod outcome;
 mod plans;
 mod side;
+mod sites;
 pub mod table;
 mod votes;
 

@@ -81,6 +81,9 @@ pub struct Node {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub fence_ready: Option<Ready>,
+    /// Its attribute `site-name`, if the cluster has several sites. The nodes are then ordered by that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
 }
 
 impl Node {
@@ -206,6 +209,7 @@ fn nodes(cluster: &ClusterState) -> Vec<Node> {
             dc: info.dc.as_deref() == Some(&*node.name),
             absence: None,
             fence_ready: None,
+            site: None,
         });
     }
 
@@ -220,6 +224,13 @@ fn nodes(cluster: &ClusterState) -> Vec<Node> {
             cluster.fence_readiness.iter().find(|readiness| readiness.node == node.name);
         node.fence_ready = readiness.map(|readiness| readiness.state);
     }
+
+    for (site, members) in cib_model::Sites::of(cluster.cib.root()).nodes_by_site() {
+        for node in nodes.iter_mut().filter(|node| members.contains(node.name.as_str())) {
+            node.site = Some(site.to_owned());
+        }
+    }
+    nodes.sort_by_key(|node| (node.site.is_none(), node.site.clone()));
     nodes
 }
 
@@ -499,7 +510,7 @@ fn voters(ring: &Membership) -> Vec<Node> {
             true => NodeState(vec![NodeFlag::Offline, NodeFlag::VotesOnly]),
             false => NodeState(vec![NodeFlag::VotesOnly]),
         };
-        Node { name: name.clone(), state, dc: false, absence: None, fence_ready: None }
+        Node { name: name.clone(), state, dc: false, absence: None, fence_ready: None, site: None }
     });
     voters.collect()
 }

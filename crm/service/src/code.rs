@@ -85,6 +85,7 @@ codes! {
         OperationFailed = "operation-failed",
         HostNotReady = "host-not-ready",
         AgentProblem = "agent-problem",
+        CommitsInOneSite = "commits-in-one-site",
         CommitsSlow = "commits-slow",
         StandbyLagging = "standby-lagging",
         VolumeDegraded = "volume-degraded",

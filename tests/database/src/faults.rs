@@ -174,6 +174,7 @@ pub fn run(seed: u64, mutant: Option<Mutant>, trace: bool) -> Result<World, Stri
     };
     let mut world = World::new(seed, nodes, durability, 1 + u32::from(rng.chance(200)));
     (world.mutant, world.trace) = (mutant, trace);
+    world.second_site = seed.is_multiple_of(3).then_some(nodes / 2);
     world.fences_lie = rng.chance(250);
     world.timeouts = [0, 0, 30, 200][rng.below(4) as usize];
     world.note(0, &format!("{nodes} nodes, {:?}, fences lie: {}", world.policy, world.fences_lie));

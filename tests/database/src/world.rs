@@ -83,6 +83,8 @@ pub struct World {
     pub repairs: Vec<(usize, Repair)>,
     /// The number of log entries that rewinds have saved before discarding them.
     pub saved_entries: usize,
+    /// The nodes from this index on stand in a second site. Set it before the first step.
+    pub second_site: Option<usize>,
     /// Whether to print what happens.
     pub trace: bool,
 }
@@ -137,6 +139,7 @@ impl World {
             promotions: 0,
             repairs: Vec::new(),
             saved_entries: 0,
+            second_site: None,
             trace: false,
         }
     }
@@ -290,7 +293,19 @@ impl World {
         let may_vote = |name: &&String| **name != self.names[primary] && members.may_vote(name);
         let voters: BTreeSet<String> = self.names.iter().filter(may_vote).cloned().collect();
         let copies = self.policy.copies.min(voters.len() as u32);
-        record.quorum.voters == voters
+
+        // With a standby in the other site, too few of the primary's neighbours vote to complete a commit.
+        let site_of = |name: &String| self.second_site.map(|border| *name >= self.names[border]);
+        let is_distant = |name: &&String| site_of(name) != site_of(&self.names[primary]);
+        let distant = voters.iter().filter(is_distant).count();
+        let has_voters = if distant == 0 || record.is_async {
+            record.quorum.voters == voters
+        } else {
+            record.quorum.voters.iter().filter(is_distant).count() == distant
+                && record.quorum.voters.len() == distant.max(copies as usize)
+        };
+
+        has_voters
             && (record.is_async || record.quorum.copies == copies)
             && self.hosts.iter().enumerate().all(is_ready)
     }

@@ -6,4 +6,5 @@ mod random;
 mod restores;
 mod routine;
 mod scenarios;
+mod sites;
 mod stalls;

@@ -4,6 +4,7 @@
 mod adoption;
 mod aftermath;
 mod archive;
+mod commits;
 mod failures;
 mod forgetting;
 mod laggards;
@@ -15,6 +16,7 @@ mod outside;
 mod poolers;
 mod privileges;
 mod restore;
+mod rooms;
 mod routine;
 mod second_year;
 mod settings;

@@ -15,12 +15,14 @@ use crm_api::Request;
 use super::conf::{change_file, reload};
 use super::invitation::InvitationOptions;
 use super::remote::{self, AddGuest, AddRemote};
+use super::sites;
 use super::stop::begin_to_leave;
 use crate::session::Session;
 use crate::{note, print_done};
 
 /// Timeout for a node to stop its resources before removal.
 const STOP_TIME: Duration = Duration::from_secs(20 * 60);
+const ADOPTION_TIME: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node that has left stays in the configuration. A monitor that has just seen it as a member may still
 /// set its promotion score, and PAF retries that until the monitor times out.
@@ -71,6 +73,9 @@ pub(crate) struct Add {
     /// Add a vote-only node, which runs no resources and needs no fence device
     #[arg(long)]
     votes_only: bool,
+    /// The room or data centre in which the node stands
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["votes_only", "config"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    site: Option<String>,
     #[command(flatten)]
     offer: InvitationOptions,
     /// Change this file only, not the running cluster
@@ -136,6 +141,10 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
             true => reload(session, Some(text.clone()), false, &node.name)?,
             false => {}
         }
+        if let Some(site) = &verb.site {
+            wait_until_known(session, &node.name)?;
+            sites::place(session, &node.name, site)?;
+        }
         join::grant(&node.name, text)
     });
     join::send_grant(&mut guest, granted)?;
@@ -144,6 +153,19 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
         node.name
     );
     print_done(session.json, "configured", &[&node.name], &text);
+    Ok(())
+}
+
+/// The daemon learns of a node shortly after the ring has adopted the file.
+fn wait_until_known(session: &mut Session, node: &str) -> anyhow::Result<()> {
+    let until = Instant::now() + ADOPTION_TIME;
+    while session.info()?.nodes.iter().all(|(_, name, _)| name != node) {
+        ensure!(
+            Instant::now() < until,
+            "the daemon has not adopted the node {node}; repeat the command"
+        );
+        std::thread::sleep(POLL_INTERVAL);
+    }
     Ok(())
 }
 

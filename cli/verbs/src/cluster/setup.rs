@@ -30,6 +30,7 @@ use super::fence_devices::{self, Device, Source};
 use super::join::ensure_unused;
 use super::service::check_and_start;
 use super::shared_disks::Method;
+use super::sites;
 use super::{invitation, witness};
 use crate::apply::prompt_yes_no;
 use crate::session::Session;
@@ -68,6 +69,9 @@ pub(crate) struct Setup {
     /// A third host, with Systole installed, that decides between two nodes (default for two nodes: prompt)
     #[arg(long, value_name = "HOST")]
     witness: Option<String>,
+    /// A room or data centre with its nodes, as in north=alpha,beta. Repeat for each site
+    #[arg(long, value_name = "NAME=NODES")]
+    site: Vec<sites::Site>,
     /// Log in to the other hosts with ssh, instead of printing a command to run there
     #[arg(long)]
     ssh: bool,
@@ -82,7 +86,7 @@ pub(crate) struct Setup {
     #[arg(long)]
     force: bool,
     /// Only write this file, and print the next steps
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["fence", "ssh", "watchdog", "witness", "sbd", "reservations"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["fence", "ssh", "watchdog", "witness", "sbd", "reservations", "site"])]
     config: Option<PathBuf>,
 }
 
@@ -99,6 +103,7 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     let devices =
         verb.fence.iter().map(Source::devices).collect::<anyhow::Result<Vec<_>>>()?.concat();
     check_devices(&devices, &config)?;
+    sites::check(&verb.site, &Vec::from_iter(config.nodes.iter().map(host::name)))?;
     // A repeated setup may find a witness that was added in the meantime.
     let existing = existing_config(verb);
     let has_witness = existing.as_ref().is_some_and(|known| known.quorum.device.is_some());
@@ -135,6 +140,7 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     if let Some(defaults) = defaults(&session.cib()?)? {
         session.change_quietly(defaults)?;
     }
+    sites::record(&mut session, &verb.site)?;
 
     if let Some(host) = witness.clone() {
         let Setup { ssh, no_watchdog, wait: expires, port, .. } = *verb;

@@ -46,8 +46,15 @@ pub(super) fn lines(shown: &Status) -> Vec<Line> {
     let mut all = vec![Line::new(Subject::Nothing, !shown.quorate, cluster)];
     let attention = shown.attention.iter();
     all.extend(attention.map(|text| Line::new(Subject::Attention, true, format!("! {text}"))));
-    all.extend(Line::title("Nodes"));
-    all.extend(shown.nodes.iter().map(node));
+    if shown.nodes.is_empty() {
+        all.extend(Line::title("Nodes"));
+    }
+    for group in shown.nodes.chunk_by(|one, next| one.site == next.site) {
+        let place =
+            group[0].site.as_ref().map(|site| format!(" in {}", common_text::single_line(site)));
+        all.extend(Line::title(&format!("Nodes{}", place.unwrap_or_default())));
+        all.extend(group.iter().map(node));
+    }
     all.extend(Line::title("Resources"));
     if shown.resources.is_empty() {
         let text = "  none; create one with 'systole resource create'";

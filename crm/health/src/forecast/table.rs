@@ -11,7 +11,7 @@ use crm_service::{Step, sentence};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{Cause, Failure, Forecast, Kind, Need, Outcome};
+use super::{Cause, Failure, Forecast, Kind, Need, Outcome, sites};
 use crate::names::joined;
 use crate::services::{is_up, outermost};
 
@@ -52,6 +52,9 @@ pub struct Row {
     pub failure: Kind,
     /// The failure of any one of these nodes.
     pub nodes: Vec<String>,
+    /// Instead, that of all nodes in any one of these sites.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<String>,
     /// For each column, the worst outcome among these nodes.
     pub cells: Vec<Cell>,
 }
@@ -97,10 +100,11 @@ pub struct Note {
     pub steps: Vec<Step>,
 }
 
-/// The failure of any one of some nodes, with the outcome for each service.
+/// The failure of any one of some nodes or of some sites, with the outcome for each service.
 struct Line {
     kind: Kind,
     nodes: Vec<String>,
+    sites: Vec<String>,
     outcomes: Vec<Outcome>,
 }
 
@@ -139,11 +143,14 @@ impl Line {
                 || matches!(two, Outcome::StaysUp)
                 || likeness(one) == likeness(two)
         };
-        self.kind == other.kind && self.outcomes.iter().zip(&other.outcomes).all(agree)
+        self.kind == other.kind
+            && self.sites.is_empty() == other.sites.is_empty()
+            && self.outcomes.iter().zip(&other.outcomes).all(agree)
     }
 
     fn absorb(&mut self, other: Line) {
         self.nodes.extend(other.nodes);
+        self.sites.extend(other.sites);
         for (own, theirs) in self.outcomes.iter_mut().zip(other.outcomes) {
             if theirs.badness() > own.badness() {
                 *own = theirs;
@@ -151,8 +158,12 @@ impl Line {
         }
     }
 
-    fn title(&self, all_nodes: usize) -> String {
-        let nodes = if self.nodes.len() == all_nodes && all_nodes > 1 {
+    fn title(&self, all_nodes: usize, all_sites: usize) -> String {
+        let nodes = if self.sites.len() == all_sites && all_sites > 1 {
+            "a site".to_owned()
+        } else if !self.sites.is_empty() {
+            format!("site {}", abridged(&self.sites, "or"))
+        } else if self.nodes.len() == all_nodes && all_nodes > 1 {
             "a node".to_owned()
         } else {
             abridged(&self.nodes, "or")
@@ -161,7 +172,8 @@ impl Line {
             Kind::SwitchedOff => format!("{nodes} is switched off"),
             Kind::CutOff => format!("{nodes} is cut off"),
             Kind::LostPower => format!("{nodes} loses all power"),
-            Kind::WitnessLost => "the witness is lost".to_owned(),
+            Kind::WitnessLost if self.sites.is_empty() => "the witness is lost".to_owned(),
+            Kind::WitnessLost => format!("{nodes} loses all power, with the witness"),
         }
     }
 }
@@ -180,16 +192,20 @@ impl Table {
         let mut failures = Vec::new();
         for kind in [Kind::SwitchedOff, Kind::CutOff, Kind::LostPower] {
             if kind != Kind::CutOff || nodes.len() > 1 {
-                failures.extend(nodes.iter().map(|node| Failure::new(kind, [node])));
+                failures.extend(nodes.iter().map(|node| (Failure::new(kind, [node]), None)));
             }
         }
         if forecast.has_witness() {
-            failures.push(Failure { kind: Kind::WitnessLost, nodes: [].into() });
+            failures.push((Failure { kind: Kind::WitnessLost, nodes: [].into() }, None));
+        }
+        let sites = sites::running(forecast, &nodes);
+        for kind in [Kind::CutOff, Kind::LostPower] {
+            failures.extend(sites.iter().map(|site| (site.failure(kind), Some(site.name.clone()))));
         }
 
         let mut services = Vec::new();
         let mut lines: Vec<Line> = Vec::new();
-        for failure in failures {
+        for (failure, site) in failures {
             let fates = forecast.after(&failure).fates;
             services = fates.iter().map(|fate| fate.at).collect();
             let mut outcomes: Vec<Outcome> = fates.into_iter().map(|fate| fate.outcome).collect();
@@ -197,7 +213,8 @@ impl Table {
                 outcomes.push(forecast.for_any_service(&failure));
             }
 
-            let line = Line { kind: failure.kind, nodes: Vec::from_iter(failure.nodes), outcomes };
+            let nodes = if site.is_some() { Vec::new() } else { Vec::from_iter(failure.nodes) };
+            let line = Line { kind: failure.kind, nodes, sites: Vec::from_iter(site), outcomes };
             match lines.iter_mut().find(|known| known.is_compatible(&line)) {
                 Some(known) => known.absorb(line),
                 None => lines.push(line),
@@ -205,7 +222,8 @@ impl Table {
         }
 
         let groups = alike_services(&lines);
-        let mut table = Table { caveat: caveat(forecast), ..Table::default() };
+        let caveat = caveat(forecast).or_else(|| sites::caveat(forecast, &sites));
+        let mut table = Table { caveat, ..Table::default() };
         for group in &groups {
             let members: Vec<usize> =
                 group.iter().filter_map(|nth| services.get(*nth).copied()).collect();
@@ -221,9 +239,10 @@ impl Table {
                 cells.push(table.cell(worst, has_times));
             }
             table.rows.push(Row {
-                title: line.title(nodes.len()),
+                title: line.title(nodes.len(), sites.len()),
                 failure: line.kind,
                 nodes: line.nodes,
+                sites: line.sites,
                 cells,
             });
         }

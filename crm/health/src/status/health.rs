@@ -201,6 +201,7 @@ fn summary(problems: &[Problem], status: &Status, parts: &BTreeSet<&String>) -> 
         Code::AgentProblem,
         Code::StandbyLagging,
         Code::CommitsSlow,
+        Code::CommitsInOneSite,
         Code::VolumeDegraded,
         Code::VolumeDiskFailed,
     ];

@@ -98,6 +98,10 @@ impl World {
         }
         let mut member = Member::new(&host.name, self.policy.clone(), host.progress.clone());
         member.set_hands_off(Duration::ZERO, self.is_hands_off);
+        if let Some(border) = self.second_site {
+            let distant = if at < border { &self.names[border..] } else { &self.names[..border] };
+            member.set_distant(distant.iter().cloned().collect());
+        }
         host.instance = Some(Instance::new(member, self.now, number));
         // The agent's start ends with the first report.
         self.step(at);

@@ -1,11 +1,13 @@
 //! The supervisor's connection to the cluster: the record, the members' reports, and this node's attributes.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context, anyhow, bail};
+use cib_model::Sites;
 use cib_store::{Operation, Target};
 use cib_xml::{Doc, Style};
 use crm_api::{EventKind, Request, Response, exit};
@@ -193,6 +195,7 @@ pub(super) struct Cluster {
     pub(super) is_hands_off: bool,
     /// All configured nodes.
     pub(super) nodes: Vec<String>,
+    sites: Sites,
     /// This node's first address.
     pub(super) address: String,
     amender: Amender,
@@ -220,6 +223,7 @@ impl Cluster {
             record: None,
             is_hands_off: false,
             nodes,
+            sites: Sites::default(),
             address,
             amender: Amender { id: id.to_owned(), published: Arc::default() },
             must_republish: false,
@@ -263,12 +267,19 @@ impl Cluster {
             self.record = self.read_record()?;
             self.is_hands_off = self.read_hands_off()?;
             self.read_nodes()?;
+            let nodes = self.query("/cib/configuration/nodes".to_owned())?;
+            self.sites = nodes.map(|nodes| Sites::in_section(nodes.root())).unwrap_or_default();
             self.read_at = Some(Instant::now());
         }
         let reports = self.attributes(names::report(&self.id), None)?.into_iter();
         let reports =
             reports.filter_map(|(node, text)| Some((node, Report::decode(&text)?))).collect();
         Ok(Shared { record: self.record.as_ref().map(|(record, _)| record.clone()), reports })
+    }
+
+    /// The nodes in other sites than this one.
+    pub(super) fn distant_from(&self, own: &str) -> BTreeSet<String> {
+        self.nodes.iter().filter(|node| self.sites.are_apart(own, node)).cloned().collect()
     }
 
     /// Invalidates the cache so that the next read includes a just-completed write.

@@ -90,6 +90,7 @@ impl Database {
         record.primary != node
             && self.members.may_vote(node)
             && !record.quorum.voters.contains(node)
+            && self.primary().is_none_or(|(_, primary)| !primary.spares.contains(node))
     }
 
     /// The bytes by which a standby is behind the primary.

@@ -20,6 +20,7 @@ mod score;
 mod stalls;
 mod standby;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use self::commit_waits::CommitWaits;
@@ -192,6 +193,8 @@ pub struct Member {
     /// The primary's position when this server began to stream.
     confirmed_at: Option<Position>,
     voters: Voters,
+    /// The nodes in other sites.
+    distant: BTreeSet<String>,
     flow: flow::Flow,
     commit_waits: CommitWaits,
     relief: relief::Relief,
@@ -239,6 +242,7 @@ impl Member {
             is_confirmed: false,
             confirmed_at: None,
             voters: Voters::default(),
+            distant: BTreeSet::new(),
             flow: flow::Flow::default(),
             commit_waits: CommitWaits::default(),
             relief: relief::Relief::default(),
@@ -389,6 +393,11 @@ impl Member {
     /// Reports, in addition to [`Member::server_ended`], that the server named its data as the cause.
     pub fn server_rejected_data(&mut self) {
         self.standby.start_refused();
+    }
+
+    /// Names the nodes that are known to stand in another site than this one.
+    pub fn set_distant(&mut self, nodes: BTreeSet<String>) {
+        self.distant = nodes;
     }
 
     /// Computes the next action.
@@ -680,6 +689,7 @@ impl Member {
             report.is_rewind_source = *has_checkpoint;
             report.commits = self.commit_waits.verdict;
             report.enforced_copies = (*enforced != Quorum::unknown()).then_some(enforced.copies);
+            report.spares.clone_from(&self.voters.spares);
             report.lagging.clone_from(&self.flow.lagging);
             for (node, link) in &self.flow.links {
                 report.lag.insert(node.clone(), log.position.offset.saturating_sub(link.flushed));

@@ -130,6 +130,9 @@ pub struct Report {
     pub lag: BTreeMap<String, u64>,
     /// For the primary: those of them that take seconds to acknowledge a commit.
     pub lagging: BTreeSet<String>,
+    /// For the primary: the standbys that would be voters, if they did not stand in its own site.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub spares: BTreeSet<String>,
     pub commits: Commits,
     /// For the primary: the number of standbys that its server waits for. It stays above the record's until the
     /// cluster has acknowledged that record. Release 0.4.0 does not report it.

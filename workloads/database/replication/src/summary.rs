@@ -115,7 +115,9 @@ impl Database {
 
             let Some((_, primary)) = self.primary() else { continue };
             let is_synchronous = record.quorum.copies > 0 && record.quorum.voters.contains(node);
-            let counts = is_synchronous || self.durability == Durability::Async;
+            let counts = is_synchronous
+                || primary.spares.contains(node)
+                || self.durability == Durability::Async;
             let is_close = primary.lag.get(node).is_none_or(|lag| *lag < LAG_MAX_BYTES)
                 && !primary.lagging.contains(node);
             member.has_caught_up =

@@ -44,6 +44,8 @@ pub(crate) struct Observed<'a> {
     /// See [`Report::lagging`](crate::Report::lagging).
     pub(crate) lagging: &'a BTreeSet<String>,
     pub(crate) has_job: bool,
+    /// The nodes in other sites than the primary's.
+    pub(crate) distant: &'a BTreeSet<String>,
 }
 
 #[derive(Clone, Default)]
@@ -52,6 +54,8 @@ pub(crate) struct Voters {
     barrier: Barrier,
     /// The quorum that the barrier applies to.
     enforced: Quorum,
+    /// See [`Report::spares`](crate::Report::spares).
+    pub(crate) spares: BTreeSet<String>,
 }
 
 impl Voters {
@@ -164,6 +168,13 @@ impl Voters {
             voters.retain(is_sound);
         }
 
+        self.spares.clear();
+        if policy.durability != Durability::Async {
+            self.spares = needless_neighbours(&voters, policy.copies, recorded, server.distant);
+            voters.retain(|node| !self.spares.contains(node));
+            self.spares.retain(is_healthy);
+        }
+
         let copies = policy.copies_with(voters.len(), record.quorum.copies);
         if voters.len() < copies as usize {
             // Commits block until any of them returns.
@@ -171,6 +182,24 @@ impl Voters {
         }
         Quorum { voters, copies }
     }
+}
+
+/// The voters in the primary's own site with which a commit could do without another site. A commit takes any `copies`
+/// voters, so fewer than that many may be local. Recorded ones stay first.
+fn needless_neighbours(
+    voters: &BTreeSet<String>,
+    copies: u32,
+    recorded: &BTreeSet<String>,
+    distant: &BTreeSet<String>,
+) -> BTreeSet<String> {
+    let (far, mut near): (Vec<&String>, Vec<&String>) =
+        voters.iter().partition(|node| distant.contains(*node));
+    if far.is_empty() {
+        return BTreeSet::new();
+    }
+
+    near.sort_by_key(|node| !recorded.contains(*node));
+    near.into_iter().skip((copies as usize).saturating_sub(far.len())).cloned().collect()
 }
 
 /// A quorum that every commit under either `recorded` or `wanted` satisfies.

@@ -12,6 +12,7 @@ pub mod follow;
 mod primitives;
 mod refusals;
 mod settings;
+mod sites;
 mod switchover;
 
 use std::collections::BTreeSet;
@@ -88,7 +89,10 @@ impl Replication for Postgresql {
     }
 
     fn summarize(&self, cib: &Doc, service: &Replicated, now_s: i64) -> Service {
-        database::read(cib, service).summarize(now_s)
+        let database = database::read(cib, service);
+        let mut summary = database.summarize(now_s);
+        summary.problems.extend(sites::commits_in_one_site(cib, &database, &summary));
+        summary
     }
 
     fn foresee(&self, cib: &Doc, service: &Replicated, survivors: &BTreeSet<&str>) -> Survival {

@@ -194,6 +194,7 @@ impl<'a> Known<'a> {
                 .or_else(|| self.maintenance_of(top))
                 .or_else(|| self.lack_of_quorum()),
             Code::WritesBlocked if problem.subject.nodes.is_empty() => lacks_instances(),
+            Code::CommitsInOneSite => lacks_instances(),
             Code::AgentProblem if self.lacks_partner(problem) => lacks_instances(),
             Code::OperationFailed => self.problems.iter().position(|other| {
                 other.code == Code::NodeFailed && other.subject.nodes == problem.subject.nodes

@@ -16,6 +16,8 @@ const SERVICES_MAX: usize = 10;
 
 pub(super) struct Card {
     pub(super) name: String,
+    /// The heading that the first card of each site has.
+    pub(super) site: Option<String>,
     pub(super) tone: Severity,
     pub(super) state: String,
     pub(super) is_dc: bool,
@@ -52,6 +54,7 @@ pub(super) fn cards(state: &State) -> Vec<Card> {
         }
         Card {
             name: node.name.clone(),
+            site: None,
             tone: Severity::of_node(&node.state),
             state: node.state.to_string(),
             is_dc: node.dc,
@@ -60,7 +63,17 @@ pub(super) fn cards(state: &State) -> Vec<Card> {
             facts: facts(state, node),
         }
     };
-    state.status.nodes.iter().map(card).collect()
+
+    let mut cards = Vec::new();
+    for group in state.status.nodes.chunk_by(|one, next| one.site == next.site) {
+        let site = match &group[0].site {
+            Some(site) => Some(format!("Site {site}")),
+            None => (!cards.is_empty()).then(|| "No site".to_owned()),
+        };
+        cards.push(Card { site, ..card(&group[0]) });
+        cards.extend(group[1..].iter().map(card));
+    }
+    cards
 }
 
 fn service(state: &State, top: &Resource, node: &str) -> Option<Service> {

@@ -108,7 +108,9 @@ impl Member {
         let links = &self.flow.links;
         let lagging = &self.flow.lagging;
         let has_job = local.job.is_some();
-        let server = Observed { flushed: log.position.offset, enforced, links, lagging, has_job };
+        let distant = &self.distant;
+        let flushed = log.position.offset;
+        let server = Observed { flushed, enforced, links, lagging, has_job, distant };
         match self.voters.step(now, &self.policy, &written, reports, &server) {
             Step::Write { quorum, is_async } => {
                 Next::Do(Action::Write(Record { serial, quorum, is_async, ..written }))

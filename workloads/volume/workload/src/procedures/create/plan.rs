@@ -199,7 +199,11 @@ impl Order {
         }
 
         match &suitable[..] {
-            [first, second, ..] if !lacks_needed => {
+            [first, others @ ..] if !others.is_empty() && !lacks_needed => {
+                let sites = cib_model::Sites::of(seen.facts.cib.root());
+                let distant =
+                    others.iter().find(|(other, _)| sites.are_apart(&first.0.node, &other.node));
+                let second = distant.unwrap_or(&others[0]);
                 self.plan_on(seen, jobs, [first, second]).map(Some)
             }
             _ => Err(Cause::Refused.because(problems.join("; "))),
