@@ -491,6 +491,8 @@ pub enum Input {
     View(View),
     /// The next view lacks these members, which fell silent at this time.
     Silent { nodes: Vec<NodeId>, since: Instant },
+    /// The one of two nodes that should lose a race, if any. The DC proposes that to both.
+    Yielding(Option<(NodeId, Yielding)>),
     /// A ring was installed, whose views may wait for a witness.
     RingInstalled { ring: u64 },
     /// The previous daemon of this node was alone with quorum, and knew these nodes to be down. Follows a view in

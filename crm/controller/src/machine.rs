@@ -106,6 +106,12 @@ impl Controller {
             Input::Silent { nodes, since } => {
                 self.cluster.silent_since.extend(nodes.into_iter().map(|node| (node, since)));
             }
+            Input::Yielding(proposal) => {
+                if let Role::Dc(dc) = &mut self.role {
+                    dc.propose_precedence(&self.cluster, proposal);
+                    self.effects.append(&mut dc.effects);
+                }
+            }
             Input::RingInstalled { ring } => self.cluster.ring = Some((ring, now)),
             Input::Resumed { down } => self.cluster.resume(&down),
             Input::Joining(nodes) => self.cluster.joining = nodes,

@@ -1,6 +1,6 @@
 //! The agreement of two nodes on which of them loses a split.
 //!
-//! The DC proposes what its plan has found, and both nodes acknowledge that. A split can come between any two of these
+//! The DC proposes what the [stakes](crm_graph::Stakes) suggest, and both nodes acknowledge that. A split can come between any two of these
 //! messages. So a node yields as soon as it hears of it, and relies on anything only once the other has acknowledged it.
 //!
 //! Invariant: while one node has [`Turn::First`], the other has [`Turn::Last`].

@@ -56,8 +56,8 @@ impl Ring {
         self.transport.synced(view);
     }
 
-    pub(crate) fn yield_vote(&self, yields: bool) {
-        self.device.lock().yields(yields);
+    pub(crate) fn yield_vote(&self, ring: u64, yields: bool) {
+        self.device.lock().yields(ring, yields);
     }
 
     pub(crate) fn report_powered_off(&self, ring: u64, nodes: Vec<NodeId>) {

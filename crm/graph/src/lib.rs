@@ -9,6 +9,7 @@ mod dependencies;
 mod fate;
 mod precedence;
 mod reach;
+mod stakes;
 mod xml;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use dependencies::{Dependencies, Order, Relations, Task};
 pub use fate::{FenceAction, Ground, PlannedFence, Proof};
 pub use precedence::{Turn, Yielding};
+pub use stakes::{Inferiority, NodeSet, Stake, Stakes};
 
 /// A string shared between the actions of a plan.
 pub type Str = Arc<str>;
@@ -66,8 +68,8 @@ pub struct Transition {
     pub is_frozen: bool,
     /// The safety orderings that the scheduler has dropped, and the limits that it has exhausted.
     pub shortfalls: Vec<String>,
-    /// The one of two nodes that should lose a split.
-    pub yielding: Option<(Str, Yielding)>,
+    /// Empty unless the plan is for a running cluster.
+    pub stakes: Stakes,
 }
 
 /// An action that is not part of the plan.

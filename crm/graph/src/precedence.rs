@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 /// Why the other node should survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Yielding {
-    /// This one may run no service, as in standby.
+    /// This one may run no service, as in standby, or lacks data that the other has.
     Unable,
     /// Its resources have the lower priority, and `priority-fencing-delay` is set. That delay decides a race, so this
-    /// matters only to a witness.
+    /// matters only to the witness of a node that has no [`Stakes`](crate::Stakes).
     LowerPriority,
 }
 

@@ -91,7 +91,7 @@ pub trait Driver {
     /// Stores the record until the host reboots. Without it, the next daemon waits for the other nodes.
     fn save_last_standing(&mut self, _record: Option<LastStanding>) {}
     /// Executes [`Effect::YieldVote`]. Without it, the witness uses its tie-breaker.
-    fn yield_vote(&mut self, _yields: bool) {}
+    fn yield_vote(&mut self, _ring: u64, _yields: bool) {}
     /// Runs a resource agent, then sends [`Input::AgentFinished`].
     fn run_agent(&mut self, run: crm_executor::RunId, operation: Operation);
     /// Kills a resource agent with its whole process group.
@@ -199,7 +199,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
         }
         Effect::KeepAttributes(attributes) => driver.save_attributes(attributes),
         Effect::KeepLastStanding(record) => driver.save_last_standing(record),
-        Effect::YieldVote(yields) => driver.yield_vote(yields),
+        Effect::YieldVote { ring, yields } => driver.yield_vote(ring, yields),
         Effect::KillAgent { run } => driver.kill_agent(run),
         Effect::RunRemotely { node, run, operation } => driver.run_remotely(&node, run, operation),
         Effect::AbandonRemote { node, reason } => driver.abandon_remote(&node, reason),

@@ -131,6 +131,8 @@ enum Message {
     ExpireWatchdog {
         target: String,
     },
+    /// From the DC, in a cluster with a witness.
+    Stakes(Box<crm_graph::Stakes>),
 }
 
 /// The largest message that a node sends, encoded, in bytes. A larger one is refused before it is
@@ -155,6 +157,8 @@ pub enum Input {
     View(View),
     /// A member that the view with this id will lack has been silent for this long.
     Silent { view: u64, node: NodeId, time: Duration },
+    /// Whether the operator has chosen the `tie_breaker` of the witness.
+    TieBreaker { is_explicit: bool },
     /// A ring was installed in a cluster with a witness. Its view may wait for the witness's vote.
     WitnessAsked { ring: u64, members: Vec<NodeId> },
     /// These nodes are not members, but are in contact with all members.
@@ -374,8 +378,11 @@ pub enum Effect {
     KeepAttributes(Vec<crm_attributes::Update>),
     /// Store or remove the record for [`Node::with_last_standing`], before the next effect.
     KeepLastStanding(Option<LastStanding>),
-    /// Whether the witness should prefer the other node in a split.
-    YieldVote(bool),
+    /// Whether the witness should prefer the nodes that this ring has lost. It answers every [`Input::WitnessAsked`].
+    YieldVote {
+        ring: u64,
+        yields: bool,
+    },
     /// Kill the whole process group of a resource agent.
     KillAgent {
         run: crm_executor::RunId,

@@ -33,6 +33,7 @@ mod sbd;
 mod self_fence;
 mod shared_disks;
 mod silences;
+mod splits;
 mod tasks;
 mod timeouts;
 mod trials;
@@ -118,6 +119,7 @@ pub struct Node {
     voters: Voters,
     vote_wait: Option<vote_wait::VoteWait>,
     silences: silences::Silences,
+    splits: splits::Splits,
     last_standing: last_standing::Memory,
     /// Nodes that were removed from the configuration or converted to vote-only, but may still run resources.
     removed: BTreeSet<NodeId>,
@@ -224,6 +226,7 @@ impl Node {
             voters,
             vote_wait: None,
             silences: silences::Silences::default(),
+            splits: splits::Splits::default(),
             last_standing: last_standing::Memory::None,
             store,
             attributes: Attributes::new(&name).with_own(FEATURE_SET_OF, cib_model::FEATURE_SET),
@@ -300,7 +303,11 @@ impl Node {
             }
             Input::View(view) => self.view_changed(now, view),
             Input::Silent { view, node, time } => self.silences.note(now, view, node, time),
-            Input::WitnessAsked { ring, members } => self.begin_vote_wait(now, ring, &members),
+            Input::WitnessAsked { ring, members } => {
+                self.advise_witness(ring, &members);
+                self.begin_vote_wait(now, ring, &members);
+            }
+            Input::TieBreaker { is_explicit } => self.splits.has_tie_breaker = is_explicit,
             Input::Joining(nodes) => {
                 self.controller.handle(now, crm_controller::Input::Joining(nodes));
             }
@@ -365,10 +372,13 @@ impl Node {
             }
             Input::AlertAgentEnded { id, result } => self.alerts.ended(id, result),
             Input::HealthChecked(findings) => self.health_checked(now, findings),
-            Input::Planned { plan, result, input } => {
+            Input::Planned { plan, mut result, input } => {
                 // Settings that depend on the time or on node attributes are re-evaluated with each plan.
                 if cib_model::has_rules(self.cib().root()) {
                     self.configure(now);
+                }
+                if let Ok(transition) = &mut result {
+                    self.share_stakes(now, std::mem::take(&mut transition.stakes));
                 }
                 let planned = crm_controller::Input::Planned { plan, result, input };
                 self.controller.handle(now, planned);
@@ -760,7 +770,11 @@ impl Node {
             Ok(Message::Attributes(message)) => {
                 self.note_failed_disk(&name, &message);
                 let is_own = self.concerns_own_attributes(&message);
+                let has_report = self.has_report(&message);
                 self.attributes.handle(now, crm_attributes::Input::Delivered(name, message));
+                if has_report {
+                    self.propose_turns(now);
+                }
                 self.pass_on_bmc_addresses();
                 if is_own {
                     self.save_attributes();
@@ -838,6 +852,9 @@ impl Node {
             }
             Ok(Message::Survey(message)) => self.survey_delivered(now, sender, message),
             Ok(Message::ExpireWatchdog { target }) => self.begin_watchdog_drill(now, &target),
+            // The DC's own stakes may be newer by now.
+            Ok(Message::Stakes(_)) if sender == self.setup.local => {}
+            Ok(Message::Stakes(stakes)) => self.splits.stakes = Some(*stakes),
             Ok(Message::Ping(message)) => self.ping_delivered(sender, message),
             Ok(Message::Barrier(message)) => self.barrier_delivered(sender, message),
             Err(error) => {

@@ -29,6 +29,7 @@ impl Message {
                 | crm_controller::Message::Migrations(_),
             )
             | Message::ExpireWatchdog { .. } => 15,
+            Message::Stakes(_) => 16,
             _ => 10,
         }
     }
@@ -47,6 +48,7 @@ impl Message {
                 | Message::Barrier(_)
                 | Message::Ping(_)
                 | Message::Survey(_)
+                | Message::Stakes(_)
                 | Message::Readiness(crm_readiness::Message::Update { .. })
         )
     }

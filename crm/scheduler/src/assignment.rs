@@ -13,13 +13,14 @@ mod nodes;
 mod primitive;
 mod promotable;
 mod show;
+mod stakes;
 mod utilization;
 
 use cib_model::Str;
 use rustc_hash::FxHashMap;
 
 use self::colocation::Values;
-use crate::base::{Node, RscFlags, builds_on};
+use crate::base::{Node, RscFlags, RscIx, builds_on};
 use crate::constraints::Constrained;
 use crate::status::Placement;
 
@@ -38,6 +39,8 @@ pub(crate) struct Assigned {
     pub(crate) loads: Vec<Load>,
     /// Keyed by the attribute that colocations compare.
     values: FxHashMap<Str, Values>,
+    /// For a running cluster: each service, with the nodes that could take it.
+    hosts: Vec<(RscIx, crm_graph::NodeSet)>,
 }
 
 builds_on!(Assigned, constrained: Constrained);
@@ -46,7 +49,11 @@ impl Assigned {
     pub(crate) fn new(constrained: Constrained) -> Assigned {
         let load = |node: &Node| Load { resources: 0, free: node.capacity.clone() };
         let loads = constrained.nodes.iter().map(load).collect();
-        let mut assigned = Assigned { constrained, loads, values: FxHashMap::default() };
+        let mut assigned =
+            Assigned { constrained, loads, values: FxHashMap::default(), hosts: Vec::new() };
+        if assigned.config.production_mode {
+            assigned.hosts = assigned.possible_hosts();
+        }
         assigned.assign_resources();
         assigned.order_addresses_after_their_instances();
         assigned

@@ -4,7 +4,6 @@ mod addresses_first;
 mod blocked_shutdown;
 mod dependents_first;
 mod details;
-mod precedence;
 mod probes_first;
 mod promotions_last;
 
@@ -98,7 +97,7 @@ impl Graph<'_> {
             self.move_addresses_before_stopping();
             self.transition.dependencies = std::mem::take(&mut self.ordered.dependencies);
             self.transition.resumed = self.resumed();
-            self.transition.yielding = self.yielding();
+            self.transition.stakes = self.stakes();
         }
         self.transition.shortfalls = self.shortfalls.clone();
         self.transition.detained = self.detained();

@@ -107,6 +107,14 @@ mutants! {
     ForecastDeadWitness = "forecast-dead-witness",
     /// The forecast lets a node without quorum keep its resources, although its watchdog resets it.
     ForecastWithoutReset = "forecast-without-reset",
+    /// A node promises its reset within the timeout of its watchdog, although it feeds that for longer.
+    ShortPromise = "short-watchdog-promise",
+    /// The witness votes for every partition.
+    WitnessVotesTwice = "witness-votes-twice",
+    /// The worse side of a split does not tell the witness so.
+    NoYielding = "no-side-yields",
+    /// A node that yields in a race relies on its rival having heard of that.
+    UnheardYielding = "yielding-assumed-to-be-heard",
     /// A node that has lost its CIB gives quorum to a stale one.
     ForgetfulVouches = "forgetful-node-vouches",
     /// A CIB with acknowledged changes is superseded without a report.

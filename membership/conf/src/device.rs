@@ -38,6 +38,8 @@ pub struct Device {
     pub algorithm: Algorithm,
     /// `net.tie_breaker`.
     pub tie_breaker: TieBreaker,
+    /// Whether the file sets it.
+    pub has_tie_breaker: bool,
     /// `net.keep_active_partition_tie_breaker`.
     pub keep_active: bool,
     /// `net.connect_timeout`.
@@ -121,6 +123,7 @@ pub(crate) fn read(
         },
         algorithm,
         tie_breaker,
+        has_tie_breaker: net.text("tie_breaker").is_some(),
         keep_active: net.switch("keep_active_partition_tie_breaker").unwrap_or(true),
         connect_timeout: Duration::ZERO,
         ip_version: match net.text("force_ip_version").as_deref() {

@@ -25,6 +25,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Stagger between nodes that connect at the same time. Debian's `corosync-qnetd` may crash if a node
 /// connects or disconnects during another node's handshake.
 const CONNECT_GAP: Duration = Duration::from_millis(100);
+/// How long a ring that may be half of a split waits for [`Input::Yields`], before it is reported without.
+const DELIBERATION_MAX: Duration = Duration::from_millis(500);
 /// Echo requests per heartbeat interval, so that one late reply is tolerated.
 pub const ECHOES: u32 = 4;
 
@@ -65,8 +67,10 @@ pub enum Input {
     Ring { ring: RingId, members: Vec<NodeId> },
     /// Whether the partition has quorum.
     Quorate(bool),
-    /// Whether the other of two nodes should get the vote in a split.
-    Yields(bool),
+    /// A ring follows, and then [`Input::Yields`] for it.
+    Deliberating,
+    /// Whether the nodes that the ring with this number has lost should get the vote.
+    Yields { ring: u64, yields: bool },
     /// The configured node list changed.
     Configured(Vec<NodeId>),
     /// The witness or its settings changed. All members have stopped counting the old witness's votes;
@@ -187,6 +191,10 @@ pub struct Client {
     quorate: bool,
     /// See [`Input::Yields`]. It ends when this node gets the vote all the same.
     yields: bool,
+    /// Until when that is awaited.
+    deliberation: Option<Instant>,
+    /// The report of the ring's members waits for it.
+    is_report_held: bool,
     /// Whether the witness has been sent this ring's members on this connection.
     is_ring_reported: bool,
     /// Nodes that are known to be down in this ring, until the witness can be told.
@@ -227,6 +235,8 @@ impl Client {
             ring: None,
             quorate: false,
             yields: false,
+            deliberation: None,
+            is_report_held: false,
             is_ring_reported: false,
             down_nodes: Vec::new(),
             vote: None,
@@ -259,7 +269,8 @@ impl Client {
             }
             Link::Up => {
                 let expiry = self.fresh + self.settings.heartbeat;
-                [Some(self.next_echo), Some(expiry), self.next_check].into_iter().flatten().min()
+                let all = [Some(self.next_echo), Some(expiry), self.next_check, self.deliberation];
+                all.into_iter().flatten().min()
             }
             Link::Ending => None,
         }
@@ -294,7 +305,13 @@ impl Client {
                     self.send_quorum();
                 }
             }
-            Input::Yields(yields) => self.yields = yields,
+            Input::Deliberating => self.deliberation = Some(now + DELIBERATION_MAX),
+            Input::Yields { ring, yields } => {
+                if self.ring.as_ref().is_some_and(|(current, _)| current.seq == ring) {
+                    self.yields = yields;
+                    self.end_deliberation();
+                }
+            }
             Input::Configured(nodes) => self.configured(nodes),
             Input::Replaced(settings) => self.replaced(now, *settings),
             Input::Told { ring, vote } => self.told(now, ring, vote),
@@ -339,7 +356,17 @@ impl Client {
         }
     }
 
+    fn end_deliberation(&mut self) {
+        self.deliberation = None;
+        if std::mem::take(&mut self.is_report_held) {
+            self.send_members();
+        }
+    }
+
     fn keep_alive(&mut self, now: Instant) {
+        if self.deliberation.is_some_and(|until| now >= until) {
+            self.end_deliberation();
+        }
         if now >= self.next_echo {
             self.next_echo = now + self.settings.heartbeat / ECHOES;
             self.send(Message::EchoRequest);
@@ -354,6 +381,11 @@ impl Client {
         if self.ring.is_none() {
             self.link = Link::Down(now + self.stagger_delay());
         }
+        if 2 * members.len() > self.settings.nodes.len() {
+            self.deliberation = None;
+        }
+        self.yields = false;
+        self.is_report_held = false;
         self.ring = Some((ring, members));
         self.vote = None;
         self.is_ring_reported = false;
@@ -483,6 +515,7 @@ impl Client {
         self.reader = Reader::default();
         self.secured = false;
         self.is_ring_reported = false;
+        self.is_report_held = false;
         self.unconfirmed.clear();
         self.echoes.clear();
         self.next_check = None;
@@ -655,8 +688,8 @@ impl Client {
             Vote::Ack => {
                 let is_new = !matches!(self.vote, Some((true, _)));
                 self.announce_vote(true);
-                if is_new && self.is_alone() {
-                    self.won_alone();
+                if is_new {
+                    self.won();
                 }
             }
             Vote::Nack => self.announce_vote(false),
@@ -669,8 +702,8 @@ impl Client {
         self.ring.as_ref().is_some_and(|(_, members)| members.len() == 1)
     }
 
-    fn won_alone(&mut self) {
-        // The other node must not take the vote away when it has rebooted. With `lms`, it cannot.
+    fn won(&mut self) {
+        // The other side must not take the vote away when it has rebooted. With `lms`, it cannot.
         if self.reported_heuristics() != self.heuristics
             && self.settings.algorithm != Algorithm::Lms
         {
@@ -678,14 +711,14 @@ impl Client {
         }
         self.yields = false;
 
-        if !self.quorate {
+        if self.is_alone() && !self.quorate {
             self.send(Message::AskIfLast);
         }
     }
 
     /// Every witness prefers the better heuristics, so a node yields by reporting its own one grade lower.
     fn reported_heuristics(&self) -> Heuristics {
-        if !self.yields || !self.is_alone() || self.settings.nodes.len() != 2 {
+        if !self.yields {
             return self.heuristics;
         }
         match self.heuristics {
@@ -695,6 +728,10 @@ impl Client {
     }
 
     fn send_members(&mut self) {
+        if self.deliberation.is_some() {
+            self.is_report_held = true;
+            return;
+        }
         let Some((ring, members)) = &self.ring else { return };
         let nodes = members.iter().map(|id| (*id, None)).collect();
         let list = List::Membership { ring: *ring, heuristics: self.reported_heuristics() };

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
+use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId};
 
 use crate::decision::{self, Voter};
@@ -674,6 +675,9 @@ impl Server {
             decision::ffsplit(&voters, &active, keep_active, breaker)
         };
         cluster.chosen = chosen.unwrap_or_default();
+        if mutant(Mutant::WitnessVotesTwice) {
+            cluster.chosen.extend(voters.iter().map(|voter| voter.id));
+        }
         cluster.phase = Phase::TakingBack;
         self.send_vote(name, Vote::Nack);
         self.grant_vote(now, name);

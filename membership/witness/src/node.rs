@@ -54,14 +54,13 @@ pub struct Device {
     /// The device's identity and the channel to its thread, which exits when this is dropped.
     running: Option<(u64, mailbox::Sender)>,
     quorate: bool,
-    yields: bool,
 }
 
 impl Device {
     /// Creates the handle, with no device configured. `credentials` is the file in which the cluster keeps the
     /// certificates that `systole quorum device setup` has fetched.
     pub fn new(me: NodeId, vote: Vote, credentials: PathBuf) -> Device {
-        Device { me, vote, credentials, running: None, quorate: false, yields: false }
+        Device { me, vote, credentials, running: None, quorate: false }
     }
 
     /// Applies a configuration that the members have adopted. A new device is connected once the next ring is
@@ -85,7 +84,6 @@ impl Device {
                 Ok(mail) => {
                     self.running = Some((identity, mail));
                     self.input(Input::Quorate(self.quorate));
-                    self.input(Input::Yields(self.yields));
                 }
                 Err(error) => tracing::error!(
                     %error,
@@ -96,8 +94,9 @@ impl Device {
         }
     }
 
-    /// Reports a new ring.
+    /// Reports a new ring. [`Device::yields`] should follow.
     pub fn ring(&self, ring: RingId, members: Vec<NodeId>) {
+        self.input(Input::Deliberating);
         self.input(Input::Ring { ring, members });
     }
 
@@ -107,10 +106,9 @@ impl Device {
         self.input(Input::Quorate(quorate));
     }
 
-    /// Reports whether the other of two nodes should get the vote in a split.
-    pub fn yields(&mut self, yields: bool) {
-        self.yields = yields;
-        self.input(Input::Yields(yields));
+    /// Reports whether the nodes that the ring with this number has lost should get the vote.
+    pub fn yields(&self, ring: u64, yields: bool) {
+        self.input(Input::Yields { ring, yields });
     }
 
     /// Reports that all members have received this node's vote.

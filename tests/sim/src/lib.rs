@@ -44,14 +44,14 @@ pub use world::{
     forgetful_node, incompatible_release, late_return, one_stop_fails_everywhere, past, play,
     play_recorded, procedure_pairs, refused_everywhere, remote_life, rolling_update,
     rolling_upgrade, run, run_with_readiness, short_disturbances, short_outages, slow_start,
-    switch_outage, two_nodes_apart, upgrade_from_previous, verdicts, volumes,
+    splits, switch_outage, two_nodes_apart, upgrade_from_previous, verdicts, volumes,
 };
 
 /// A run with predefined events.
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 20] = [
+pub const SCRIPTS: [(&str, Script); 21] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -68,6 +68,7 @@ pub const SCRIPTS: [(&str, Script); 20] = [
     ("bad-storage", bad_storage),
     ("past", past),
     ("forecasts", forecasts),
+    ("splits", splits),
     ("remote-life", remote_life),
     ("short-disturbances", short_disturbances),
     ("verdicts", verdicts),

@@ -77,6 +77,9 @@ fn options(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
                     Mutant::StaleProof,
                     Mutant::EndlessGrace,
                     Mutant::MarginWithoutContact,
+                    Mutant::ShortPromise,
+                    Mutant::WitnessVotesTwice,
+                    Mutant::UnheardYielding,
                 ];
                 out.mutants = Mutant::ALL
                     .iter()
@@ -220,6 +223,7 @@ fn hunts(options: &Options, mutant: Mutant) -> Vec<Job> {
         | Mutant::ForecastWithoutRace
         | Mutant::ForecastDeadWitness
         | Mutant::ForecastWithoutReset => Some("forecasts"),
+        Mutant::NoYielding => Some("splits"),
         Mutant::TrustedCopy => Some("volumes"),
         Mutant::BlindGuard
         | Mutant::HiddenOutage

@@ -75,7 +75,7 @@ pub use fault::{Fault, Kind, Often};
 pub use fault_plan::{Planned, draw};
 pub use forgetting::forgetful_node;
 use host::Host;
-pub use past::{Tally, forecasts, past};
+pub use past::{Tally, forecasts, past, splits};
 pub use procedures::{procedure_pairs, verdicts};
 pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade, upgrade_from_previous};

@@ -12,6 +12,7 @@ use super::{Dc, PLAN_PAUSE};
 use crate::barrier::order_after_resumed;
 use crate::cluster::Cluster;
 use crate::fail_counts::FailCounts;
+use crate::precedence::Proposal;
 use crate::transition::Execution;
 use crate::{Effect, Level, Message};
 
@@ -75,7 +76,6 @@ impl Dc {
         self.failed_plans = 0;
         self.fail_counts = FailCounts::of(&transition);
         self.broadcast_blocked_shutdowns(cluster, &transition);
-        self.propose_precedence(cluster, &transition);
         self.log_shortfalls(&transition);
 
         let adopted = self.pending.adopt(&transition);
@@ -106,14 +106,10 @@ impl Dc {
         self.complete_delayed();
     }
 
-    fn propose_precedence(&mut self, cluster: &Cluster, transition: &Transition) {
+    pub(crate) fn propose_precedence(&mut self, cluster: &Cluster, yielding: Proposal) {
         if !cluster.precedence.is_negotiable(&cluster.view) {
             return;
         }
-        let yielding = transition
-            .yielding
-            .as_ref()
-            .and_then(|(name, why)| Some((cluster.node_id(name)?, *why)));
         if self.proposed.replace(yielding) != Some(yielding) {
             self.broadcast(Message::Precedence { view: cluster.view.id, yielding });
         }

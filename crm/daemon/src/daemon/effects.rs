@@ -146,8 +146,8 @@ impl Driver for Daemon {
         self.last_standing.keep(record);
     }
 
-    fn yield_vote(&mut self, yields: bool) {
-        self.ring.yield_vote(yields);
+    fn yield_vote(&mut self, ring: u64, yields: bool) {
+        self.ring.yield_vote(ring, yields);
     }
 
     fn run_agent(&mut self, run: RunId, operation: Operation) {

@@ -108,6 +108,9 @@ impl Translator {
                 }
                 let voting = super::voting::voting(&config, self.local, self.on_corosync);
                 sink(RingEvent::Node(Input::Voting(Box::new(voting))));
+                let device = config.quorum.device.as_ref();
+                let is_explicit = device.is_some_and(|device| device.has_tie_breaker);
+                sink(RingEvent::Node(Input::TieBreaker { is_explicit }));
                 sink(RingEvent::Node(Input::GraceExtension(config.totem.grace_extension)));
                 sink(RingEvent::Node(Input::Configured {
                     nodes: config.names(),

@@ -442,7 +442,7 @@ impl Node {
                 let stored = cib::stored_attributes(self.cib().root(), &self.view, &self.setup);
                 self.attributes.handle(now, crm_attributes::Input::Stored(stored));
             }
-            E::YieldsVote(yields) => self.effects.push_back(Effect::YieldVote(yields)),
+            E::YieldsVote(yields) => self.splits.has_agreed_to_yield = yields,
             E::Announced => {
                 self.review_watchdogs(now);
                 self.pass_on_disks(now);

@@ -136,7 +136,7 @@ impl Node {
         }
     }
 
-    fn reports(&self) -> BTreeMap<String, Reports> {
+    pub(super) fn reports(&self) -> BTreeMap<String, Reports> {
         let mut all: BTreeMap<String, Reports> = BTreeMap::new();
         for (name, node, value) in self.attributes.all() {
             if let Some((id, _)) = self.setup.workloads.reported_in(name) {

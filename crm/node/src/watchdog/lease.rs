@@ -14,6 +14,7 @@
 use std::time::Duration;
 
 use crm_api::watchdog::{Device, State};
+use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, timers};
 
 /// The interval between attempts to arm a watchdog, whose driver may be loaded after the daemon's start.
@@ -183,6 +184,9 @@ impl Lease {
     pub(crate) fn promise(&self) -> Option<Duration> {
         if self.withdrawal.is_some() || self.is_distrusted() {
             return None;
+        }
+        if mutant(Mutant::ShortPromise) {
+            return self.armed.as_ref().map(Armed::last_timeout);
         }
         Some(timers::with_drift(self.reset_within()? + self.lag))
     }

@@ -6,6 +6,7 @@
 mod events;
 mod forecasts;
 mod operator;
+mod splits;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use crm_service::{Code, Severity};
 use membership_base::{NodeId, Rng};
 
 pub use self::forecasts::{Tally, forecasts};
+pub use self::splits::splits;
 use super::host::TIME_LIMIT;
 use super::resources::{self, Workload};
 use super::{Network, Report, Scenario, What, World, votes};

@@ -351,11 +351,11 @@ impl Driver for Surroundings<'_> {
         }
     }
 
-    fn yield_vote(&mut self, yields: bool) {
+    fn yield_vote(&mut self, ring: u64, yields: bool) {
         let now = self.world.now;
         let own = self.world.host(self.id).ring.as_mut();
         if let Some(device) = own.and_then(|own| own.device.as_mut()) {
-            device.handle(now, client::Input::Yields(yields));
+            device.handle(now, client::Input::Yields { ring, yields });
         }
     }
 

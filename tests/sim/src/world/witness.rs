@@ -228,6 +228,9 @@ impl World {
         own.id = ring;
 
         let Some(device) = &mut own.device else { return };
+        if !on_corosync && host.daemon.is_some() {
+            device.handle(now, client::Input::Deliberating);
+        }
         device.handle(now, client::Input::Ring { ring, members: members.clone() });
         device.handle(now, client::Input::PoweredOff { ring: ring.seq, nodes: left });
         if !on_corosync && let Some(daemon) = &mut host.daemon {

@@ -123,7 +123,7 @@ pub fn forecasts(scenario: &Scenario) -> Report {
 
     for _ in 0..COMPARISONS {
         for _ in 0..past.rng.below(3) {
-            past.degrade();
+            past.degrade_by(&DEGRADATIONS);
         }
         if let Some(cluster) = past.settle() {
             past.compare(&cluster);
@@ -139,7 +139,7 @@ pub fn forecasts(scenario: &Scenario) -> Report {
 }
 
 impl Past {
-    fn load_for_forecasts(&mut self) {
+    pub(super) fn load_for_forecasts(&mut self) {
         // The agents' record of a migration is a stop and a start, although clients notice neither.
         let agent = if self.world.workload.has_disks() { "fence_sbd" } else { "fence_sim" };
         self.load(|xml| {
@@ -157,8 +157,8 @@ impl Past {
         }
     }
 
-    fn degrade(&mut self) {
-        let event = self.pick(&DEGRADATIONS);
+    pub(super) fn degrade_by(&mut self, events: &[Event]) {
+        let event = self.pick(events);
         let node = self.pick(&self.nodes());
         let service = self.pick(&super::SERVICES);
         if self.is_possible(event) {
@@ -169,7 +169,7 @@ impl Past {
         }
     }
 
-    fn repair(&mut self) {
+    pub(super) fn repair(&mut self) {
         self.repair_networks();
         for node in self.nodes() {
             self.world.strike(&Fault::WitnessReached(node));
@@ -188,7 +188,7 @@ impl Past {
     }
 
     /// Waits until nothing changes any more, and returns the state of the largest partition.
-    fn settle(&mut self) -> Option<ClusterState> {
+    pub(super) fn settle(&mut self) -> Option<ClusterState> {
         let give_up_ms = self.world.now.as_millis() + SETTLING_MAX_MS;
         let mut unchanged = (None, 0);
         while !self.has_failed() && self.world.now.as_millis() < give_up_ms {
@@ -224,7 +224,7 @@ impl Past {
         None
     }
 
-    fn view_of(&self, node: NodeId) -> &[NodeId] {
+    pub(super) fn view_of(&self, node: NodeId) -> &[NodeId] {
         self.world.hosts[&node].daemon.as_ref().map_or(&[], |daemon| &daemon.view.members)
     }
 

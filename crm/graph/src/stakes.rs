@@ -1,0 +1,197 @@
+//! The one rule for which side of an even split should go on.
+//!
+//! Each plan states what is at stake: where every service could run, and where it does. Any member can then compare two
+//! sides. The result is only a preference: quorum and fencing keep the sides apart, whatever they believe.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// A set of cluster nodes, by their positions in [`Stakes::nodes`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct NodeSet(u64);
+
+impl NodeSet {
+    /// A cluster has far fewer members than a set holds. Any further node is in none.
+    pub fn insert(&mut self, position: usize) {
+        let bit = u32::try_from(position).ok().and_then(|shift| 1_u64.checked_shl(shift));
+        self.0 |= bit.unwrap_or(0);
+    }
+
+    pub fn contains(self, position: usize) -> bool {
+        let mut single = NodeSet::default();
+        single.insert(position);
+        self.meets(single)
+    }
+
+    #[must_use]
+    pub fn and(self, other: NodeSet) -> NodeSet {
+        NodeSet(self.0 & other.0)
+    }
+
+    fn meets(self, other: NodeSet) -> bool {
+        self.0 & other.0 != 0
+    }
+}
+
+/// What a service means for a split.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Stake {
+    /// The id of its primitive, if it serves through a promoted instance. It may then need data that a side lacks.
+    pub promotable: Option<String>,
+    /// The nodes that may run it, or be promoted.
+    pub hosts: NodeSet,
+    /// The nodes that serve it once the plan is complete. None, if any instance will do.
+    pub serving: NodeSet,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stakes {
+    /// The cluster nodes, each with the sum of its resources' priorities.
+    pub nodes: Vec<(String, i32)>,
+    /// With the number of services that are alike.
+    pub services: BTreeMap<Stake, u32>,
+    /// `priority-fencing-delay` is set.
+    pub has_priority_delay: bool,
+}
+
+/// Why a side should lose, the strongest reason first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Inferiority {
+    /// It may run no service, as in standby.
+    RunsNothing,
+    /// It could not promote as many services, because it lacks their data or may not run them.
+    LacksData,
+    RunsLess,
+    LowerPriority,
+    /// It serves less, so more would have to move to it.
+    Idle,
+}
+
+impl Stakes {
+    /// Why `side` should lose to `rival`; `None` if it is as good.
+    ///
+    /// `has_data` is asked whether a promotable service could go on with only some nodes, and on one of some hosts among them.
+    pub fn inferiority(
+        &self,
+        side: &[&str],
+        rival: &[&str],
+        has_data: impl Fn(&str, &[&str], &[&str]) -> bool,
+    ) -> Option<Inferiority> {
+        let own = self.merits(side, &has_data);
+        let theirs = self.merits(rival, &has_data);
+
+        for ((reason, own), (_, theirs)) in own.into_iter().zip(theirs) {
+            match own.cmp(&theirs) {
+                Ordering::Less => return Some(reason),
+                Ordering::Greater => return None,
+                Ordering::Equal => {}
+            }
+        }
+        None
+    }
+
+    /// Each with the reason for which a side with less of it loses.
+    fn merits(
+        &self,
+        names: &[&str],
+        has_data: &impl Fn(&str, &[&str], &[&str]) -> bool,
+    ) -> [(Inferiority, i64); 5] {
+        let mut side = NodeSet::default();
+        let mut priority = 0;
+        for (position, (name, own_priority)) in self.nodes.iter().enumerate() {
+            if names.contains(&name.as_str()) {
+                side.insert(position);
+                priority += i64::from(*own_priority);
+            }
+        }
+
+        let (mut possible, mut promotable, mut served) = (0, 0, 0);
+        for (stake, count) in &self.services {
+            let count = i64::from(*count);
+            if stake.serving.meets(side) {
+                served += count;
+            }
+
+            let hosts = self.names_in(stake.hosts.and(side));
+            match &stake.promotable {
+                _ if hosts.is_empty() => {}
+                Some(id) if has_data(id, names, &hosts) => promotable += count,
+                Some(_) => {}
+                None => possible += count,
+            }
+        }
+
+        [
+            (Inferiority::RunsNothing, i64::from(possible + promotable > 0)),
+            (Inferiority::LacksData, promotable),
+            (Inferiority::RunsLess, possible),
+            (Inferiority::LowerPriority, priority),
+            (Inferiority::Idle, served),
+        ]
+    }
+
+    fn names_in(&self, set: NodeSet) -> Vec<&str> {
+        let all = self.nodes.iter().enumerate();
+        all.filter(|(position, _)| set.contains(*position)).map(|(_, (name, _))| &**name).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NORTH: &[&str] = &["a", "b"];
+    const SOUTH: &[&str] = &["c", "d"];
+
+    /// Each service has its hosts and its serving nodes, as letters. One called `db` is promotable.
+    fn stakes(services: &[(&str, &str, &str)], priorities: [i32; 4]) -> Stakes {
+        let set = |letters: &str| {
+            let mut set = NodeSet::default();
+            letters.bytes().for_each(|letter| set.insert(usize::from(letter - b'a')));
+            set
+        };
+        let stake = |(id, hosts, serving): &(&str, &str, &str)| {
+            let promotable = (*id == "db").then(|| "db".to_owned());
+            (Stake { promotable, hosts: set(hosts), serving: set(serving) }, 1)
+        };
+        let nodes = ["a", "b", "c", "d"].map(String::from).into_iter().zip(priorities).collect();
+        Stakes { nodes, services: services.iter().map(stake).collect(), has_priority_delay: false }
+    }
+
+    /// Only `holder` has the data.
+    fn verdicts(stakes: &Stakes, holder: &str) -> [Option<Inferiority>; 2] {
+        let has_data = |_: &str, _: &[&str], hosts: &[&str]| hosts.contains(&holder);
+        [stakes.inferiority(NORTH, SOUTH, has_data), stakes.inferiority(SOUTH, NORTH, has_data)]
+    }
+
+    #[test]
+    fn data_outweighs_other_services_and_their_priority() {
+        let services = [("db", "abcd", "c"), ("web", "ab", "a"), ("mail", "abcd", "b")];
+        assert_eq!(
+            verdicts(&stakes(&services, [9, 9, 0, 0]), "c"),
+            [Some(Inferiority::LacksData), None]
+        );
+    }
+
+    #[test]
+    fn of_sides_that_could_both_serve_priority_decides_and_then_who_serves() {
+        let services = [("web", "abcd", "c"), ("mail", "abcd", "d"), ("dns", "abcd", "a")];
+        assert_eq!(
+            verdicts(&stakes(&services, [5, 0, 2, 2]), ""),
+            [None, Some(Inferiority::LowerPriority)]
+        );
+        assert_eq!(verdicts(&stakes(&services, [0; 4]), ""), [Some(Inferiority::Idle), None]);
+        assert_eq!(verdicts(&stakes(&services[1..], [0; 4]), ""), [None, None]);
+    }
+
+    #[test]
+    fn a_side_in_standby_loses_to_any_other() {
+        let services = [("web", "d", "d")];
+        assert_eq!(
+            verdicts(&stakes(&services, [0; 4]), ""),
+            [Some(Inferiority::RunsNothing), None]
+        );
+    }
+}

@@ -1,0 +1,137 @@
+//! Lets the better side of an even split go on. [`Stakes`] has the rule.
+//!
+//! With a witness, every member compares the two sides when the ring splits, and the worse side tells the witness so.
+//! Two nodes without one cannot ask anybody then, so they agree beforehand on who fences last.
+
+use std::collections::BTreeSet;
+
+use crm_graph::{Inferiority, Stakes, Yielding};
+use crm_procedures::replicated::Replicated;
+use crm_service::Survival;
+use membership_base::mutant::{Mutant, mutant};
+use membership_base::{Feature, Instant, NodeId};
+
+use super::Node;
+use crate::{Effect, Message};
+
+#[derive(Default)]
+pub(super) struct Splits {
+    /// Those of the last plan that this node has heard of.
+    pub(super) stakes: Option<Stakes>,
+    /// The id of the view in which this node last broadcast them.
+    told_in: Option<u64>,
+    /// A ring has asked a witness. Otherwise the other members need no stakes.
+    has_witness: bool,
+    /// The witness has an explicit `tie_breaker`.
+    pub(super) has_tie_breaker: bool,
+    /// The two nodes have agreed that this one yields. See [`Feature::STAKES`].
+    pub(super) has_agreed_to_yield: bool,
+    /// What this node has told the witness of the last ring.
+    yields: bool,
+}
+
+impl Node {
+    /// For the DC, after a plan.
+    pub(super) fn share_stakes(&mut self, now: Instant, stakes: Stakes) {
+        let is_known = self.splits.told_in == Some(self.view.id)
+            && self.splits.stakes.as_ref() == Some(&stakes);
+        if self.splits.has_witness && !is_known && self.view.supports(Feature::STAKES) {
+            self.splits.told_in = Some(self.view.id);
+            self.send(Message::Stakes(Box::new(stakes.clone())));
+        }
+
+        self.splits.stakes = Some(stakes);
+        self.propose_turns(now);
+    }
+
+    /// The DC of two nodes does this after each plan, and whenever a server reports on its data.
+    ///
+    /// The node that goes last waits for long even if its rival is dead. So that is only asked of a node that could
+    /// not take over anyway, and never of one that is merely idle.
+    pub(super) fn propose_turns(&mut self, now: Instant) {
+        let &[one, other] = &self.view.members[..] else { return };
+        if self.setup.nodes.len() != 2 || self.controller.dc() != Some(self.setup.local) {
+            return;
+        }
+        let Some(stakes) = &self.splits.stakes else { return };
+
+        let yielding = |node: NodeId, rival: NodeId| match self.inferiority(&[node], &[rival])? {
+            Inferiority::RunsNothing | Inferiority::LacksData => Some((node, Yielding::Unable)),
+            Inferiority::LowerPriority if stakes.has_priority_delay => {
+                Some((node, Yielding::LowerPriority))
+            }
+            Inferiority::RunsLess | Inferiority::LowerPriority | Inferiority::Idle => None,
+        };
+        let proposal = yielding(one, other).or_else(|| yielding(other, one));
+        self.controller.handle(now, crm_controller::Input::Yielding(proposal));
+    }
+
+    /// Answers for a new ring, whose view has not arrived. So this node still knows the state of both sides.
+    pub(super) fn advise_witness(&mut self, ring: u64, members: &[NodeId]) {
+        let (side, rival): (Vec<NodeId>, Vec<NodeId>) =
+            self.view.members.iter().partition(|node| members.contains(node));
+        let has_grown =
+            members.iter().any(|node| !side.contains(node) && !self.voters.contains(*node));
+
+        self.splits.has_witness = true;
+        self.splits.yields = if has_grown || mutant(Mutant::NoYielding) {
+            false
+        } else if rival.is_empty() {
+            // A side that has lost must not take the vote back by forming its ring anew.
+            self.splits.yields && !self.view.quorate
+        } else {
+            side.len() == rival.len() && self.should_yield(&side, &rival)
+        };
+        self.effects.push_back(Effect::YieldVote { ring, yields: self.splits.yields });
+    }
+
+    fn should_yield(&self, side: &[NodeId], rival: &[NodeId]) -> bool {
+        if !self.view.supports(Feature::STAKES) {
+            return self.setup.nodes.len() == 2 && self.splits.has_agreed_to_yield;
+        }
+        let Some(stakes) = &self.splits.stakes else { return false };
+
+        match self.inferiority(side, rival) {
+            None => false,
+            Some(Inferiority::RunsNothing | Inferiority::LacksData | Inferiority::RunsLess) => true,
+            Some(Inferiority::LowerPriority) if stakes.has_priority_delay => true,
+            Some(Inferiority::LowerPriority | Inferiority::Idle) => !self.splits.has_tie_breaker,
+        }
+    }
+
+    fn inferiority(&self, side: &[NodeId], rival: &[NodeId]) -> Option<Inferiority> {
+        let names = |nodes: &[NodeId]| -> Vec<&str> {
+            nodes.iter().filter_map(|id| self.setup.nodes.get(id)).map(String::as_str).collect()
+        };
+        let has_data = |id: &str, side: &[&str], hosts: &[&str]| self.has_data(id, side, hosts);
+        self.splits.stakes.as_ref()?.inferiority(&names(side), &names(rival), has_data)
+    }
+
+    /// Asks the service's workload. Of any other promotable service, nothing is known that speaks against a side.
+    fn has_data(&self, id: &str, side: &[&str], hosts: &[&str]) -> bool {
+        let services = self.setup.workloads.services(self.cib());
+        let Some((_, workload)) = services.into_iter().find(|(known, _)| *known == id) else {
+            return true;
+        };
+
+        let reports = self.reports().remove(id).unwrap_or_default();
+        let running: BTreeSet<String> = reports.keys().cloned().collect();
+        let service = Replicated { id: id.to_owned(), running, reports, ..Replicated::default() };
+        let summary = workload.summarize(self.cib(), &service, 0);
+        let survivors =
+            side.iter().copied().filter(|node| service.running.contains(*node)).collect();
+
+        match workload.foresee(self.cib(), &service, &survivors) {
+            Survival::Continues | Survival::WaitsForRecord | Survival::WaitsForFence => true,
+            Survival::Elects { .. } => {
+                hosts.iter().any(|node| summary.has(node, |member| member.has_all_commits))
+            }
+            Survival::NoWinner { .. } => false,
+        }
+    }
+
+    pub(super) fn has_report(&self, message: &crm_attributes::Message) -> bool {
+        let crm_attributes::Message::Update(updates) = message else { return false };
+        updates.iter().any(|update| self.setup.workloads.reported_in(&update.name).is_some())
+    }
+}
