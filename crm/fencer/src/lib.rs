@@ -29,6 +29,7 @@ mod failure_domains;
 mod fault;
 mod identity;
 mod interface;
+mod invariants;
 mod lockout;
 mod methods;
 mod operation;
@@ -43,10 +44,12 @@ mod refused_commands;
 mod steps;
 mod storage;
 mod targets;
+mod timers;
 mod trust;
 mod verify;
 mod waits;
 
+use crate::timers::Timer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -313,6 +316,10 @@ impl Fencer {
         self.tend_storage(now);
         self.verify(now);
         self.store_commands();
+
+        if cfg!(debug_assertions) {
+            self.assert_invariants();
+        }
     }
 
     pub fn poll_effect(&mut self) -> Option<Effect> {
@@ -321,13 +328,7 @@ impl Fencer {
 
     /// When [`Fencer::handle_timeout`] should be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let active = self.owned.iter().filter(|(id, _)| self.may_advance(id));
-        let deadlines = active.filter_map(|(_, operation)| operation.deadline());
-        deadlines
-            .chain(self.verification_due())
-            .chain(self.next_power_on())
-            .chain(self.storage_due())
-            .min()
+        Timer::ALL.into_iter().filter_map(|timer| self.deadline(timer)).min()
     }
 
     /// Finished operations, oldest first, followed by pending ones.

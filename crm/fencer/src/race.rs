@@ -222,7 +222,7 @@ impl Race {
         }
 
         let mut lead = Lead::new(self.margin, theirs.last, self.grace_left);
-        if !is_usually_second {
+        if !is_usually_second && !mutant(Mutant::UnheardYielding) {
             // The rival may not have learned that this node yields, and would then wait as usual.
             theirs.last += theirs.delay_behind(&own, self.margin);
             lead = lead.doubled();

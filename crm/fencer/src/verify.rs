@@ -431,11 +431,14 @@ impl Fencer {
     }
 
     pub(crate) fn verification_due(&self) -> Option<Instant> {
-        let step_due = match self.verifier.stage {
+        match self.verifier.stage {
             Stage::Claiming(_, until) | Stage::Running { until, .. } => Some(until),
             Stage::Idle => self.next_check().map(|(due, _)| due),
-        };
-        step_due.into_iter().chain(self.verifier.off_readings.deadline()).min()
+        }
+    }
+
+    pub(crate) fn off_reading_due(&self) -> Option<Instant> {
+        self.verifier.off_readings.deadline()
     }
 
     /// Claims the device of the next check if that check is due.

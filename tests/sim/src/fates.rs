@@ -1,6 +1,6 @@
 //! Explores every placement of a bounded number of faults in the fencing of two and three nodes.
 //!
-//! The nodes, their vote counters and the scheduler are the real ones. The ring is ideal, so that a run has few
+//! The nodes, their vote counters, the witness and the scheduler are the real ones. The ring is ideal, so that a run has few
 //! *moments*: a view, the start of a fence agent, its command, the loss of power, its answer, and the calm afterwards.
 //! Each further fault is tried at each moment. A node cannot be cloned, so a state is its history, which is replayed.
 //!
@@ -14,16 +14,19 @@
 
 mod cluster;
 mod devices;
+mod surroundings;
+mod watchdogs;
+mod witness;
 
 use membership_base::mutant::{self, Mutant};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use self::cluster::{Cluster, Fault, Outcome, Violation};
+use self::cluster::{Cluster, Fault, Layout, Outcome, Violation};
 use self::devices::Behaviour;
 
 #[derive(Clone, Copy)]
 struct Bounds {
-    nodes: u32,
+    layout: Layout,
     faults: usize,
     behaviours: &'static [Behaviour],
     /// Selects the faults by their position in a run.
@@ -44,7 +47,7 @@ struct Run {
 impl Bounds {
     fn run(&self, behaviour: Behaviour, holder: u32, history: Vec<(usize, Fault)>) -> Run {
         mutant::set(self.mutant);
-        let outcome = Cluster::new(self.nodes, behaviour, holder).replay(&history);
+        let outcome = Cluster::new(self.layout, behaviour, holder).replay(&history);
         Run { behaviour, holder, history, outcome }
     }
 }
@@ -97,15 +100,15 @@ fn find_violation(bounds: Bounds) -> Option<Violation> {
     outcome.violation
 }
 
-fn all_faults(nodes: u32) -> Bounds {
+fn all_faults(layout: Layout) -> Bounds {
     let is_large = std::env::var_os("MODEL").is_some_and(|size| size == "large");
     let faults = if is_large { 2 } else { 1 };
-    Bounds { nodes, faults, behaviours: Behaviour::ALL, allows: |_, _| true, mutant: None }
+    Bounds { layout, faults, behaviours: Behaviour::ALL, allows: |_, _| true, mutant: None }
 }
 
 /// Any fault during a slow fence.
 const AFTER_SPLIT: Bounds = Bounds {
-    nodes: 3,
+    layout: Layout::plain(3),
     faults: 2,
     behaviours: &[Behaviour::LateCommand],
     allows: |position, fault| position > 0 || fault == Fault::Isolate(2),
@@ -114,14 +117,14 @@ const AFTER_SPLIT: Bounds = Bounds {
 
 /// The network and the devices are lost together. The devices may return first.
 const SWITCH_OUTAGE: Bounds = Bounds {
-    nodes: 2,
+    layout: Layout::plain(2),
     allows: |_, fault| matches!(fault, Fault::SwitchFails | Fault::Heal | Fault::DevicesReturn),
     ..AFTER_SPLIT
 };
 
 /// The holder is lost, returns, and is lost again, while a device takes its time.
 const SECOND_LOSS: Bounds = Bounds {
-    nodes: 3,
+    layout: Layout::plain(3),
     faults: 3,
     behaviours: &[Behaviour::LateAnswer],
     allows: |position, fault| {
@@ -130,16 +133,48 @@ const SECOND_LOSS: Bounds = Bounds {
     mutant: None,
 };
 
+const WITH_WITNESS: Layout = Layout { has_witness: true, ..Layout::plain(2) };
+
+/// No device fences, so that time alone proves a node to be down.
+fn by_watchdogs(layout: Layout) -> Bounds {
+    let layout = Layout { has_watchdogs: true, ..layout };
+    Bounds { behaviours: &[Behaviour::Refuses], ..all_faults(layout) }
+}
+
+/// Two nodes are split while they agree that one of them yields.
+const MESSAGE_IN_FLIGHT: Bounds = Bounds {
+    layout: Layout { loses_messages: true, ..Layout::plain(2) },
+    faults: 1,
+    allows: |_, fault| matches!(fault, Fault::LoseMessage { .. }),
+    ..AFTER_SPLIT
+};
+
+#[test]
+fn a_pair_with_a_witness_keeps_the_invariants() {
+    assert_eq!(find_violation(all_faults(WITH_WITNESS)), None);
+}
+
+#[test]
+fn watchdogs_keep_the_invariants() {
+    assert_eq!(find_violation(by_watchdogs(WITH_WITNESS)), None);
+    assert_eq!(find_violation(by_watchdogs(Layout::plain(3))), None);
+}
+
+#[test]
+fn a_lost_message_keeps_the_invariants() {
+    assert_eq!(find_violation(MESSAGE_IN_FLIGHT), None);
+}
+
 #[test]
 fn two_nodes_keep_the_invariants() {
-    assert_eq!(find_violation(all_faults(2)), None);
-    assert_eq!(find_violation(Bounds { nodes: 2, ..AFTER_SPLIT }), None);
+    assert_eq!(find_violation(all_faults(Layout::plain(2))), None);
+    assert_eq!(find_violation(Bounds { layout: Layout::plain(2), ..AFTER_SPLIT }), None);
     assert_eq!(find_violation(SWITCH_OUTAGE), None);
 }
 
 #[test]
 fn three_nodes_keep_the_invariants() {
-    assert_eq!(find_violation(all_faults(3)), None);
+    assert_eq!(find_violation(all_faults(Layout::plain(3))), None);
     assert_eq!(find_violation(AFTER_SPLIT), None);
     assert_eq!(find_violation(SECOND_LOSS), None);
 }
@@ -160,6 +195,10 @@ fn mutants_of_the_rule_are_found() {
         (Mutant::StaleProof, SECOND_LOSS, &unsafe_start),
         (Mutant::EndlessGrace, isolated(&[Behaviour::Prompt]), &[Violation::NotRecovered]),
         (Mutant::MarginWithoutContact, SWITCH_OUTAGE, &[Violation::AllFenced]),
+        (Mutant::ShortPromise, by_watchdogs(Layout::plain(3)), &unsafe_start),
+        (Mutant::WitnessVotesTwice, by_watchdogs(WITH_WITNESS), &unsafe_start),
+        (Mutant::NoYielding, all_faults(WITH_WITNESS), &[Violation::ServingSideFenced]),
+        (Mutant::UnheardYielding, MESSAGE_IN_FLIGHT, &[Violation::AllFenced]),
     ] {
         let found = find_violation(Bounds { mutant: Some(mutant), ..bounds });
         assert!(found.is_some_and(|found| expected.contains(&found)), "{mutant:?}: {found:?}");

@@ -2,17 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
-use std::sync::Arc;
 use std::time::Duration;
 
+use cib_store::Requester;
 use cib_xml::Doc;
+use crm_api::Request;
+use crm_attributes::Update;
 use crm_executor::{Operation, StartedWith, code};
-use crm_node::{AgentFailure, Effect, Input, LastStanding, Node, Restart, Setup};
-use crm_scheduler::PlanFlags;
-use membership_base::{Delivered, Incarnation, Instant, NodeId, PROTOCOL, View};
-use membership_quorum::{Rules, Votequorum};
+use crm_node::{AgentFailure, Input, LastStanding, Node, Restart, Setup};
+use membership_base::{Delivered, Guarantee, Incarnation, Instant, NodeId, PROTOCOL, View};
+use membership_quorum::{Device, Report, Rules, Views};
 
 use super::devices::{Behaviour, Call};
+use super::surroundings::Surroundings;
+use super::watchdogs::Countdown;
+use super::witness::{Link, Witness};
 use crate::disk::Disk;
 
 const RESOURCE: &str = "service";
@@ -24,6 +28,26 @@ const RECOVERY_MS: u64 = 150_000;
 const MERGE_MS: u64 = 700;
 /// Devices that stay unreachable repeat the same moments.
 const MOMENTS_MAX: usize = 12;
+/// A standby, its plan and the agreement on the turns take fewer messages than this.
+const MESSAGES_MAX: u8 = 12;
+/// A ring may have several views.
+const VIEWS_PER_RING: u64 = 16;
+
+/// What a cluster has besides its fence devices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Layout {
+    pub(super) nodes: u32,
+    pub(super) has_watchdogs: bool,
+    pub(super) has_witness: bool,
+    /// Whether [`Fault::LoseMessage`] is tried.
+    pub(super) loses_messages: bool,
+}
+
+impl Layout {
+    pub(super) const fn plain(nodes: u32) -> Layout {
+        Layout { nodes, has_watchdogs: false, has_witness: false, loses_messages: false }
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Fault {
@@ -38,6 +62,13 @@ pub(super) enum Fault {
     RestartDaemon(u32),
     /// Its device reads "off" until the next command.
     FalseReading(u32),
+    /// It reaches neither the nodes nor the witness.
+    CutOff(u32),
+    /// The node is put into standby. After so many messages, the next one reaches only its sender, which is isolated.
+    LoseMessage {
+        standby: u32,
+        after: u8,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -49,6 +80,8 @@ pub(super) enum Violation {
     NotRecovered,
     /// The nodes have powered each other off.
     AllFenced,
+    /// Only the link between two nodes with a witness has failed, and the one with the resource was fenced.
+    ServingSideFenced,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -64,8 +97,13 @@ pub(super) struct Outcome {
 pub(super) enum Due {
     Start(u32),
     Merge,
+    /// A round of the thread that feeds the watchdog.
+    Watchdog(u32),
     Login(Call),
-    PowerOff { node: u32, is_cycle: bool },
+    PowerOff {
+        node: u32,
+        is_cycle: bool,
+    },
     Answer(Call, Result<String, AgentFailure>),
 }
 
@@ -73,15 +111,31 @@ impl Due {
     pub(super) fn call(&self) -> Option<&Call> {
         match self {
             Due::Login(call) | Due::Answer(call, _) => Some(call),
-            Due::Start(_) | Due::Merge | Due::PowerOff { .. } => None,
+            Due::Start(_) | Due::Merge | Due::Watchdog(_) | Due::PowerOff { .. } => None,
         }
     }
 }
 
-struct Daemon {
-    node: Node,
-    quorum: Votequorum,
-    view: View,
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Timer {
+    Agenda,
+    Node(u32),
+    Witness,
+}
+
+pub(super) struct Daemon {
+    pub(super) node: Node,
+    pub(super) views: Views,
+    /// The number of its ring; 0 before the first.
+    pub(super) ring: u64,
+    pub(super) link: Option<Link>,
+}
+
+impl Daemon {
+    /// Those of the ring, whose view may still wait for the witness.
+    pub(super) fn members(&self) -> &[NodeId] {
+        &self.views.view().members
+    }
 }
 
 #[derive(Default)]
@@ -91,12 +145,14 @@ pub(super) struct Host {
     /// The power-off commands that its device has received.
     pub(super) commands: u32,
     is_isolated: bool,
+    pub(super) is_cut_from_witness: bool,
+    pub(super) watchdog: Option<Countdown>,
     /// A command has cut its power, and it has not rejoined since.
     is_fenced: bool,
-    last_standing: Option<LastStanding>,
-    daemon: Option<Daemon>,
-    disk: Disk,
-    started: BTreeMap<String, StartedWith>,
+    pub(super) last_standing: Option<LastStanding>,
+    pub(super) daemon: Option<Daemon>,
+    pub(super) disk: Disk,
+    pub(super) started: BTreeMap<String, StartedWith>,
     active: BTreeSet<String>,
     /// The other nodes cannot know that it does not run the resource.
     is_suspect: bool,
@@ -108,18 +164,26 @@ pub(super) struct Cluster {
     pub(super) reaches_devices: bool,
     /// By time and number.
     pub(super) agenda: BTreeMap<(u64, u64), Due>,
-    hosts: BTreeMap<u32, Host>,
-    inputs: VecDeque<(u32, Input)>,
+    pub(super) witness: Option<Witness>,
+    pub(super) hosts: BTreeMap<u32, Host>,
+    pub(super) inputs: VecDeque<(u32, Input)>,
+    layout: Layout,
+    /// See [`Fault::LoseMessage`].
+    messages_left: Option<u8>,
+    has_standby: bool,
+    /// See [`Violation::ServingSideFenced`].
+    favourite: Option<u32>,
+    faults: usize,
     /// Numbers the agenda, the views and the incarnations.
     counter: u64,
     is_moment: bool,
     outcome: Outcome,
 }
 
-fn configuration(nodes: u32, holder: u32) -> Doc {
+fn configuration(layout: Layout, holder: u32) -> Doc {
     let mut resources =
         format!("<primitive id='{RESOURCE}' class='ocf' provider='heartbeat' type='Dummy'/>");
-    for n in 1..=nodes {
+    for n in 1..=layout.nodes {
         let _ = write!(
             resources,
             "<primitive id='bmc{n}' class='stonith' type='fence_ipmilan'><instance_attributes id='p{n}'>\
@@ -127,8 +191,15 @@ fn configuration(nodes: u32, holder: u32) -> Doc {
              </instance_attributes></primitive>"
         );
     }
+
+    // With `freeze`, only the watchdog ends the resource on a node without quorum.
+    let mut options = "";
+    if layout.has_watchdogs {
+        options = "<cluster_property_set id='o'><nvpair id='w' name='fencing-watchdog-timeout' value='10s'/>\
+                   <nvpair id='q' name='no-quorum-policy' value='freeze'/></cluster_property_set>";
+    }
     let cib = format!(
-        "<cib validate-with='none' admin_epoch='0' epoch='1' num_updates='0'><configuration><crm_config/><nodes/>\
+        "<cib validate-with='none' admin_epoch='0' epoch='1' num_updates='0'><configuration><crm_config>{options}</crm_config><nodes/>\
          <resources>{resources}</resources><constraints>\
          <rsc_location id='l' rsc='{RESOURCE}' node='n{holder}' score='100'/></constraints></configuration><status/></cib>"
     );
@@ -137,20 +208,30 @@ fn configuration(nodes: u32, holder: u32) -> Doc {
 
 /// The run.
 impl Cluster {
-    pub(super) fn new(nodes: u32, behaviour: Behaviour, holder: u32) -> Cluster {
+    pub(super) fn new(layout: Layout, behaviour: Behaviour, holder: u32) -> Cluster {
+        let nodes = layout.nodes;
         let mut cluster = Cluster {
             behaviour,
             now_ms: 0,
             reaches_devices: true,
             agenda: BTreeMap::new(),
             hosts: (1..=nodes).map(|n| (n, Host { has_power: true, ..Host::default() })).collect(),
+            witness: layout.has_witness.then(Witness::new),
             inputs: VecDeque::new(),
+            layout,
+            messages_left: None,
+            has_standby: false,
+            favourite: None,
+            faults: 0,
             counter: 0,
             is_moment: false,
             outcome: Outcome::default(),
         };
         for node in 1..=nodes {
-            cluster.start_daemon(node, configuration(nodes, holder));
+            cluster.start_daemon(node, configuration(layout, holder));
+            if layout.has_watchdogs {
+                cluster.after(0, Due::Watchdog(node));
+            }
         }
         cluster.form_views();
 
@@ -198,11 +279,13 @@ impl Cluster {
 
             let timers = self.hosts.iter().filter_map(|(id, host)| {
                 let at = host.daemon.as_ref()?.node.poll_timeout()?;
-                Some((at.0.div_ceil(1_000_000), Some(*id)))
+                Some((at.0.div_ceil(1_000_000), Timer::Node(*id)))
             });
-            let planned = self.agenda.keys().next().map(|(at_ms, _)| (*at_ms, None));
+            let planned = self.agenda.keys().next().map(|(at_ms, _)| (*at_ms, Timer::Agenda));
+            let of_witness =
+                self.witness_due().map(|at| (at.0.div_ceil(1_000_000), Timer::Witness));
             let Some((at_ms, timer)) =
-                timers.chain(planned).min().filter(|(at_ms, _)| *at_ms <= end_ms)
+                timers.chain(planned).chain(of_witness).min().filter(|(at_ms, _)| *at_ms <= end_ms)
             else {
                 self.now_ms = end_ms;
                 return false;
@@ -210,8 +293,9 @@ impl Cluster {
 
             self.now_ms = self.now_ms.max(at_ms);
             match timer {
-                Some(id) => self.call_node(id, Node::handle_timeout),
-                None => self.run_agenda(),
+                Timer::Agenda => self.run_agenda(),
+                Timer::Node(id) => self.call_node(id, Node::handle_timeout),
+                Timer::Witness => self.witness_timeout(),
             }
         }
     }
@@ -224,12 +308,15 @@ impl Cluster {
                 self.form_views();
             }
             Due::Merge => self.form_views(),
+            Due::Watchdog(node) => self.watchdog_round(node),
             Due::Login(call) => self.login(call),
             Due::PowerOff { node, is_cycle } => {
                 let host = self.host(node);
                 host.is_fenced |= host.has_power;
                 if self.hosts.values().all(|host| host.is_fenced) {
                     self.violate(Violation::AllFenced);
+                } else if self.favourite == Some(node) {
+                    self.violate(Violation::ServingSideFenced);
                 }
 
                 self.power_off(node);
@@ -259,7 +346,7 @@ impl Cluster {
         self.log(text);
     }
 
-    fn log(&mut self, text: &str) {
+    pub(super) fn log(&mut self, text: &str) {
         let _ = writeln!(self.outcome.trace, "{:>7} {text}", self.now_ms);
     }
 
@@ -267,7 +354,7 @@ impl Cluster {
         self.hosts.get_mut(&node).unwrap()
     }
 
-    fn now(&self) -> Instant {
+    pub(super) fn now(&self) -> Instant {
         Instant(self.now_ms * 1_000_000)
     }
 }
@@ -293,12 +380,26 @@ impl Cluster {
             if (host.is_isolated || connected == 1) && !host.reads_off {
                 faults.push(Fault::FalseReading(node));
             }
+            if self.layout.has_witness && !host.is_cut_from_witness {
+                faults.push(Fault::CutOff(node));
+            }
+            if self.layout.loses_messages {
+                faults.extend(
+                    (0..MESSAGES_MAX).map(|after| Fault::LoseMessage { standby: node, after }),
+                );
+            }
         }
         faults
     }
 
     fn inject(&mut self, fault: Fault) {
         self.moment(&format!("== {fault:?}"));
+        self.faults += 1;
+        let is_only_a_split = self.faults == 1 && matches!(fault, Fault::Isolate(_));
+        let mut holders = self.hosts.iter().filter(|(_, host)| host.active.contains(RESOURCE));
+        let holder = holders.next().map(|(node, _)| *node);
+        self.favourite = if is_only_a_split && self.layout.has_witness { holder } else { None };
+
         match fault {
             Fault::Isolate(node) => {
                 self.host(node).is_isolated = true;
@@ -311,7 +412,10 @@ impl Cluster {
             }
             Fault::Heal => {
                 self.reaches_devices = true;
-                self.hosts.values_mut().for_each(|host| host.is_isolated = false);
+                for host in self.hosts.values_mut() {
+                    host.is_isolated = false;
+                    host.is_cut_from_witness = false;
+                }
                 self.after(MERGE_MS, Due::Merge);
             }
             Fault::DevicesReturn => self.reaches_devices = true,
@@ -322,22 +426,38 @@ impl Cluster {
                 self.after(1000, Due::Start(node));
             }
             Fault::FalseReading(node) => self.host(node).reads_off = true,
+            Fault::CutOff(node) => {
+                self.host(node).is_cut_from_witness = true;
+                self.host(node).is_isolated = true;
+                self.form_views();
+            }
+            Fault::LoseMessage { standby, after } => {
+                self.has_standby = true;
+                self.messages_left = Some(after);
+                let update = Update::set(&format!("n{standby}"), "standby", "on");
+                let who = Requester { user: "root".to_owned(), ..Requester::default() };
+                let request = Request::UpdateAttributes(vec![update]);
+                self.inputs.push_back((standby, Input::Client { id: 1, who, request }));
+            }
         }
     }
 
-    fn power_off(&mut self, node: u32) {
+    pub(super) fn power_off(&mut self, node: u32) {
         self.moment(&format!("n{node} loses its power"));
+        self.host(node).has_power = false;
         self.end_daemon(node);
 
         let host = self.host(node);
-        host.has_power = false;
+        host.watchdog = None;
         host.active.clear();
         host.started.clear();
         host.last_standing = None;
         self.form_views();
     }
 
-    fn end_daemon(&mut self, node: u32) {
+    pub(super) fn end_daemon(&mut self, node: u32) {
+        self.hang_up(node);
+        self.close_watchdog(node);
         self.host(node).daemon = None;
         self.agenda.retain(|_, due| match due {
             Due::Start(starting) => *starting != node,
@@ -347,8 +467,10 @@ impl Cluster {
 
     fn start_daemon(&mut self, node: u32, cib: Doc) {
         let votes: BTreeMap<NodeId, u32> = self.hosts.keys().map(|id| (NodeId(*id), 1)).collect();
-        let expected_votes = votes.values().sum();
-        let mut quorum = Votequorum::new(Rules {
+        let has_witness = self.layout.has_witness;
+        let expected_votes = votes.values().sum::<u32>() + u32::from(has_witness);
+        let timeout = Duration::from_secs(10);
+        let mut views = Views::new(Rules {
             enabled: true,
             me: NodeId(node),
             votes: votes.clone(),
@@ -359,7 +481,12 @@ impl Cluster {
             tie_breaker: None,
             last_man_standing: None,
             allow_downscale: false,
-            device: None,
+            device: has_witness.then_some(Device {
+                votes: 1,
+                timeout,
+                settings: 0,
+                may_linger: false,
+            }),
         });
 
         self.counter += 1;
@@ -385,6 +512,7 @@ impl Cluster {
             version: "0".to_owned(),
         };
 
+        let link = has_witness.then(|| Link::new(node, self.layout.nodes));
         let host = self.host(node);
         let kept = host
             .last_standing
@@ -392,12 +520,12 @@ impl Cluster {
             .map(|record| (record, Restart::AfterCrash { ago: Duration::ZERO }));
         let node = Node::new(setup).with_last_standing(kept);
         if node.was_last_standing() {
-            quorum.resume();
+            views.resume();
         }
-        host.daemon = Some(Daemon { node, quorum, view: View::default() });
+        host.daemon = Some(Daemon { node, views, ring: 0, link });
     }
 
-    fn daemon(&mut self, node: NodeId) -> &mut Daemon {
+    pub(super) fn daemon(&mut self, node: NodeId) -> &mut Daemon {
         self.host(node.0).daemon.as_mut().unwrap()
     }
 
@@ -407,7 +535,7 @@ impl Cluster {
             partitions.entry(host.is_isolated.then_some(node)).or_default().push(NodeId(node));
         }
         for members in partitions.into_values() {
-            if members.iter().any(|member| self.daemon(*member).view.members != members) {
+            if members.iter().any(|member| self.daemon(*member).members() != members) {
                 self.install(&members);
             }
         }
@@ -416,30 +544,75 @@ impl Cluster {
     fn install(&mut self, members: &[NodeId]) {
         self.moment(&format!("view of {members:?}"));
         self.counter += 1;
-        let id = self.counter;
+        let id = self.counter * VIEWS_PER_RING;
         let now = self.now();
         let attachments =
-            members.iter().map(|id| (*id, self.daemon(*id).quorum.attachment())).collect();
+            members.iter().map(|id| (*id, self.daemon(*id).views.quorum().attachment())).collect();
         let origins: BTreeMap<NodeId, u64> =
-            members.iter().map(|id| (*id, self.daemon(*id).view.id)).collect();
+            members.iter().map(|id| (*id, self.daemon(*id).ring)).collect();
 
         for member in members {
             let comes_along = |other: &&NodeId| {
                 *other == member || (origins[member] != 0 && origins[*other] == origins[member])
             };
-            let daemon = self.daemon(*member);
-            daemon.view = View {
+            let view = View {
                 id,
                 members: members.to_vec(),
-                quorate: daemon.quorum.view(now, id, members, &attachments),
-                exclusive: daemon.quorum.is_exclusive(members),
-                sole: daemon.quorum.is_sole(members),
                 transitional_members: members.iter().filter(comes_along).copied().collect(),
                 version: PROTOCOL.highest,
                 ..View::default()
             };
-            let view = Input::View(daemon.view.clone());
-            self.inputs.push_back((member.0, view));
+
+            self.daemon(*member).ring = id;
+            self.ask_witness(*member, members);
+            self.daemon(*member).views.install(now, view, Some(&attachments));
+            self.pass_on(*member);
+        }
+    }
+
+    /// Gives a node the views and messages that do not wait for the witness.
+    pub(super) fn pass_on(&mut self, member: NodeId) {
+        while let Some(report) = self.daemon(member).views.poll() {
+            let input = match report {
+                Report::View(view) => {
+                    self.report_quorum(member, view.quorate);
+                    Input::View(view)
+                }
+                Report::Delivered(message) => Input::Delivered(message),
+            };
+            self.inputs.push_back((member.0, input));
+        }
+    }
+
+    /// The members of a node's ring whose daemons still run in it.
+    pub(super) fn receivers(&mut self, sender: u32) -> Vec<NodeId> {
+        let ring = self.daemon(NodeId(sender)).ring;
+        let is_in_ring =
+            |host: &Host| host.daemon.as_ref().is_some_and(|daemon| daemon.ring == ring);
+        self.hosts.iter().filter(|(_, host)| is_in_ring(host)).map(|(id, _)| NodeId(*id)).collect()
+    }
+
+    pub(super) fn broadcast(&mut self, sender: u32, bytes: &[u8], guarantee: Guarantee) {
+        // A safe message is not delivered before every member has it.
+        let mut is_lost = false;
+        if guarantee == Guarantee::Agreed
+            && let Some(left) = self.messages_left
+        {
+            self.messages_left = left.checked_sub(1);
+            is_lost = left == 0;
+        }
+
+        let receivers = if is_lost { vec![NodeId(sender)] } else { self.receivers(sender) };
+        for member in receivers {
+            let message = Delivered { sender: NodeId(sender), bytes: bytes.to_vec() };
+            self.daemon(member).views.deliver(message);
+            self.pass_on(member);
+        }
+
+        if is_lost {
+            self.log(&format!("a message of n{sender} is lost"));
+            self.host(sender).is_isolated = true;
+            self.form_views();
         }
     }
 }
@@ -447,17 +620,22 @@ impl Cluster {
 /// The nodes' effects, and the invariants.
 impl Cluster {
     fn settle(&mut self) {
-        while let Some((id, input)) = self.inputs.pop_front() {
-            self.call_node(id, |node, now| node.handle(now, input));
+        loop {
+            while let Some((id, input)) = self.inputs.pop_front() {
+                self.call_node(id, |node, now| node.handle(now, input));
+            }
+            if !self.exchange_with_witness() {
+                return;
+            }
         }
     }
 
-    fn call_node(&mut self, id: u32, call: impl FnOnce(&mut Node, Instant)) {
+    pub(super) fn call_node(&mut self, id: u32, call: impl FnOnce(&mut Node, Instant)) {
         let now = self.now();
         let host = self.host(id);
         let Some(daemon) = &mut host.daemon else { return };
         call(&mut daemon.node, now);
-        if daemon.view.members.len() > 1 {
+        if daemon.members().len() > 1 {
             host.is_suspect = host.active.contains(RESOURCE);
             host.is_fenced = false;
         }
@@ -465,62 +643,12 @@ impl Cluster {
         while let Some(effect) =
             self.host(id).daemon.as_mut().and_then(|daemon| daemon.node.poll_effect())
         {
-            self.execute(id, effect);
+            let answer = crm_node::execute(effect, &mut Surroundings { cluster: self, id });
+            self.inputs.extend(answer.map(|input| (id, input)));
         }
     }
 
-    fn execute(&mut self, id: u32, effect: Effect) {
-        match effect {
-            Effect::Send { bytes, .. } => {
-                for member in self.daemon(NodeId(id)).view.members.clone() {
-                    let message = Delivered { sender: NodeId(id), bytes: bytes.clone() };
-                    self.inputs.push_back((member.0, Input::Delivered(message)));
-                }
-            }
-            Effect::Persist { save, version } => {
-                self.host(id).disk.begin(save);
-                self.host(id).disk.complete().unwrap();
-                self.inputs.push_back((id, Input::Persisted { version }));
-            }
-            Effect::Secrets(job) => {
-                let inputs = job.execute(&mut self.host(id).disk);
-                self.inputs.extend(inputs.into_iter().map(|input| (id, input)));
-            }
-            Effect::Schedule { plan, cib, now } => {
-                let model = Arc::new(cib_model::Model::from_doc(&cib, now));
-                let computed =
-                    crm_scheduler::schedule_model(model, now, PlanFlags::for_live_cluster(), plan);
-                self.inputs.push_back((
-                    id,
-                    Input::Planned { plan, result: Ok(computed.transition), input: None },
-                ));
-            }
-            Effect::RunAgent { run, operation, keep } => {
-                self.host(id).started.extend(keep.map(|with| (operation.resource.clone(), with)));
-                let outcome = crm_executor::Outcome::done(self.run_agent(id, &operation));
-                self.inputs.push_back((id, Input::AgentFinished { run, outcome }));
-            }
-            Effect::KeepStarted { resource, with: None } => {
-                _ = self.host(id).started.remove(&resource)
-            }
-            Effect::RunFenceAgent { run, device, options, .. } => {
-                self.run_fence_agent(id, run, &device, &options)
-            }
-            Effect::KillFenceAgent { run } => self.kill_fence_agent(id, run),
-            Effect::KeepLastStanding(record) => self.host(id).last_standing = record,
-            Effect::Synced { .. } => self.daemon(NodeId(id)).quorum.up_to_date(),
-            Effect::End(_) => {
-                self.end_daemon(id);
-                self.after(0, Due::Merge);
-            }
-            Effect::Log(_, text) | Effect::LogAbout(_, text, _) => {
-                self.log(&format!("  n{id}: {text}"))
-            }
-            _ => {}
-        }
-    }
-
-    fn run_agent(&mut self, id: u32, operation: &Operation) -> i32 {
+    pub(super) fn run_agent(&mut self, id: u32, operation: &Operation) -> i32 {
         if operation.resource == RESOURCE && operation.action == "start" {
             self.check_start(id);
         }
@@ -539,7 +667,8 @@ impl Cluster {
         let others = || self.hosts.iter().filter(|(node, _)| **node != id).map(|(_, host)| host);
         if others().any(|host| host.active.contains(RESOURCE)) {
             self.violate(Violation::RunsTwice);
-        } else if others().any(|host| host.is_suspect) {
+        } else if !self.layout.has_watchdogs && others().any(|host| host.is_suspect) {
+            // The end of a watchdog's time shows nowhere, so for that only the reset itself counts.
             self.violate(Violation::StartBeforeFence);
         }
 
@@ -549,12 +678,14 @@ impl Cluster {
 
     fn check_recovery(&mut self) {
         let has_quorum =
-            |host: &&Host| host.daemon.as_ref().is_some_and(|daemon| daemon.view.quorate);
+            |host: &&Host| host.daemon.as_ref().is_some_and(|daemon| daemon.views.view().quorate);
         let quorate: Vec<&Host> = self.hosts.values().filter(has_quorum).collect();
         // A device that was caught reading "off" for a member is not used.
         let can_fence = self.reaches_devices && self.hosts.values().all(|host| !host.reads_off);
 
+        // The node in standby may have won before its standby was known.
         if can_fence
+            && !self.has_standby
             && !quorate.is_empty()
             && !quorate.iter().any(|host| host.active.contains(RESOURCE))
         {

@@ -20,9 +20,12 @@ pub(super) enum Behaviour {
     /// A stock agent reboots the node, and answers only after it is back.
     LateAnswer,
     FailsFirst,
+    /// It answers queries, but no command. Only watchdogs help then.
+    Refuses,
 }
 
 impl Behaviour {
+    /// Those that fence in the end.
     pub(super) const ALL: &[Behaviour] =
         &[Behaviour::Prompt, Behaviour::LateCommand, Behaviour::LateAnswer, Behaviour::FailsFirst];
 
@@ -115,7 +118,9 @@ impl Cluster {
     fn command(&mut self, call: Call) {
         let target = call.target;
         self.host(target).commands += 1;
-        if self.behaviour == Behaviour::FailsFirst && self.host(target).commands <= FAILED_COMMANDS
+        let is_early = self.host(target).commands <= FAILED_COMMANDS;
+        if self.behaviour == Behaviour::Refuses
+            || (self.behaviour == Behaviour::FailsFirst && is_early)
         {
             return self.after(0, Due::Answer(call, Err("refused".to_owned().into())));
         }
@@ -123,7 +128,7 @@ impl Cluster {
         self.moment(&format!("the device of n{target} accepts the command"));
         self.host(target).reads_off = false;
         let (off_ms, answer_ms) = match self.behaviour {
-            Behaviour::Prompt | Behaviour::FailsFirst => (1000, 2000),
+            Behaviour::Prompt | Behaviour::FailsFirst | Behaviour::Refuses => (1000, 2000),
             Behaviour::LateCommand => (15_000, 16_000),
             Behaviour::LateAnswer => (1000, 2 * BOOT_MS),
         };
