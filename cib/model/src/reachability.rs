@@ -8,6 +8,10 @@ use std::fmt;
 /// Prefix of the attribute's name.
 pub const PREFIX: &str = "#unreachable-";
 
+/// Prefix of the attribute with which a node reports that it has the address of a resource that is not active there.
+/// Its value is the address and its interface, such as `10.0.0.100 on eth0`.
+pub const STRAY_PREFIX: &str = "#stray-address-";
+
 /// The attribute's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unreachable<'a> {

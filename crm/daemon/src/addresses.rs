@@ -1,6 +1,5 @@
 //! What the cluster daemon and the remote daemon share to watch the links of `ocf:systole:vip` resources.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread;
 
@@ -38,12 +37,16 @@ pub(crate) fn watch(
     Ok(watcher)
 }
 
-/// The node attributes for these faults.
-pub(crate) fn unreachable(faults: BTreeMap<String, Fault>) -> Observed {
-    let values = faults.into_iter().map(|(id, fault)| {
-        (id, Unreachable { is_confirmed: fault.is_confirmed, reason: &fault.reason }.to_string())
+/// The node attributes for the faults and the stray addresses.
+pub(crate) fn attributes(findings: &Findings) -> Vec<Observed> {
+    let faults = findings.faults.iter().map(|(id, Fault { is_confirmed, reason })| {
+        (id.clone(), Unreachable { is_confirmed: *is_confirmed, reason }.to_string())
     });
-    Observed { prefix: reachability::PREFIX, private: false, values: values.collect() }
+    let strays = findings.strays.clone();
+    vec![
+        Observed { prefix: reachability::PREFIX, private: false, values: faults.collect() },
+        Observed { prefix: reachability::STRAY_PREFIX, private: false, values: strays },
+    ]
 }
 
 /// A cheap pre-check that avoids reading the configuration. Includes templates.

@@ -1,6 +1,7 @@
 //! `vip`: an IP address that moves between hosts.
 
 mod announce;
+mod binding;
 mod config;
 mod frame;
 mod gateway;
@@ -19,6 +20,7 @@ use resource_agents_netlink::{Address, Link, Netlink, NewAddress};
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{Context, ExitCode, Failure};
 use announce::Announcement;
+use binding::Binding;
 use config::{Broadcast, Config, address};
 use own::Record;
 use place::{AddressSpec, Placement};
@@ -195,14 +197,10 @@ impl Network {
     }
 
     /// The interfaces that have the address, limited to the configured one if given.
-    fn holders(&self, wanted: &AddressSpec) -> Vec<(Link, Address)> {
-        let held = self.addresses.iter().filter(|address| address.ip == wanted.ip);
-        held.filter_map(|address| {
-            let link = self.links.iter().find(|link| link.index == address.link)?;
-            let matches = wanted.nic.as_ref().is_none_or(|nic| *nic == link.name);
-            matches.then(|| (link.clone(), address.clone()))
-        })
-        .collect()
+    fn holders(&self, context: &Context, wanted: &AddressSpec) -> Vec<(Link, Address)> {
+        let bound = Binding::of(context, wanted).and_then(|binding| binding.index());
+        let found = binding::holders(wanted, bound, &self.links, &self.addresses);
+        found.into_iter().map(|(link, address)| (link.clone(), address.clone())).collect()
     }
 
     fn find_place(&mut self, wanted: &AddressSpec) -> Result<Placement, Failure> {
@@ -227,10 +225,10 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
     let mut network = Network::read()?;
     let ip = config.wanted.ip;
     refuse_if_own(own::reason(context, &config.wanted, &mut network))?;
-    if let Some((link, address)) = network.holders(&config.wanted).into_iter().next() {
+    if let Some((link, address)) = network.holders(context, &config.wanted).into_iter().next() {
         refuse_if_unusable(&link, &address)?;
         make_addresses_independent(&mut network.netlink, &link, ip);
-        Record::of(context, ip).create();
+        remember(context, &config.wanted, &link);
         announce(config, &link);
         return Ok(());
     }
@@ -240,7 +238,7 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
     }
     let new = new_address(config, &place)?;
     make_addresses_independent(&mut network.netlink, &place.link, ip);
-    Record::of(context, ip).create();
+    remember(context, &config.wanted, &place.link);
     match network.netlink.add_address(&new) {
         Ok(()) => {}
         Err(error) if error.errno() == Some(libc::EEXIST) => {}
@@ -255,7 +253,7 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
     }
     // Without carrier, the kernel postpones its detection.
     if ip.is_ipv6() && !config.nodad && place.link.carrier {
-        wait_until_usable(config)?;
+        wait_until_usable(context, config)?;
     }
     eprintln!("{ip}/{} is now on {}", place.prefix_len, place.link.name);
     announce(config, &place.link);
@@ -326,12 +324,13 @@ fn refuse_if_owned(config: &Config, link: &Link) -> Result<(), Failure> {
 
 /// Waits for the kernel's duplicate address detection, and removes the address if it is a
 /// duplicate.
-fn wait_until_usable(config: &Config) -> Result<(), Failure> {
+fn wait_until_usable(context: &Context, config: &Config) -> Result<(), Failure> {
     const WAIT_MAX: Duration = Duration::from_secs(5);
     let deadline = Instant::now() + WAIT_MAX;
     loop {
         let mut network = Network::read()?;
-        let Some((link, address)) = network.holders(&config.wanted).into_iter().next() else {
+        let Some((link, address)) = network.holders(context, &config.wanted).into_iter().next()
+        else {
             return Err(Failure::generic(format!(
                 "{} was removed right after it was added",
                 config.wanted.ip
@@ -374,7 +373,7 @@ fn announce(config: &Config, link: &Link) {
 
 fn stop(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
     let mut network = Network::read()?;
-    let holders = network.holders(wanted);
+    let holders = network.holders(context, wanted);
     if !holders.is_empty()
         && let Some(reason) = own::reason(context, wanted, &mut network)
     {
@@ -392,15 +391,30 @@ fn stop(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
         }
     }
     let network = Network::read()?;
-    if let Some((link, _)) = network.holders(wanted).first() {
+    if let Some((link, _)) = network.holders(context, wanted).first() {
         return Err(Failure::generic(format!("{} is still on {}", wanted.ip, link.name)));
+    }
+    forget(context, wanted, &network);
+    Ok(())
+}
+
+/// Records that the resource is active on this interface. The daemon announces only such addresses.
+fn remember(context: &Context, wanted: &AddressSpec, link: &Link) {
+    Record::of(context, wanted.ip).create();
+    if let Some(binding) = Binding::of(context, wanted) {
+        binding.set(link);
+    }
+}
+
+fn forget(context: &Context, wanted: &AddressSpec, network: &Network) {
+    if let Some(binding) = Binding::of(context, wanted) {
+        binding.remove();
     }
 
     // Another resource may have the same address on another interface, and shares the record.
     if !network.addresses.iter().any(|address| address.ip == wanted.ip) {
         Record::of(context, wanted.ip).remove();
     }
-    Ok(())
 }
 
 /// Without `promote_secondaries`, removing the first IPv4 address of a subnet removes all the others.
@@ -422,9 +436,11 @@ fn make_addresses_independent(netlink: &mut Netlink, link: &Link, ip: IpAddr) {
 
 fn monitor(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
     let mut network = Network::read()?;
-    let holders = network.holders(wanted);
+    let holders = network.holders(context, wanted);
     let Some((link, address)) = holders.first() else {
         if context.is_probe() {
+            // No stop follows if the address was removed by hand during maintenance.
+            forget(context, wanted, &network);
             return Err(Failure::answer(ExitCode::NotRunning));
         }
         let reason = format!("{} is not on any interface", wanted.ip);
@@ -432,7 +448,7 @@ fn monitor(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
         return Err(Failure { lack, ..Failure::new(ExitCode::NotRunning, reason) });
     };
     refuse_if_own(own::reason(context, wanted, &mut network))?;
-    Record::of(context, wanted.ip).create();
+    remember(context, wanted, link);
     // A missing carrier is not a failure: a restart would not help, and would need a cleanup. The
     // daemon reports it for all nodes (`watch.rs`).
     refuse_if_unusable(link, address)
@@ -444,7 +460,7 @@ fn validate(context: &Context, config: &Config) -> Result<(), Failure> {
     if context.check_level() >= 10 {
         let mut network = Network::read()?;
         refuse_if_own(own::reason(context, &config.wanted, &mut network))?;
-        if network.holders(&config.wanted).is_empty() {
+        if network.holders(context, &config.wanted).is_empty() {
             network.find_place(&config.wanted)?;
         }
     }

@@ -10,7 +10,7 @@ use crm_runner::Inputs;
 use resource_agents_agents::{Findings, Watcher, adopt_address};
 use tokio::task::JoinHandle;
 
-use crate::addresses::{configured, is_vip, may_have_vips, unreachable, warn_unwatched, watch};
+use crate::addresses::{attributes, configured, is_vip, may_have_vips, warn_unwatched, watch};
 
 /// Name prefix of the private attribute with a resource's TCP connections.
 const CONNECTIONS: &str = "#connections-";
@@ -81,8 +81,7 @@ impl Vips {
 }
 
 fn observed(findings: Findings) -> Input {
-    Input::Observed(vec![
-        unreachable(findings.faults),
-        Observed { prefix: CONNECTIONS, private: true, values: findings.connections },
-    ])
+    let mut all = attributes(&findings);
+    all.push(Observed { prefix: CONNECTIONS, private: true, values: findings.connections });
+    Input::Observed(all)
 }

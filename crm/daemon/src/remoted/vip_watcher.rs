@@ -1,4 +1,4 @@
-//! Reports the link faults of virtual IP addresses on a remote node.
+//! Reports the link faults and stray copies of virtual IP addresses on a remote node.
 //!
 //! A remote node has no CIB, so a thread acts as a local tool: it polls the configuration's version, and reconciles
 //! this node's attributes with the watcher's findings.
@@ -19,7 +19,7 @@ use crm_logging::panics;
 use crm_node::Observed;
 use resource_agents_agents::{Findings, Watcher};
 
-use crate::addresses::{configured, unreachable, warn_unwatched, watch};
+use crate::addresses::{attributes, configured, warn_unwatched, watch};
 
 const POLL: Duration = Duration::from_secs(2);
 /// The watcher blocks while so many findings are waiting.
@@ -29,7 +29,7 @@ const WAITING_MAX: usize = 64;
 pub(super) fn start(socket: PathBuf, node: String) -> std::io::Result<()> {
     let (sender, findings) = sync_channel(WAITING_MAX);
     let watcher = watch(move |found| drop(sender.send(found)))?;
-    let reporter = Reporter { node, watcher, version: None, faults: None };
+    let reporter = Reporter { node, watcher, version: None, observed: Vec::new() };
     let work = move || {
         if let Err(panic) = panics::contain(|| reporter.run(&socket, &findings)) {
             warn_unwatched(&panic);
@@ -43,8 +43,8 @@ struct Reporter {
     watcher: Watcher,
     /// The `admin_epoch` and `epoch` of the watcher's configuration.
     version: Option<[Option<String>; 2]>,
-    /// `None` until the watcher has looked.
-    faults: Option<Observed>,
+    /// Empty until the watcher has looked.
+    observed: Vec<Observed>,
 }
 
 impl Reporter {
@@ -60,7 +60,7 @@ impl Reporter {
             match findings.recv_timeout(POLL) {
                 Ok(first) => {
                     let latest = findings.try_iter().last().unwrap_or(first);
-                    self.faults = Some(unreachable(latest.faults));
+                    self.observed = attributes(&latest);
                 }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -75,13 +75,16 @@ impl Reporter {
     }
 
     fn publish(&self, client: &mut Client) -> anyhow::Result<()> {
-        let Some(faults) = &self.faults else { return Ok(()) };
+        if self.observed.is_empty() {
+            return Ok(());
+        }
         let query = Request::QueryAttributes { name: None, node: Some(self.node.clone()) };
         let Response::Attributes(all) = client.ask(&query)? else { bail!("unexpected response") };
 
         let own: BTreeMap<&str, &str> =
             all.iter().map(|(name, _, value)| (&**name, &**value)).collect();
-        let updates = faults.updates(&self.node, &own);
+        let updates =
+            Vec::from_iter(self.observed.iter().flat_map(|one| one.updates(&self.node, &own)));
         if !updates.is_empty() {
             client.ask(&Request::UpdateAttributes(updates))?;
         }

@@ -30,7 +30,7 @@ impl Record {
         Record(context.state_dir().join(format!("vip-{ip}.managed")))
     }
 
-    fn exists(&self) -> bool {
+    pub(super) fn exists(&self) -> bool {
         self.0.exists()
     }
 
@@ -52,7 +52,7 @@ impl Record {
     }
 }
 
-fn default_context() -> Context {
+pub(super) fn default_context() -> Context {
     let directory = std::env::var("HA_RSCTMP").ok().map(|path| ("HA_RSCTMP".to_owned(), path));
     Context::new(BTreeMap::from_iter(directory), "validate-all", &METADATA)
 }

@@ -17,8 +17,10 @@ use std::time::{Duration, Instant};
 
 use resource_agents_netlink::{Changes, Error, Netlink};
 
+use super::binding::Binding;
 use super::config::Config;
 use super::gateway::{Ping, Target};
+use super::own::{Record, default_context};
 use super::{METADATA, announce, tickle};
 use crate::ocf::Context;
 use machine::{Action, Snapshot, Watched};
@@ -37,6 +39,8 @@ const READ_EVERY: Duration = Duration::from_secs(5);
 pub struct Findings {
     /// Why clients could not reach the address if it were here.
     pub faults: BTreeMap<String, Fault>,
+    /// The addresses that are here although their resources are not active, each with its interface.
+    pub strays: BTreeMap<String, String>,
     /// The TCP connections of addresses that are here, for [`Watcher::learn_connections`] on the
     /// other nodes.
     pub connections: BTreeMap<String, String>,
@@ -120,7 +124,11 @@ impl Watcher {
 
     /// Announces the local addresses, since neighbours may have learned them from another node.
     pub fn members_changed(&self) {
-        self.update_inbox(|inbox| inbox.members_changed = true);
+        self.update_inbox(|inbox| {
+            inbox.members_changed = true;
+            // A probe may have adopted an address, which the kernel does not report.
+            inbox.network_changed = true;
+        });
     }
 
     /// Stores each resource's [`Findings::connections`] from another node, as returned by `of_other_node`.
@@ -237,12 +245,14 @@ impl Worker {
         }
         self.ping(now, watched);
         let mut faults = BTreeMap::new();
+        let mut strays = BTreeMap::new();
         for (id, watched) in watched.iter_mut() {
             let missed = |target: &Target| self.pings.get(target).map_or(0, |ping| ping.missed);
             for action in watched.step(now, &self.snapshot, missed) {
                 self.execute_action(id, action);
             }
             faults.extend(watched.fault().map(|fault| (id.clone(), fault)));
+            strays.extend(watched.stray(now, &self.snapshot).map(|place| (id.clone(), place)));
         }
         let tracked = watched.iter().filter_map(|(id, w)| Some((id.clone(), w.tracked()?)));
         let (ids, ips): (Vec<String>, Vec<IpAddr>) = tracked.unzip();
@@ -255,7 +265,7 @@ impl Worker {
             }
             self.connections = ids.into_iter().zip(found.iter().map(tickle::encode)).collect();
         }
-        Findings { faults, connections: self.connections.clone() }
+        Findings { faults, strays, connections: self.connections.clone() }
     }
 
     fn ping(&mut self, now: Duration, watched: &BTreeMap<String, Watched>) {
@@ -309,7 +319,21 @@ impl Worker {
 fn read(watched: &BTreeMap<String, Watched>) -> Result<Snapshot, Error> {
     let mut netlink = Netlink::open()?;
     let (links, addresses) = (netlink.links()?, netlink.addresses()?);
-    let mut snapshot = Snapshot { links, addresses, routes: Vec::new() };
+    let mut snapshot = Snapshot { links, addresses, ..Snapshot::default() };
+
+    // The agent writes its records before it adds an address, so they are read after the addresses.
+    let context = default_context();
+    for wanted in watched.values().map(Watched::wanted) {
+        let is_present = snapshot.addresses.iter().any(|address| address.ip == wanted.ip);
+        if !is_present || !Record::of(&context, wanted.ip).exists() {
+            continue;
+        }
+        snapshot.managed.insert(wanted.ip);
+        if let Some(index) = Binding::of(&context, wanted).and_then(|binding| binding.index()) {
+            snapshot.bindings.insert((wanted.ip, wanted.nic.clone()), index);
+        }
+    }
+
     if watched.values().any(|watched| watched.needs_routes(&snapshot)) {
         snapshot.routes = netlink.routes()?;
     }

@@ -1,20 +1,25 @@
 //! Evaluates a node's network for one virtual address. Pure.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use resource_agents_netlink::{Address, Link, Route};
+use resource_agents_netlink::{Address, Link, LinkKind, Route};
 
 use super::debounce::{Debouncer, Fault};
 use crate::vip::announce::has_neighbours;
+use crate::vip::binding;
 use crate::vip::config::{Config, Gateway};
 use crate::vip::gateway::Target;
-use crate::vip::place;
+use crate::vip::place::{self, AddressSpec};
 
 /// Consecutive unanswered pings that count as a fault.
 const MISSED_MAX: u32 = 3;
 /// How long a network manager may take to restore the addresses of a link that has returned.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long an address may be here without the agent's record before it is reported. The first probe of a resource
+/// whose address exists already takes less.
+const STRAY_AFTER: Duration = Duration::from_secs(5);
 /// Tickle ACK schedule after the address arrives. Client replies only get here once the announcements have
 /// taken effect, and Linux replies at most twice a second.
 const TICKLES_MS: [u64; 4] = [50, 700, 2000, 6000];
@@ -25,6 +30,10 @@ pub(super) struct Snapshot {
     pub(super) addresses: Vec<Address>,
     /// Only if [`Watched::needs_routes`].
     pub(super) routes: Vec<Route>,
+    /// Those of the addresses that the agent has added or adopted.
+    pub(super) managed: BTreeSet<IpAddr>,
+    /// The index that the agent has recorded for each address and `nic`.
+    pub(super) bindings: BTreeMap<(IpAddr, Option<String>), u32>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -40,7 +49,10 @@ pub(super) struct Watched {
     /// When the interface last had no link.
     link_lost: Option<Duration>,
     debouncer: Debouncer,
+    /// Whether the resource is active here, and has its address.
     is_here: bool,
+    /// Since when the address is on an interface although the resource is not active.
+    stray_since: Option<Duration>,
     announcements: Vec<Duration>,
     tickles: Vec<Duration>,
 }
@@ -56,23 +68,50 @@ impl Watched {
                 link_lost: None,
                 debouncer: Debouncer::default(),
                 is_here: false,
+                stray_since: None,
                 announcements: Vec::new(),
                 tickles: Vec::new(),
             },
         }
     }
 
-    /// The interface that has the address.
+    pub(super) fn wanted(&self) -> &AddressSpec {
+        &self.config.wanted
+    }
+
+    /// The interface on which the agent would find the address.
     fn holder<'a>(&self, network: &'a Snapshot) -> Option<&'a Link> {
         let wanted = &self.config.wanted;
-        let held = network.addresses.iter().filter(|address| address.ip == wanted.ip);
-        let mut links = held.filter_map(|a| network.links.iter().find(|link| link.index == a.link));
-        links.find(|link| wanted.nic.as_ref().is_none_or(|nic| *nic == link.name))
+        let bound = network.bindings.get(&(wanted.ip, wanted.nic.clone())).copied();
+        let holders = binding::holders(wanted, bound, &network.links, &network.addresses);
+        holders.first().map(|(link, _)| *link)
+    }
+
+    /// The interface to which something other than the cluster has added the address.
+    fn stray_link<'a>(&self, network: &'a Snapshot) -> Option<&'a Link> {
+        let wanted = &self.config.wanted;
+        if network.managed.contains(&wanted.ip) {
+            return None;
+        }
+
+        // Linux answers for an address on all interfaces. But the servers behind a load balancer have it on `lo`.
+        let anywhere = AddressSpec { nic: None, ..wanted.clone() };
+        let holders = binding::holders(&anywhere, None, &network.links, &network.addresses);
+        let mut links = holders.into_iter().map(|(link, _)| link);
+        let is_exposed = |link: &&Link| link.kind != LinkKind::Loopback && has_neighbours(link);
+        self.holder(network).or_else(|| links.find(is_exposed))
+    }
+
+    /// The address and its interface, if it has been here for a while although the resource is not active.
+    pub(super) fn stray(&self, now: Duration, network: &Snapshot) -> Option<String> {
+        let link = self.stray_link(network)?;
+        (now >= self.stray_since? + STRAY_AFTER)
+            .then(|| format!("{} on {}", self.config.wanted.ip, link.name))
     }
 
     /// The interface that has the address or would get it, possibly after being brought up.
     fn link<'a>(&self, network: &'a Snapshot) -> Option<&'a Link> {
-        let Snapshot { links, addresses, routes } = network;
+        let Snapshot { links, addresses, routes, .. } = network;
         self.holder(network).or_else(|| {
             let find = |links: &[Link]| place::find(&self.config.wanted, links, addresses, routes);
             let all_up = links.iter().map(|link| Link { up: true, ..link.clone() });
@@ -144,7 +183,10 @@ impl Watched {
         let (problem, was_failing) =
             (self.problem(now, network, missed), self.debouncer.is_failing());
         self.debouncer.observe(now, problem);
-        let holder = self.holder(network);
+        self.stray_since = self.stray_link(network).map(|_| self.stray_since.unwrap_or(now));
+
+        let is_active = network.managed.contains(&self.config.wanted.ip);
+        let holder = self.holder(network).filter(|_| is_active);
         let was_here = std::mem::replace(&mut self.is_here, holder.is_some());
         let Some(link) = holder else {
             self.announcements.clear();
@@ -167,7 +209,7 @@ impl Watched {
         actions
     }
 
-    /// Schedules the startup announcements again. They are dropped if the address is not on this node.
+    /// Schedules the startup announcements again. They are dropped if the resource is not active on this node.
     pub(super) fn announce_again(&mut self, now: Duration) {
         let Config { announcements, pause, repeat, .. } = self.config;
         let starts = [Some(now), repeat.map(|delay| now + delay + pause * announcements)];
@@ -222,7 +264,16 @@ mod tests {
             links: vec![link(2, "eth0", true), link(3, "eth1", false)],
             addresses: vec![address(2, "10.0.0.1/24"), address(3, "10.1.0.1/24")],
             routes: vec![route(2, "0.0.0.0/0", Some("10.0.0.254"))],
+            ..Snapshot::default()
         }
+    }
+
+    /// Adds the address as the agent does.
+    fn start(network: &mut Snapshot) {
+        let added = address(2, "10.0.0.100/24");
+        network.managed.insert(added.ip);
+        network.bindings.insert((added.ip, Some("eth0".to_owned())), 2);
+        network.addresses.push(added);
     }
 
     fn problem(watched: &mut Watched, network: &Snapshot, missed: u32) -> String {
@@ -282,7 +333,7 @@ mod tests {
         let (mut vip, mut network) = (watched("arp_count=2"), network());
         vip.announce_again(Duration::ZERO);
         assert_eq!(times(&mut vip, &network, 0), [0; 0]);
-        network.addresses.push(address(2, "10.0.0.100/24"));
+        start(&mut network);
         assert_eq!(times(&mut vip, &network, 0), [0; 0], "the agent announces a start");
         vip.announce_again(Duration::ZERO);
         assert_eq!(times(&mut vip, &network, 0), [0, 200, 5400, 5600]);
@@ -296,8 +347,42 @@ mod tests {
     fn clients_are_tickled_when_the_address_arrives() {
         let (mut vip, mut network) = (watched("tickle=true"), network());
         assert_eq!((times(&mut vip, &network, 0), vip.tracked()), (vec![], None));
-        network.addresses.push(address(2, "10.0.0.100/24"));
+        start(&mut network);
         assert_eq!(times(&mut vip, &network, 1000), [1050, 1700, 3000, 7000]);
         assert!(vip.tracked().is_some());
+    }
+
+    #[test]
+    fn an_address_that_the_agent_has_not_added_is_reported_and_never_announced() {
+        let (mut vip, mut network) = (watched("tickle=true"), network());
+        network.addresses.push(address(2, "10.0.0.100/24"));
+        vip.announce_again(Duration::ZERO);
+        assert_eq!((times(&mut vip, &network, 0), vip.tracked()), (vec![], None));
+        assert_eq!(vip.stray(Duration::ZERO, &network), None, "a probe may still adopt it");
+        assert_eq!(vip.stray(STRAY_AFTER, &network).unwrap(), "10.0.0.100 on eth0");
+
+        network.managed.insert(vip.wanted().ip);
+        assert_eq!(vip.stray(STRAY_AFTER, &network), None);
+    }
+
+    #[test]
+    fn a_copy_on_another_interface_counts_unless_that_is_the_loopback() {
+        for (name, expected) in [("eth9", Some("10.0.0.100 on eth9")), ("lo", None)] {
+            let (mut vip, mut network) = (watched("nic=eth0"), network());
+            network.links.push(link(9, name, true));
+            network.addresses.push(address(9, "10.0.0.100/32"));
+            vip.step(Duration::ZERO, &network, |_| 0);
+            assert_eq!(vip.stray(STRAY_AFTER, &network).as_deref(), expected);
+        }
+    }
+
+    #[test]
+    fn an_address_is_followed_when_its_interface_is_renamed() {
+        let (mut vip, mut network) = (watched("nic=eth0 arp_count=1"), network());
+        start(&mut network);
+        network.links[0].name = "lan0".to_owned();
+        vip.announce_again(Duration::ZERO);
+        assert_eq!(times(&mut vip, &network, 0), [0, 5200]);
+        assert_eq!(vip.stray(STRAY_AFTER, &network), None);
     }
 }
