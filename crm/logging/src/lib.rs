@@ -6,6 +6,8 @@
 //! number is logged to that destination. If the system log is systemd's journal, entries have structured
 //! fields for their subject. A daemon also keeps recent messages in memory for cluster-wide log
 //! queries.
+//!
+//! Every message passes [`as_line`], which redacts it, so no caller has to.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 #![forbid(unsafe_code)]
@@ -216,10 +218,11 @@ impl<S: Subscriber> Layer<S> for Log {
     }
 }
 
-/// Formats a message as one line of bounded length. It may quote a value or agent output, which must not be
-/// able to forge a log entry.
-fn as_line(message: &str) -> String {
-    single_line(&shortened(message, MESSAGE_MAX)).into_owned()
+/// Formats a message as one line of bounded length, without secrets. It may quote a value or agent output, which must
+/// not be able to forge a log entry.
+pub fn as_line(message: &str) -> String {
+    // A value may have several lines, so they are joined first.
+    cib_model::redaction::output(&[], &single_line(&shortened(message, MESSAGE_MAX)))
 }
 
 /// The time, with a space after it.
@@ -262,5 +265,31 @@ mod tests {
     fn a_message_is_one_line_of_limited_length() {
         assert_eq!(as_line("a is now b\r\n INFO c\u{9b}"), "a is now b\\r\\n INFO c\\u009b");
         assert_eq!(as_line(&"x".repeat(1 << 20)).len(), MESSAGE_MAX);
+    }
+
+    #[test]
+    fn no_message_keeps_a_secret() {
+        let change = |name: &str, values: &str| {
+            format!(
+                "Setting {name}[n1] in instance_attributes: {values} | from n1 with no write delay"
+            )
+        };
+        let cases = [
+            (
+                change("api_token", "(unset) -> Open\nSesame | from x"),
+                change("api_token", "(unset) -> ***"),
+            ),
+            (change("api_token", "a -> b -> (unset)"), change("api_token", "*** -> ***")),
+            (change("pingd", "0 -> 1000"), change("pingd", "0 -> 1000")),
+            (
+                change("url", "(unset) -> ftp://u:Sesame@h"),
+                change("url", "(unset) -> ftp://u:***@h"),
+            ),
+            ("aborted by db_password=Sesame".to_owned(), "aborted by db_password=***".to_owned()),
+        ];
+        for (message, expected) in cases {
+            assert_eq!(as_line(&message), expected);
+        }
+        assert!(!as_line(&change("api_token", &"Sesame".repeat(MESSAGE_MAX))).contains("Sesame"));
     }
 }

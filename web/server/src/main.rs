@@ -41,6 +41,7 @@ mod drills;
 mod feed;
 mod files;
 mod health;
+mod log;
 mod metrics;
 mod pages;
 mod problem;
@@ -71,12 +72,7 @@ use crate::traces::Collector;
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    // The journal adds its own timestamps.
-    let log = tracing_subscriber::fmt().with_writer(std::io::stderr).with_target(false);
-    match std::env::var_os("JOURNAL_STREAM") {
-        Some(_) => log.without_time().init(),
-        None => log.init(),
-    }
+    log::start();
     let result = match cli.command {
         Some(Command::Token(verb)) => manage_tokens(&cli.settings, verb),
         Some(Command::Man { all }) => {

@@ -60,7 +60,8 @@ pub(super) fn find(text: &str, names: Names<'_>, syntax: Syntax) -> Vec<Range<us
 
     let mut start = 0;
     for part in text.split_inclusive(|c| c == '\n' && syntax != Syntax::Value) {
-        let secrets = named(part.trim_end(), names, syntax).into_iter();
+        let line = part.trim_end();
+        let secrets = named(line, names, syntax).into_iter().chain(changed_attribute(line, names));
         found.extend(secrets.map(|secret| start + secret.start..start + secret.end));
         start += part.len();
     }
@@ -70,6 +71,28 @@ pub(super) fn find(text: &str, names: Names<'_>, syntax: Syntax) -> Vec<Range<us
 /// In `docker://registry:5000/web@sha256:…`, a port and a repository stand where a password would.
 fn is_image_name(text: &str, range: &Range<usize>) -> bool {
     text[range.end..].starts_with("@sha256:") && !text[range.clone()].contains('@')
+}
+
+/// The values in a log line about a secret attribute: `Setting NAME[NODE] in SET: OLD -> NEW | from …`.
+fn changed_attribute(line: &str, names: Names<'_>) -> Vec<Range<usize>> {
+    let find_values = || {
+        let (_, rest) = line.split_once("Setting ")?;
+        let (subject, _) = rest.split_once(']')?;
+        let (name, _) = subject.rsplit_once('[')?;
+        let (_, values) = rest[subject.len()..].split_once(": ")?;
+        names(name).then_some(values)
+    };
+    let Some(values) = find_values() else { return Vec::new() };
+
+    // A line that was shortened lacks its end.
+    let start = line.len() - values.len();
+    let end = start + values.rfind(" | from ").unwrap_or(values.len());
+    let mut found = match line[start..end].find(" -> ") {
+        Some(arrow) => vec![start..start + arrow, start + arrow + " -> ".len()..end],
+        None => Vec::from_iter(Some(start..end)),
+    };
+    found.retain(|range| &line[range.clone()] != "(unset)");
+    found
 }
 
 /// The values that follow a secret name. All delimiters are ASCII, so ranges end at character boundaries.

@@ -67,18 +67,27 @@ impl FromStr for Device {
     fn from_str(text: &str) -> anyhow::Result<Device> {
         let mut words = split(text)?.into_iter();
         let (Some(nodes), Some(agent)) = (words.next(), words.next()) else {
-            anyhow::bail!("'{text}' is not of the form 'NODE AGENT NAME=VALUE …'");
+            anyhow::bail!("the device is not of the form 'NODE AGENT NAME=VALUE …'");
         };
         let parameters: Vec<String> = words.collect();
-        parameters.iter().try_for_each(|word| edit::pair(word).map(|_| ()))?;
+        if let Some(at) = parameters.iter().position(|word| edit::pair(word).is_err()) {
+            anyhow::bail!(
+                "parameter {} is not of the form NAME=VALUE; quote a value with spaces",
+                at + 1
+            );
+        }
         Ok(Device { nodes: nodes.split(',').map(str::to_owned).collect(), agent, parameters })
     }
 }
 
+/// The errors do not quote the text. Where its quoting is wrong, the end of a password cannot be found.
 fn split(text: &str) -> anyhow::Result<Vec<String>> {
     let mut script = common_text::words::script(text, common_text::words::Dialect::Shell);
-    ensure!(script.is_complete, "a quotation mark is missing in: {text}");
-    ensure!(script.commands.len() < 2, "quote the characters |&;<>() and # in: {text}");
+    ensure!(
+        script.is_complete,
+        "a quotation mark is missing; put a value that contains one into the other kind"
+    );
+    ensure!(script.commands.len() < 2, "quote the characters |&;<>() and #");
     Ok(script.commands.pop().unwrap_or_default())
 }
 
@@ -109,8 +118,14 @@ impl Source {
         };
         let what = || format!("cannot read fence devices from {}", path.display());
         let text = read_file(path).with_context(what)?;
-        let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
-        lines.map(str::parse).collect::<anyhow::Result<_>>().with_context(what)
+
+        let mut devices = Vec::new();
+        for (number, line) in (1..).zip(text.lines()) {
+            if !line.trim().is_empty() && !line.starts_with('#') {
+                devices.push(line.parse().with_context(|| format!("{}: line {number}", what()))?);
+            }
+        }
+        Ok(devices)
     }
 }
 
@@ -436,5 +451,17 @@ mod tests {
             [("more".to_owned(), "lanplus=1 ipport=6231 cipher=17".to_owned())].into();
         keep_shared(&mut answers);
         assert_eq!(answers["more"], "lanplus=1 cipher=17");
+    }
+
+    #[test]
+    fn a_mistake_in_a_file_names_the_line_but_not_its_password() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("devices");
+        for password in ["Open'Sesame", "Open&Sesame", "Open Sesame"] {
+            std::fs::write(&path, format!("# BMCs\na fence_x password={password} ip=10.0.0.1\n"))
+                .unwrap();
+            let error = format!("{:#}", Source::File(path.clone()).devices().unwrap_err());
+            assert!(error.contains("line 2") && !error.contains("Sesame"), "{error}");
+        }
     }
 }
