@@ -1,6 +1,6 @@
 //! Follows, resumes and cancels a procedure of any kind by its id.
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use common_text::command;
 use crm_api::ProcedureOrder;
 use crm_procedures::registry::{REBOOT, TAKEOVER, UPDATE};
@@ -88,15 +88,18 @@ pub fn follow(
         return procedure::follow_by_id(cluster, id, on_step);
     }
 
-    // A reboot leaves no result in the CIB.
+    // A node with release 0.4.0 ends a reboot without a result.
     let shown = procedure::show(cluster, id)?;
     let reboot = reboot::progress(&cluster.cib()?)?;
     let result = procedure::follow_by_id(cluster, id, on_step);
-    if let (Err(_), Some(reboot)) = (&result, reboot)
-        && reboot::has_succeeded(cluster, reboot.id).unwrap_or(false)
-    {
+    if result.as_ref().is_ok_and(|ended| ended.started_s == shown.started_s) {
+        return result;
+    }
+    if reboot.is_some_and(|reboot| reboot::has_succeeded(cluster, reboot.id).unwrap_or(false)) {
         let text = "The reboot is complete, and redundancy is back.".to_owned();
         return Ok(Procedure { state: ProcedureState::Succeeded, text, ..shown });
     }
-    result
+    result.and_then(|_| {
+        Err(anyhow!("the reboot has ended without a result; see 'systole history list'"))
+    })
 }

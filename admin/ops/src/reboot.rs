@@ -295,9 +295,17 @@ pub fn resume(cluster: &mut Cluster, force: bool) -> anyhow::Result<u64> {
 pub fn cancel(cluster: &mut Cluster) -> anyhow::Result<String> {
     let cib = cluster.cib()?;
     record::block(&cib).ok_or_else(|| no_such("there is no reboot to cancel"))?;
-    cluster.write(record::delete())?;
+    let reboot = read(&cib).ok().flatten();
+    match cluster.write(reboot.as_ref().map_or_else(record::delete, record::cancel)) {
+        // ACLs may let a user end the reboot, but not write its result.
+        Err(error) if ErrorKind::of(&error) == Some(ErrorKind::Denied) => {
+            cluster.write(record::delete())?
+        }
+        result => result?,
+    }
+
     let mut text = "Cancelled the reboot.".to_owned();
-    if let Ok(Some(reboot)) = read(&cib) {
+    if let Some(reboot) = reboot {
         discard_command(cluster, &reboot);
         if reboot.holds_standby() {
             let resume = command!("systole node unstandby {}", reboot.node);

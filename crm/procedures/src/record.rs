@@ -170,21 +170,8 @@ impl Record {
 
     /// Replaces the record with a result, on the same condition.
     pub(crate) fn end(&self, result: &Progress) -> Operation {
-        let mut status = Doc::new("status");
-        let results = status.append_element(status.root_id(), RESULTS);
-        let id = format!("procedure-result-{}", self.id);
-        status.append_with(
-            results,
-            "procedure_result",
-            &[("id", &id), ("value", &result.encode())],
-        );
-
-        let oldest = format!("/cib/status/{RESULTS}/*[position() <= last() - {PROCEDURES_MAX}]");
-        self.if_current(edit::all([
-            delete(&self.id),
-            edit::modify("status", &status, false),
-            Operation::DeleteAll { xpath: oldest },
-        ]))
+        let [add, trim] = add_result(result);
+        self.if_current(edit::all([delete(&self.id), add, trim]))
     }
 
     fn if_current(&self, operation: Operation) -> Operation {
@@ -192,6 +179,17 @@ impl Record {
         let revision = format!("configuration/crm_config/*/nvpair[@id={pair}]/@value");
         edit::only_if(&format!("{revision}='{}'", self.revision), operation)
     }
+}
+
+/// The writes that store a result, and drop the oldest ones.
+pub(crate) fn add_result(result: &Progress) -> [Operation; 2] {
+    let mut status = Doc::new("status");
+    let results = status.append_element(status.root_id(), RESULTS);
+    let id = format!("procedure-result-{}", result.id);
+    status.append_with(results, "procedure_result", &[("id", &id), ("value", &result.encode())]);
+
+    let oldest = format!("/cib/status/{RESULTS}/*[position() <= last() - {PROCEDURES_MAX}]");
+    [edit::modify("status", &status, false), Operation::DeleteAll { xpath: oldest }]
 }
 
 pub(crate) fn delete(id: &str) -> Operation {

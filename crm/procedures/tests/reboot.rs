@@ -146,7 +146,7 @@ impl World {
                 self.hosts[ix].outcome = None;
             }
             Step::RebootHost => self.restart(ix),
-            Step::Finish => assert!(self.write(&record::delete())),
+            Step::Finish => assert!(self.write(&record::complete(&reboot))),
         }
     }
 
@@ -214,4 +214,19 @@ fn a_write_that_races_with_another_fails() {
     assert!(!world.write(&record::create(&old)));
     assert!(world.write(&next) && !world.write(&next));
     assert!(world.write(&record::delete()) && !world.write(&next));
+}
+
+#[test]
+fn the_latest_reboot_leaves_a_result() {
+    let results = |world: &World| {
+        Vec::from_iter(crm_procedures::record::results(&world.cib).map(|one| one.line()))
+    };
+    let mut world = World::new(1, false);
+    let reboot = world.reboot().unwrap();
+    world.finish();
+    assert_eq!(results(&world), ["Reboot of a, b, c: complete, and redundancy is back."]);
+
+    assert!(world.write(&record::create(&reboot)) && world.write(&record::cancel(&reboot)));
+    assert_eq!(results(&world), ["Reboot of a, b, c failed: it was cancelled at a (1 of 3)."]);
+    assert_eq!(world.reboot(), None);
 }

@@ -15,7 +15,7 @@ use super::{SUCCEEDED, command_place, discard_command, read};
 use crate::disruption::DisruptionPolicy;
 use crate::error::full_text;
 use crate::transaction::Transaction;
-use crate::{Cluster, edit, facts};
+use crate::{Cluster, facts};
 
 const POLL: Duration = Duration::from_secs(1);
 /// The worker exits after this many consecutive errors. A running daemon starts another one.
@@ -111,10 +111,7 @@ impl Worker<'_> {
                 };
                 cluster.ask(Request::UpdateAttributes(vec![mark]))?;
                 discard_command(cluster, &reboot);
-                cluster.write(edit::all([
-                    record::replace(&reboot, reboot.clone()),
-                    record::delete(),
-                ]))?;
+                cluster.write(record::complete(&reboot))?;
             }
         }
         Ok(true)

@@ -4,6 +4,9 @@ use cib_store::{Operation, Target};
 use cib_xml::{Doc, Node, Style};
 
 use super::Reboot;
+use crate::progress::{Progress, State};
+use crate::step::Cause;
+use crate::{edit, record, registry};
 
 /// The id of the block. It exists until the reboot has succeeded or is cancelled.
 pub const BLOCK: &str = "systole-reboot";
@@ -76,4 +79,33 @@ pub fn replace(old: &Reboot, new: Reboot) -> Operation {
 
 pub fn delete() -> Operation {
     Operation::DeleteAll { xpath: path() }
+}
+
+/// Replaces the record with the result of a reboot that has reached its end. Fails unless the record is still `reboot`.
+pub fn complete(reboot: &Reboot) -> Operation {
+    let summary = "complete, and redundancy is back".to_owned();
+    let [add, trim] =
+        record::add_result(&Progress { state: State::Succeeded, summary, ..result(reboot) });
+    edit::all([replace(reboot, reboot.clone()), delete(), add, trim])
+}
+
+/// Replaces the record with the result of a reboot that an operator has given up.
+pub fn cancel(reboot: &Reboot) -> Operation {
+    let summary = format!("it was cancelled at {}", reboot.position());
+    let cause = Some(Cause::Cancelled);
+    let [add, trim] =
+        record::add_result(&Progress { state: State::Failed, summary, cause, ..result(reboot) });
+    edit::all([delete(), add, trim])
+}
+
+/// It has the id of every reboot, and so replaces the result of the previous one.
+fn result(reboot: &Reboot) -> Progress {
+    let nodes = reboot.done.iter().chain([&reboot.node]).chain(&reboot.pending);
+    Progress {
+        id: registry::REBOOT.to_owned(),
+        kind: registry::REBOOT.to_owned(),
+        title: format!("reboot of {}", Vec::from_iter(nodes.map(String::as_str)).join(", ")),
+        started_s: i64::try_from(reboot.id / 1000).ok(),
+        ..Progress::default()
+    }
 }

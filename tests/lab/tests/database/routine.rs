@@ -34,6 +34,10 @@ fn one_command_reboots_all_nodes_and_loses_no_write() {
         db.json(&primary, "node reboot --status").is_ok_and(|left| left.is_null())
     });
     assert!(db.redundant_primary().is_some(), "{}", db.logs());
+    assert!(db.must(local, "procedure follow reboot").contains("complete, and redundancy is back"));
+    db.wait_for(Duration::from_secs(20), "the fence devices are verified", || {
+        !db.must_sh(local, "systole health || true").contains("fencing-unchecked")
+    });
     db.wait_redundant();
     println!("{}no writes for {:?}", output.stdout, db.writers().longest_gap(since));
     for node in db.nodes() {
