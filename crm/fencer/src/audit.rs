@@ -3,7 +3,7 @@
 //! Each check is a rule in the table of `admin/base`. Properties that require contacting a device, such as a
 //! correct password, are checked by device verification instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cib_model::FenceAgent;
@@ -56,6 +56,8 @@ pub struct Site {
     pub drilled: BTreeMap<String, Duration>,
     /// The nodes whose watchdog the cluster relies on, although no drill has let it expire.
     pub untested_watchdogs: Vec<String>,
+    /// The fence agents that are not installed. Their devices are no alternative to others.
+    pub missing_agents: BTreeSet<String>,
     /// Addresses provided by cluster resources, as (resource, address).
     pub served: Vec<(String, String)>,
 }
@@ -361,10 +363,14 @@ impl Audit {
         Some(Duration::from_secs_f64(margin_for(slowest).as_secs_f64().ceil()).max(MARGIN_MIN))
     }
 
+    fn failure_domains(&self) -> BTreeMap<Cause, Vec<&str>> {
+        let Site { two_node, missing_agents, .. } = &self.site;
+        single_failures(&self.config, &self.agents, missing_agents, self.members(), *two_node)
+    }
+
     /// Single points of failure that leave nodes unfenceable.
     pub fn single_failures(&self) -> Vec<Finding> {
-        let causes =
-            single_failures(&self.config, &self.agents, self.members(), self.site.two_node);
+        let causes = self.failure_domains();
         let mut found = Vec::new();
         let mut devices = Vec::new();
         for (cause, nodes) in causes {
@@ -389,8 +395,7 @@ impl Audit {
 
     /// The one of the [`single_failures`](Audit::single_failures) that is about nodes that lose power.
     pub fn power_loss(&self) -> Option<Finding> {
-        let mut causes =
-            single_failures(&self.config, &self.agents, self.members(), self.site.two_node);
+        let mut causes = self.failure_domains();
         let nodes = causes.remove(&Cause::Power)?;
         (self.site.enabled && self.site.nodes.len() > 1)
             .then(|| self.power_loss_of(&nodes.join(", ")))

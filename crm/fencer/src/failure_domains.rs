@@ -22,6 +22,7 @@ pub(crate) enum Cause {
 pub(crate) fn single_failures<'a>(
     config: &Configuration,
     agents: &Agents,
+    missing_agents: &BTreeSet<String>,
     nodes: impl Iterator<Item = &'a str>,
     two_node: bool,
 ) -> BTreeMap<Cause, Vec<&'a str>> {
@@ -30,6 +31,13 @@ pub(crate) fn single_failures<'a>(
         let mut ways = config.ways(node, agents, |_| true);
         if two_node || config.without_watchdog.contains_key(node) {
             ways.retain(|way| way.iter().all(|device| device.agent != WATCHDOG_AGENT));
+        }
+
+        // If no method can run at all, that is a finding of its own, and the others hold once it is repaired.
+        let can_run =
+            |way: &Vec<&Device>| way.iter().all(|device| !missing_agents.contains(&device.agent));
+        if ways.iter().any(can_run) {
+            ways.retain(can_run);
         }
 
         let of_way = |way: &Vec<&Device>| way.iter().flat_map(|device| needs(device)).collect();

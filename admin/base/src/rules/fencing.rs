@@ -1,6 +1,6 @@
 //! The rules about fencing. Most are the fencer's own, which knows how it would use the devices.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -126,15 +126,23 @@ pub(super) fn facts(input: &Input<'_>) -> Audit {
 
     // The metadata only refines the findings, which does not justify a process for each agent in every write.
     let mut agents = BTreeMap::new();
+    let mut missing_agents = BTreeSet::new();
     for device in config.devices.values().filter(|_| input.other.is_none()) {
         let agent =
             Agent { class: "stonith".to_owned(), provider: None, name: device.agent.clone() };
-        if let Description::Known { text, .. } = &*input.answers.description(&agent) {
-            agents.extend(FenceAgent::from_metadata(text).map(|known| (agent.name, known)));
+        match &*input.answers.description(&agent) {
+            Description::Known { text, .. } => {
+                agents.extend(FenceAgent::from_metadata(text).map(|known| (agent.name, known)));
+            }
+            Description::Missing(_) if agent.name != WATCHDOG_AGENT => {
+                _ = missing_agents.insert(agent.name)
+            }
+            Description::Missing(_) | Description::Mute => {}
         }
     }
 
     let mut site = site(input.model(), surroundings.conf.as_ref());
+    site.missing_agents = missing_agents;
     site.drilled.clone_from(&surroundings.drilled);
     let is_untested = |name: &&String| {
         surroundings.untested_watchdogs.contains(name)
@@ -177,6 +185,7 @@ fn site(model: &Model, conf: Option<&Config>) -> Site {
         race_margin: duration("fencing-race-margin"),
         drilled: BTreeMap::new(),
         untested_watchdogs: Vec::new(),
+        missing_agents: BTreeSet::new(),
         served: resources.iter().filter(|def| !is_device(def)).filter_map(served).collect(),
     }
 }

@@ -171,6 +171,21 @@ fn reports_a_device_or_network_as_single_point_of_failure() {
 }
 
 #[test]
+fn a_device_without_its_agent_is_no_alternative() {
+    let bmc = device("bmc", "ip=bmc-a pcmk_host_list=a").replace("fence_x", "fence_ipmilan");
+    let config = config(&format!(
+        "<resources>{bmc}{}</resources>",
+        device("pdu", "ip=pdu pcmk_host_list=a")
+    ));
+    let mut site = site(&["a", "b", "c"]);
+    assert!(audit_of(&config, &site).power_loss().is_none());
+
+    site.missing_agents.insert("fence_x".to_owned());
+    let finding = audit_of(&config, &site).power_loss().unwrap();
+    assert_eq!(finding.what, "a loss of power is not recovered for a");
+}
+
+#[test]
 fn a_loss_of_power_needs_more_than_a_bmc() {
     let bmcs = ["a", "b", "c"].map(|node| {
         let params = format!("ip=bmc-{node} pcmk_host_list={node}");
