@@ -70,11 +70,16 @@ fn retaining_name(context: &Context, id: &str) -> String {
 fn discard(context: &Context, config: &Config) -> Result<(), Failure> {
     let command = config.command()?;
     if let Some(id) = &config.image_id {
-        return command.call_successfully(&["rmi", &retaining_name(context, id)]).map(drop);
+        let name = retaining_name(context, id);
+        if inspect(&command, &name).is_ok() {
+            command.call_successfully(&["rmi", &name])?;
+        }
+        return Ok(());
     }
     let Some((name, _)) = config.image.split_once('@') else { return Ok(()) };
 
-    let (id, _) = inspect(&command, &config.image)?;
+    // A failure is reported as an image that stays, but a node may never have had it.
+    let Ok((id, _)) = inspect(&command, &config.image) else { return Ok(()) };
     let format = "{{range .RepoTags}}{{.}} {{end}}";
     let tags = command.call_successfully(&["image", "inspect", "--format", format, &id])?;
     let has_name = inspect(&command, name).is_ok_and(|(named, _)| named == id);

@@ -10,6 +10,9 @@ pub mod image_volumes;
 mod port;
 mod service;
 
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+
 use cib_model::container::APPLICATION;
 use cib_xml::{Doc, Node};
 use serde::{Deserialize, Serialize};
@@ -30,7 +33,25 @@ pub struct Definition {
 pub fn bundles(cib: &Doc) -> impl Iterator<Item = (&str, Node<'_>)> {
     let resources = cib_model::section(cib.root(), "resources").into_iter();
     let bundles = resources.flat_map(|section| section.children_named("bundle"));
-    bundles.filter_map(|bundle| Some((parameter(bundle, APPLICATION)?, bundle)))
+
+    // Releases before 0.2.0 did not set the parameter, and a rollback restores such a definition as it was.
+    let revised = LazyCell::new(|| latest_services(cib));
+    bundles.filter_map(move |bundle| {
+        let name =
+            parameter(bundle, APPLICATION).or_else(|| (*revised).get(bundle.attr("id")?).copied());
+        Some((name?, bundle))
+    })
+}
+
+/// The application of each service in the latest revisions.
+fn latest_services(cib: &Doc) -> BTreeMap<String, &str> {
+    let mut found = BTreeMap::new();
+    for (application, _) in history::blocks(cib) {
+        if let Some(revision) = history::History::read(cib, application).revisions.pop() {
+            found.extend(revision.definition.ids().into_iter().map(|id| (id, application)));
+        }
+    }
+    found
 }
 
 impl Definition {
@@ -94,5 +115,25 @@ impl Definition {
 
     pub fn ids(&self) -> Vec<String> {
         self.services.iter().map(|service| service.id.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::history::History;
+    use super::*;
+
+    #[test]
+    fn a_restored_definition_without_the_parameter_belongs_to_its_application() {
+        let xml = "<cib><configuration><crm_config/><resources><bundle id='shop-web'><podman image='web'/></bundle>\
+            <bundle id='other'><podman image='web'/></bundle></resources><constraints/></configuration></cib>";
+        let mut cib = Doc::parse(xml).unwrap();
+        assert_eq!(bundles(&cib).count(), 0);
+
+        let imported = Definition::of(&cib, "shop", &["shop-web".to_owned()]);
+        let mut history = History::default();
+        history.add(&imported, "rolled back to 1", 0);
+        history.write(&mut cib, "shop");
+        assert_eq!(Definition::of(&cib, "shop", &[]).ids(), ["shop-web"]);
     }
 }

@@ -56,6 +56,9 @@ pub struct Deployment {
     /// After the commit or the undo: the images to remove, by the keys of those requests.
     #[serde(default)]
     obsolete: Vec<(String, Image)>,
+    /// The images that nodes have failed to remove, each as a clause.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    leftovers: Vec<String>,
 }
 
 /// What the operator asks for.
@@ -117,6 +120,7 @@ impl Deployment {
             bystanders: BTreeSet::new(),
             pins: Pins::default(),
             obsolete: Vec::new(),
+            leftovers: Vec::new(),
         }
     }
 
@@ -382,8 +386,16 @@ impl Deployment {
             return Step::wait(UNLIMITED_S, "");
         }
 
+        self.leftovers = images::leftovers(&self.obsolete, &seen.facts.pulls);
         self.obsolete.clear();
         Action::new("The nodes were asked to remove the images that no revision needs").into()
+    }
+
+    fn done(&self, result: String) -> Step {
+        if self.leftovers.is_empty() {
+            return Step::Done(result);
+        }
+        Step::Done(format!("{result}. Warning: {}", self.leftovers.join("; ")))
     }
 
     fn commit(&mut self, seen: &Observation<'_>) -> Step {
@@ -529,7 +541,7 @@ impl Kind for Deployment {
             Phase::Changing => self.change(seen, age),
             Phase::Watching => self.await_health(seen, age),
             Phase::Committed if !self.obsolete.is_empty() => Ok(self.await_pruning(seen, age)),
-            Phase::Committed | Phase::Undoing | Phase::Undone => Ok(Step::Done(self.result(seen))),
+            Phase::Committed | Phase::Undoing | Phase::Undone => Ok(self.done(self.result(seen))),
         }
     }
 
@@ -579,14 +591,14 @@ impl Kind for Deployment {
                 })
             }
             Phase::Undone if !self.obsolete.is_empty() => Ok(self.await_pruning(seen, age)),
-            Phase::Undone if !self.problems.is_empty() => Ok(Step::Done(format!(
-                "not everything could be undone: {}",
-                self.problems.join("; ")
-            ))),
-            Phase::Undone if self.order.previous.services.is_empty() => {
-                Ok(Step::Done(format!("{application} was removed again, and its data was kept")))
+            Phase::Undone if !self.problems.is_empty() => {
+                Ok(self
+                    .done(format!("not everything could be undone: {}", self.problems.join("; "))))
             }
-            Phase::Undone => Ok(Step::Done(format!("{application} was rolled back"))),
+            Phase::Undone if self.order.previous.services.is_empty() => {
+                Ok(self.done(format!("{application} was removed again, and its data was kept")))
+            }
+            Phase::Undone => Ok(self.done(format!("{application} was rolled back"))),
         }
     }
 
@@ -596,11 +608,7 @@ impl Kind for Deployment {
 
     fn tasks(&self) -> Vec<crm_procedures::task::Task> {
         let Phase::Pulling(id) = &self.phase else {
-            return self
-                .obsolete
-                .iter()
-                .flat_map(|(key, image)| image.tasks(key, PRUNING_MS))
-                .collect();
+            return images::removals(&self.obsolete, PRUNING_MS);
         };
         let deadline_ms = self.order.policy.deadline_ms;
         let images = self.order.images.iter().enumerate();

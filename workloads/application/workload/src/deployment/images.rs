@@ -6,7 +6,8 @@ use cib_model::container::{APPLICATION, BUNDLE};
 use cib_xml::Doc;
 use crm_procedures::edit::{self, set_in_resource};
 use crm_procedures::observation::Observation;
-use crm_procedures::update::image::Image;
+use crm_procedures::task;
+use crm_procedures::update::image::{Image, Pulls, without_digest};
 use serde::{Deserialize, Serialize};
 
 use crate::application::history::{self, History};
@@ -153,5 +154,56 @@ impl Pins {
                 keys.chain([image_volumes::data_key(id)]).map(|key| (key, instance.node.clone())),
             );
         }
+    }
+}
+
+/// The tasks for the [`obsolete`] images, which come with their keys.
+pub(super) fn removals(obsolete: &[(String, Image)], timeout_ms: u32) -> Vec<task::Task> {
+    // Podman can fail to remove an image while it removes another one, so they share a queue.
+    let tasks = obsolete.iter().flat_map(|(key, image)| image.tasks(key, timeout_ms));
+    tasks.map(|task| task::Task { queue: "removals".to_owned(), ..task }).collect()
+}
+
+/// A clause for each of these images that a node has not removed.
+pub(super) fn leftovers(obsolete: &[(String, Image)], results: &Pulls) -> Vec<String> {
+    const LISTED_MAX: usize = 5;
+
+    let mut found = Vec::new();
+    for (key, image) in obsolete {
+        for node in &image.nodes {
+            let reason = match results.get(&(node.clone(), key.clone())) {
+                Some(result) => result.strip_prefix(task::FAILED),
+                None => Some("its removal did not end"),
+            };
+            let name = without_digest(&image.name);
+            found.extend(
+                reason
+                    .map(|reason| format!("an unused image of {name} stays on {node} ({reason})")),
+            );
+        }
+    }
+    found.truncate(LISTED_MAX);
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn images_are_removed_one_at_a_time_and_a_failure_is_reported() {
+        let image =
+            |name: &str| Image { name: name.into(), nodes: vec!["a".into()], ..Image::default() };
+        let obsolete =
+            [("0".to_owned(), image("web@sha256:1")), ("1".to_owned(), image("db@sha256:2"))];
+        let tasks = removals(&obsolete, 1000);
+        assert_eq!(tasks[0].resource(), tasks[1].resource());
+
+        let results = [("0", String::new()), ("1", format!("{}layer is in use", task::FAILED))];
+        let results = results.map(|(key, result)| (("a".to_owned(), key.to_owned()), result));
+        assert_eq!(
+            leftovers(&obsolete, &results.into()),
+            ["an unused image of db stays on a (layer is in use)"]
+        );
     }
 }
