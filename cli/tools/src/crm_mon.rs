@@ -2,6 +2,7 @@
 
 mod background;
 mod notify;
+mod problems;
 
 use admin_base::cib::{Cib, FileCib, user};
 use admin_base::connect::connect;
@@ -48,7 +49,11 @@ pub(crate) const OPTIONS: &[Opt] = &[
     opt("quiet", 'Q', Value::No, ""),
     flag("disable-ncurses", 'N', "").implied("the output is plain text"),
     flag("no-curses", ' ', "").implied("the output is plain text"),
-    flag("simple-status", 's', "Print one line; fail if a node is offline or there is no DC"),
+    flag(
+        "simple-status",
+        's',
+        "Print one line; fail if a node is offline, there is no DC, or health has a problem",
+    ),
     flag("web-cgi", 'w', ""),
     value("xml-file", 'x', ""),
 ];
@@ -216,7 +221,8 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
         out.set_file(path);
     }
     if given.has("simple-status") {
-        return one_line(&load(given)?.0, out);
+        let (cluster, is_live) = load(given)?;
+        return one_line(&cluster, is_live, out);
     }
     let choice = choose(given, out)?;
     if given.has("daemonize") {
@@ -354,7 +360,7 @@ fn load(given: &ParsedArgs) -> Result<(Cluster, bool), ToolError> {
 }
 
 /// The single line for monitoring systems.
-fn one_line(cluster: &Cluster, out: &mut Out) -> Result<(), ToolError> {
+fn one_line(cluster: &Cluster, is_live: bool, out: &mut Out) -> Result<(), ToolError> {
     let view = &cluster.view;
     let mut wrong: Vec<String> = Vec::new();
     if view.dc.is_none() {
@@ -362,6 +368,9 @@ fn one_line(cluster: &Cluster, out: &mut Out) -> Result<(), ToolError> {
     }
     let offline = view.nodes.iter().filter(|n| !n.online);
     wrong.extend(offline.map(|n| format!("offline node: {}", n.name)));
+    if is_live {
+        wrong.extend(problems::of_running_cluster());
+    }
     if !wrong.is_empty() {
         out.line(&format!("CLUSTER WARN: {}", wrong.join(", ")));
         return Err(ToolError::silent(exit::ERROR));
