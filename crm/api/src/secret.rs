@@ -27,6 +27,10 @@ pub const MARK: &str = "lrm://";
 /// spare.
 const VALUE_MAX: usize = 16 << 10;
 
+/// Prefix of the node attribute in which a member lists the secrets whose newest values only absent nodes may have.
+/// With "secret" in its name, the list would be redacted.
+pub const DOUBTFUL_VALUES: &str = "#doubtful-values-";
+
 /// A value that is not shown in logs.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret(String);

@@ -14,13 +14,13 @@ use std::time::Duration;
 use cib_model::{Model, ResourceDef, Time};
 use cib_store::Store;
 use cib_xml::Doc;
-use crm_api::secret::{Change, MARK, Place};
+use crm_api::secret::{Change, DOUBTFUL_VALUES, MARK, Place};
 use crm_api::{Response, exit};
 use crm_controller::{Level, Seen};
 use membership_base::{Instant, NodeId, Rng, View};
 use serde::{Deserialize, Serialize};
 
-use crate::{SecretJob, Setup};
+use crate::{Observed, SecretJob, Setup};
 
 /// Timeout for listing the secrets on the local disk, and for receiving missing values from other members.
 const FILL_TIME: Duration = Duration::from_secs(10);
@@ -97,6 +97,8 @@ pub(crate) struct Secrets {
     lacking: BTreeSet<Place>,
     /// Secrets that some member lacks and that have not been delivered yet. This is the same on all members.
     undelivered: BTreeSet<Place>,
+    /// Secrets whose value may be outdated, each with the absent nodes that may have a newer one.
+    doubtful: BTreeMap<Place, BTreeSet<NodeId>>,
     /// Secrets that were set recently, each with the end of its [`MARK_TIME`].
     recent: BTreeMap<Place, Instant>,
     /// Whether the local disk has missed its deadline in this view. The join does not wait for it twice.
@@ -191,6 +193,7 @@ impl Secrets {
                         let at_ms = at_ms.max(newest.saturating_add(1));
                         *newest = at_ms;
                         self.note_recent(cx, &change);
+                        self.doubtful.remove(&change.place);
                         let job = SecretJob::Keep { asker: sender, number, at_ms, change };
                         self.effects.push_back(Effect::Run(job));
                     }
@@ -374,8 +377,14 @@ impl Secrets {
     /// A change was stored by nodes with a majority of the votes. If the members that can read a secret have
     /// fewer, an absent node may be the only one with its newest value.
     fn warn_of_outdated_values(&mut self, cx: &Context<'_>) {
-        let absent = cx.setup.nodes.iter().filter(|(id, _)| !cx.view.members.contains(id));
-        let absent: Vec<&str> = absent.map(|(_, name)| name.as_str()).collect();
+        let is_absent =
+            |id: &NodeId| cx.setup.nodes.contains_key(id) && !cx.view.members.contains(id);
+        for suspects in self.doubtful.values_mut() {
+            suspects.retain(is_absent);
+        }
+
+        let absent_ids = BTreeSet::from_iter(cx.setup.nodes.keys().copied().filter(is_absent));
+        let absent = Vec::from_iter(absent_ids.iter().map(|id| cx.setup.nodes[id].as_str()));
         if absent.is_empty() {
             return;
         }
@@ -393,7 +402,24 @@ impl Secrets {
                 absent.join(", ")
             );
             self.effects.push_back(Effect::Log(Level::Warning, text));
+            self.doubtful.insert(place.clone(), absent_ids.clone());
         }
+    }
+
+    /// The attribute from which the health learns of the values that may be outdated.
+    pub(crate) fn doubts(&self, setup: &Setup) -> Observed {
+        let mut places = Vec::new();
+        for (place, suspects) in &self.doubtful {
+            if suspects.iter().any(|id| setup.nodes.contains_key(id)) {
+                places.push(place.to_string());
+            }
+        }
+
+        let mut values = BTreeMap::new();
+        if !places.is_empty() {
+            values.insert(setup.nodes[&setup.local].clone(), places.join(", "));
+        }
+        Observed { prefix: DOUBTFUL_VALUES, private: false, values }
     }
 
     /// Handles one result of [`SecretJob::Read`].

@@ -28,6 +28,12 @@ impl Node {
         let (wall_ms, time) = (self.wall_ms(now), self.local_time(now));
         let (setup, view, store) = (&self.setup, &self.view, &self.store);
         call(&mut self.secrets, &secrets::Context { now, wall_ms, time, setup, view, store });
+
+        let doubts = self.secrets.doubts(&self.setup);
+        if !self.observations.contains(&doubts) {
+            self.observed(vec![doubts]);
+        }
+
         while let Some(effect) = self.secrets.poll_effect() {
             match effect {
                 E::Broadcast(message) => self.send(Message::Secret(message)),

@@ -286,5 +286,16 @@ fn a_value_that_may_be_older_than_that_of_an_absent_node_causes_a_warning() {
 
         let is_warned = cluster.messages.iter().any(|line| line.contains("may be outdated"));
         assert_eq!(is_warned, is_damaged, "{:?}", cluster.messages);
+
+        let is_reported = |cluster: &Cluster| {
+            let mut attributes = cluster.nodes[&NodeId(2)].attributes().all();
+            attributes.any(|(name, ..)| name.starts_with(crm_api::secret::DOUBTFUL_VALUES))
+        };
+        assert_eq!(is_reported(&cluster), is_damaged);
+
+        cluster.boot(1);
+        cluster.view(&[1, 2, 3]);
+        cluster.run(4000);
+        assert!(!is_reported(&cluster), "the newest value has returned with its node");
     }
 }
