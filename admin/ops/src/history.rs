@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_xml::Doc;
-use crm_history::incident::{Event, Kind};
+use crm_history::incident::{Event, HOST, Kind};
 use crm_history::{Absence, Action, Change, Entry, Transition};
 
 use crate::incident::{self, Incident, past_tense};
@@ -76,7 +76,9 @@ impl Context {
     pub fn incident_of(&self, entry: &Entry) -> Option<&Incident> {
         match entry {
             Entry::Transition(transition) => self.incident_of_transition(&transition.id),
-            Entry::Absence(absence) if absence.announced && absence.fenced_ms.is_none() => None,
+            Entry::Absence(absence) if absence.announced && absence.fenced_ms.is_none() => {
+                self.incident_of_node(&absence.node, self.fault_before(absence)?.0)
+            }
             // A node that was cut off has recorded its peers as missing.
             Entry::Absence(absence) => {
                 self.incident_of_node(&absence.node, absence.since_ms).or_else(|| {
@@ -96,8 +98,40 @@ impl Context {
                 };
                 self.incidents.iter().rfind(is_near).filter(|_| self.is_agent_state(change))
             }
-            Entry::Gap { .. } => None,
+            Entry::Request(_) | Entry::Gap { .. } => None,
         }
+    }
+
+    /// The timeline of an outage. A node that has left because of a fault was not shut down, although it said goodbye.
+    pub fn describe_outage(&self, absence: &Absence) -> String {
+        match self.fault_before(absence) {
+            Some((_, cause)) => absence.timeline(&format!("left because {cause}")),
+            None => absence.to_string(),
+        }
+    }
+
+    /// The time and the cause, if a node has reported a fault in the membership that it then left.
+    pub fn fault_before(&self, absence: &Absence) -> Option<(u64, &str)> {
+        if !absence.announced {
+            return None;
+        }
+
+        let earlier =
+            self.events.iter().rev().filter(|event| event.at_ms <= absence.since_ms + SKEW_MS);
+        for event in earlier {
+            match &event.kind {
+                Kind::Operation(op) if op.action == HOST && op.node == absence.node => {
+                    return Some((event.at_ms, &op.failure.as_ref()?.reason));
+                }
+                Kind::Members { members, .. }
+                    if members.contains(&absence.node) && event.at_ms <= absence.since_ms =>
+                {
+                    return None;
+                }
+                _ => {}
+            }
+        }
+        None
     }
 
     /// Keeps only the last entry of each outage, and adds the node's return if this node has missed it.
@@ -231,5 +265,35 @@ mod tests {
         let mut entries = vec![Entry::Absence(absence), Entry::Absence(fenced.clone())];
         Context { events: events.into(), ..Context::default() }.complete_outages(&mut entries);
         assert_eq!(entries, [Entry::Absence(Absence { back_ms: Some(90), ..fenced })]);
+    }
+
+    #[test]
+    fn a_node_that_left_because_of_its_disk_was_not_shut_down() {
+        use crm_history::incident::{Failure, Operation};
+
+        let event = |at_ms, kind| Event { at_ms, author: "b".into(), sequence: 0, kind };
+        let members = |names: &[&str]| Kind::Members {
+            members: names.iter().map(|name| (*name).to_owned()).collect(),
+            quorate: true,
+            left: Vec::new(),
+        };
+        let failure = Some(Failure { reason: "its disk has failed".into(), ..Failure::default() });
+        let fault =
+            Operation { node: "a".into(), action: HOST.into(), failure, ..Operation::default() };
+        let events = vec![
+            event(10_000, Kind::Operation(fault)),
+            event(20_000, members(&["b"])),
+            event(30_000, members(&["a", "b"])),
+            event(40_000, members(&["b"])),
+        ];
+        let context = Context { events, ..Context::default() };
+
+        let describe = |since_ms| {
+            let absence =
+                Absence { node: "a".into(), since_ms, announced: true, ..Absence::default() };
+            context.describe_outage(&absence)
+        };
+        assert_eq!(describe(20_000), "a left because its disk has failed; it has not rejoined yet");
+        assert_eq!(describe(40_000), "a was shut down; it has not rejoined yet");
     }
 }

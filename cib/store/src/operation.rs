@@ -193,6 +193,9 @@ pub struct Requester {
     pub command: String,
     /// An internal request from the cluster, exempt from access control and quorum.
     pub internal: bool,
+    /// Whether a resource agent may have started the program. Only the node that receives the request knows.
+    #[serde(skip)]
+    pub may_be_agent: bool,
 }
 
 #[cfg(test)]

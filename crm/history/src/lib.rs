@@ -1,4 +1,4 @@
-//! History of configuration changes and transitions.
+//! History of configuration changes, requests and transitions.
 //!
 //! Every node passes the [`Fact`]s that it receives in the ring's total order to its [`Recorder`], so the
 //! nodes' histories agree. The recorder turns them into [`Entry`]s, which a driver stores. All members
@@ -14,6 +14,7 @@ pub mod incident;
 pub mod missed;
 mod outage;
 mod recorder;
+mod request;
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 pub use outage::{Absence, DeclaredLost, Reason};
 pub use recorder::Recorder;
+pub use request::{Request, ticket_actions};
 
 /// Maximum patchset size in an entry, in bytes of XML. Larger changes are recorded without their patchset.
 pub const PATCH_MAX: usize = 1 << 20;
@@ -152,6 +154,8 @@ pub enum Fact {
     Fenced(Action),
     /// A node outage has begun or been updated.
     Absence(Absence),
+    /// A user has asked for an action.
+    Requested(Request),
     /// This many facts were lost.
     Lost(u64),
     /// An input of the incident log, which the recorder ignores.
@@ -168,6 +172,8 @@ pub enum Entry {
     Transition(Transition),
     /// A node outage. A later entry may update the same outage.
     Absence(Absence),
+    /// A user has asked for an action that is no change of the configuration.
+    Request(Request),
     /// A gap: this many facts could not be recorded.
     Gap {
         /// Wall-clock milliseconds since the epoch.
@@ -184,6 +190,7 @@ impl Entry {
             Entry::Change(change) => change.at_ms,
             Entry::Transition(transition) => transition.at_ms,
             Entry::Absence(absence) => absence.since_ms,
+            Entry::Request(request) => request.at_ms,
             Entry::Gap { at_ms, .. } => *at_ms,
         }
     }
@@ -193,6 +200,7 @@ impl Entry {
         match self {
             Entry::Change(change) => Some(&change.id),
             Entry::Transition(transition) => Some(&transition.id),
+            Entry::Request(request) => Some(&request.id),
             Entry::Absence(_) | Entry::Gap { .. } => None,
         }
     }

@@ -15,6 +15,7 @@ pub fn shared_id(entry: &Entry) -> Option<&str> {
         // Without a user, the entry only sums up the changes that its node has missed.
         Entry::Change(change) if !change.user.is_empty() => Some(&change.id),
         Entry::Transition(transition) if !transition.actions.is_empty() => Some(&transition.id),
+        Entry::Request(request) => Some(&request.id),
         _ => None,
     }
 }

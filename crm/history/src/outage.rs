@@ -63,18 +63,23 @@ impl Absence {
         let back = self.back_ms.map(|at| format!("it rejoined {}", after(at)));
         [given_up, fenced, back].into_iter().flatten().collect()
     }
+
+    /// The whole outage as a sentence. `how` follows the node's name, and says how it left.
+    pub fn timeline(&self, how: &str) -> String {
+        let mut clauses = vec![format!("{} {how}", self.node)];
+        clauses.extend(self.events());
+        if self.back_ms.is_none() {
+            clauses.push("it has not rejoined yet".to_owned());
+        }
+        clauses.join("; ")
+    }
 }
 
 impl fmt::Display for Absence {
     /// Formats the timeline as a sentence that begins with the node name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let how = if self.announced { "was shut down" } else { "went missing" };
-        write!(f, "{} {how}", self.node)?;
-        self.events().iter().try_for_each(|event| write!(f, "; {event}"))?;
-        match self.back_ms {
-            Some(_) => Ok(()),
-            None => f.write_str("; it has not rejoined yet"),
-        }
+        f.write_str(&self.timeline(how))
     }
 }
 

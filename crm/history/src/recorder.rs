@@ -79,6 +79,7 @@ impl Recorder {
                 Vec::new()
             }
             Fact::Absence(absence) => vec![Entry::Absence(absence)],
+            Fact::Requested(request) => vec![Entry::Request(request)],
             Fact::Incident(_) => Vec::new(),
             Fact::Lost(lost) => {
                 // Recording of changes resumes with the next complete configuration.

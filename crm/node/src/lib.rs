@@ -131,6 +131,8 @@ enum Message {
     ExpireWatchdog {
         target: String,
     },
+    /// For the history: a user has asked the sender for an action.
+    Requested(crm_history::Request),
     /// From the DC, in a cluster with a witness.
     Stakes(Box<crm_graph::Stakes>),
 }
@@ -196,6 +198,8 @@ pub enum Input {
         who: Requester,
         request: Request,
     },
+    /// An authorized request that the driver passes to the ring itself. The node only records its author.
+    AskedOfRing { who: Requester, request: Request },
     /// The result of [`Effect::Ask`].
     Answered {
         /// The client id assigned by the driver.

@@ -1,6 +1,7 @@
 //! Routes inputs and messages to the machines.
 
 mod alerts;
+mod authors;
 mod barrier;
 mod client;
 mod devices;
@@ -183,6 +184,8 @@ pub struct Node {
     emergency: bool,
     /// The node is leaving because it could not write the CIB.
     disk_failed: bool,
+    /// Makes the ids of the requests in the history unique.
+    recorded_requests: u64,
     /// Other nodes that are leaving or have left because of their disks, with the cause.
     failed_disks: BTreeMap<String, String>,
     /// See [`Input::Voting`].
@@ -273,6 +276,7 @@ impl Node {
             readiness: None,
             emergency: false,
             disk_failed: false,
+            recorded_requests: 0,
             failed_disks: BTreeMap::new(),
             voting: None,
             effects: VecDeque::new(),
@@ -341,6 +345,7 @@ impl Node {
                 self.review_watchdogs(now);
             }
             Input::Client { id, who, request } => self.client(now, id, who, request),
+            Input::AskedOfRing { who, request } => self.record_author(now, &who, &request),
             Input::Answered { id, answer } => self.answered(now, id, answer),
             Input::AgentFinished { run, outcome } => {
                 self.executor.handle(now, crm_executor::Input::Finished { run, outcome });
@@ -852,6 +857,7 @@ impl Node {
             }
             Ok(Message::Survey(message)) => self.survey_delivered(now, sender, message),
             Ok(Message::ExpireWatchdog { target }) => self.begin_watchdog_drill(now, &target),
+            Ok(Message::Requested(request)) => self.author_delivered(now, sender, request),
             // The DC's own stakes may be newer by now.
             Ok(Message::Stakes(_)) if sender == self.setup.local => {}
             Ok(Message::Stakes(stakes)) => self.splits.stakes = Some(*stakes),

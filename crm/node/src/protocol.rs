@@ -29,7 +29,7 @@ impl Message {
                 | crm_controller::Message::Migrations(_),
             )
             | Message::ExpireWatchdog { .. } => 15,
-            Message::Stakes(_) => 16,
+            Message::Requested(_) | Message::Stakes(_) => 16,
             _ => 10,
         }
     }
@@ -42,6 +42,7 @@ impl Message {
         !matches!(
             self,
             Message::History(_)
+                | Message::Requested(_)
                 | Message::VotesOnly { .. }
                 | Message::Log(_)
                 | Message::Incident(_)

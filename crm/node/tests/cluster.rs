@@ -2,6 +2,7 @@
 //! agents and devices respond immediately.
 
 mod access;
+mod authors;
 mod barrier;
 mod edits;
 mod leaving;
@@ -38,6 +39,8 @@ struct Cluster {
     log: Vec<String>,
     /// The log messages of all nodes.
     messages: Vec<String>,
+    /// The requests in each node's history.
+    requests: Vec<(NodeId, crm_history::Request)>,
     replies: Vec<(NodeId, Response)>,
     ended: Vec<(NodeId, String)>,
     planned: usize,
@@ -108,6 +111,7 @@ impl Cluster {
             planner,
             log: Vec::new(),
             messages: Vec::new(),
+            requests: Vec::new(),
             replies: Vec::new(),
             ended: Vec::new(),
             planned: 0,
@@ -286,6 +290,9 @@ impl Cluster {
                 Effect::TestWatchdog { asker, client, .. } => {
                     let state = crm_api::watchdog::State::Unusable(format!("{id} has none"));
                     self.input(id, Input::WatchdogTested { asker, client, state });
+                }
+                Effect::History { fact: crm_history::Fact::Requested(request), .. } => {
+                    self.requests.push((id, request));
                 }
                 Effect::Log(_, text) => self.messages.push(text),
                 Effect::LeaveRing => self.log.push(format!("{id}: leaves the ring")),

@@ -42,6 +42,11 @@ fn parse(workloads: Workloads, json: &str) -> Result<Intent, Refusal> {
     }
 }
 
+/// A noun phrase for the procedure that an order begins; `None` if the order is invalid.
+pub fn title(workloads: Workloads, json: &str) -> Option<String> {
+    Some(parse(workloads, json).ok()?.work.kind().title())
+}
+
 /// What all members must support before an order is stored.
 pub fn feature(workloads: Workloads, order: &ProcedureOrder) -> Option<Feature> {
     let ProcedureOrder::Begin(json) = order else { return None };

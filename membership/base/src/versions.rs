@@ -35,6 +35,8 @@ macro_rules! features {
 features! {
     /// Replicas let any user create elements that have only an id. Only the requesting node refuses that.
     STRICT_ACLS since 16;
+    /// Only the node that receives a request records its author.
+    AUTHORS since 16;
     /// The witness is only told which of two nodes should lose a race, and larger clusters leave it to its tie-breaker.
     STAKES since 16;
 }

@@ -63,6 +63,12 @@ fn a_restart_outlives_its_client_and_excludes_other_procedures() {
     cluster.sh("node1", "crm_resource --wait").unwrap();
     assert!(runs(&cluster, "slow"));
     assert_eq!(configuration(), before);
+    cluster.wait_says("node1", "history list", "on node2: asked to begin the restart of slow");
+    cluster.wait_says(
+        "node2",
+        "history list",
+        &format!("on node1: asked to cancel procedure {id}"),
+    );
     Schema::read().check("procedure list", &cluster.json("node1", "procedure list").unwrap());
 }
 
@@ -92,4 +98,6 @@ fn a_drain_that_loses_a_service_is_undone() {
     cluster.must("node2", "resource restart app");
     cluster.must("node2", "procedure cancel reboot");
     assert!(cluster.json("node1", "status").unwrap()["procedures"].is_null());
+    let ended = cluster.must_fail("node1", "procedure follow reboot");
+    assert!(ended.contains("it was cancelled at node1"), "{ended}");
 }

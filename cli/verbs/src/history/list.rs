@@ -8,7 +8,7 @@ use admin_ops::history::{Context, effects, headline, is_among};
 use admin_ops::time;
 use anyhow::{Context as _, bail};
 use cib_xml::Doc;
-use common_text::shortened;
+use common_text::{shortened, single_line};
 use crm_history::{Change, Entry, Outcome, Transition};
 
 use crate::history::record::Record;
@@ -100,6 +100,11 @@ impl Args {
                 let any = !self.changes && !self.transitions && self.resource.is_none();
                 any && here(&absence.node)
             }
+            Entry::Request(request) => {
+                let is_here = here(&request.node) || request.nodes.iter().any(|node| here(node));
+                let is_about = ids.is_none() || request.resources.iter().any(|id| with(id));
+                !self.changes && !self.transitions && is_here && is_about
+            }
             Entry::Gap { .. } => true,
         }
     }
@@ -163,7 +168,10 @@ fn line(entry: &Entry, context: &Context, ids: Option<&BTreeSet<String>>) -> Str
             )
         }
         Entry::Absence(absence) => {
-            format!("{}  {:<10} {absence}", time(absence.since_ms), "-")
+            format!("{}  {:<10} {}", time(absence.since_ms), "-", context.describe_outage(absence))
+        }
+        Entry::Request(request) => {
+            format!("{}  {:<10} {}", time(request.at_ms), "-", single_line(&request.to_string()))
         }
         Entry::Gap { at_ms, lost } => {
             format!("{}  {:<10} {lost} events could not be recorded", time(*at_ms), "-")

@@ -29,6 +29,7 @@ pub(super) fn run(entry: &Entry, context: &Context, json: bool) {
     match entry {
         Entry::Change(change) => print_change(change, context),
         Entry::Transition(transition) => print_transition(transition, context),
+        Entry::Request(request) => outln!("At {}, {request}", time(request.at_ms)),
         Entry::Absence(_) | Entry::Gap { .. } => {}
     }
 }

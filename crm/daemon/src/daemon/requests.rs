@@ -26,6 +26,12 @@ impl Daemon {
             Authorization::SubjectToAcls => return self.submit(who, request, answer),
             Authorization::Denied(response) => return reply(&answer, response),
         }
+        if matches!(
+            request,
+            Request::ExpectVotes(_) | Request::CancelWaitForAll | Request::Reload { .. }
+        ) {
+            self.input(Input::AskedOfRing { who: who.clone(), request: request.clone() });
+        }
         match request {
             Request::Subscribe => {
                 reply(&answer, Response::Done);

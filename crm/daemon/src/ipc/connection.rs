@@ -69,7 +69,13 @@ impl IpcContext {
         request: Request,
     ) -> Result<mpsc::Receiver<Response>, Response> {
         let refuse = |(code, reason)| Response::Failed { code, reason };
-        let root = Requester { user: "root".to_owned(), client, ..Requester::default() };
+        // A remote node does not say who has started a tool.
+        let root = Requester {
+            user: "root".to_owned(),
+            client,
+            may_be_agent: true,
+            ..Requester::default()
+        };
         let who = self.resolver.on_behalf_of(&root, user.to_owned(), Some(Vec::new()));
         let who = who.await.map_err(refuse)?;
         let sink = if is_trusted(&who.user) { &self.trusted } else { &self.others };

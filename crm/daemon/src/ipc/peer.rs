@@ -6,7 +6,7 @@
 //! peer.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{BufRead, BufReader, Read};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -33,6 +33,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 const COMMAND_TIME: Duration = Duration::from_secs(1);
 /// How much of a command line is read: a path and two words.
 const COMMAND_BYTES: u64 = 4096 + 64;
+
+/// How much of an environment is searched. That of a notification lists all instances of its clone.
+const ENVIRONMENT_BYTES: u64 = 256 << 10;
 
 /// A rejection: exit status and reason.
 pub(super) type Refusal = (i32, String);
@@ -75,10 +78,12 @@ impl PeerResolver {
             return Err((exit::INSUFFICIENT_PRIVILEGES, reason));
         }
         let pid = credentials.pid();
-        let read = move || program(pid);
-        let command = within(&self.commands, COMMAND_TIME, read).await;
-        let (client, command) = command.unwrap_or_else(|| ("unknown".to_owned(), String::new()));
-        Ok(Requester { user, groups, client, command, internal: false })
+        let may_run_agents = is_trusted(&user);
+        let read = move || (program(pid), may_run_agents && has_agents_environment(pid));
+        let unknown = || (("unknown".to_owned(), String::new()), false);
+        let ((client, command), may_be_agent) =
+            within(&self.commands, COMMAND_TIME, read).await.unwrap_or_else(unknown);
+        Ok(Requester { user, groups, client, command, internal: false, may_be_agent })
     }
 
     /// A member of the cluster's group who logs in from another host, and the user's id.
@@ -162,7 +167,7 @@ impl PeerResolver {
                 groups.ok_or_else(|| lookup_timed_out(&format!("user {user}"), &user))?
             }
         };
-        Ok(Requester { user, groups, ..own.clone() })
+        Ok(Requester { user, groups, may_be_agent: false, ..own.clone() })
     }
 }
 
@@ -244,6 +249,15 @@ fn program(pid: Option<i32>) -> (String, String) {
     let path = words.next().unwrap_or_default();
     let name = path.rsplit('/').next().filter(|name| !name.is_empty()).unwrap_or("unknown");
     (name.to_owned(), verb(words))
+}
+
+/// Whether the process has inherited the variables of a resource agent.
+fn has_agents_environment(pid: Option<i32>) -> bool {
+    let Some(Ok(file)) = pid.map(|pid| File::open(format!("/proc/{pid}/environ"))) else {
+        return false;
+    };
+    let variables = BufReader::new(file.take(ENVIRONMENT_BYTES)).split(0);
+    variables.map_while(Result::ok).any(|variable| variable.starts_with(b"OCF_RESOURCE_INSTANCE="))
 }
 
 /// The first bytes of a file of any size.

@@ -5,6 +5,7 @@ use crm_api::{EventKind, Info, Request, Response, exit};
 use crm_attributes::Update;
 use membership_base::{Instant, NodeId};
 
+use super::authors::fence_client;
 use super::log::Topic;
 use super::{Node, Originator};
 use crate::authorization::{self, Authorization, is_restricted};
@@ -97,6 +98,8 @@ impl Node {
             let reason = "too many requests are queued for the ring; try again in a moment";
             return self.fail(id, exit::BUSY, reason);
         }
+        self.record_author(now, &who, &request);
+
         match request {
             Request::Cib { operation, force } => {
                 self.submit_to_store(now, Originator::Client(id), who, operation, force)
@@ -162,7 +165,7 @@ impl Node {
                     incarnation: self.controller.incarnation(&target),
                     target,
                     action,
-                    client: tag.map_or(who.client.clone(), |tag| format!("{}.{tag}", who.client)),
+                    client: fence_client(&who, tag.as_deref()),
                     timeout_ms,
                     unless_returned: false,
                     delay_ms,

@@ -141,6 +141,9 @@ impl Node {
                     self.log(Level::Notice, text);
                     self.attributes.handle(now, crm_attributes::Input::Refresh);
                 }
+                if let Some(asked) = asked.as_ref().filter(|_| !internal) {
+                    self.record_ticket_author(now, &asked.who, origin, new, &patch);
+                }
                 if config_changed {
                     let node = self.setup.nodes.get(&origin).cloned().unwrap_or_default();
                     self.record(now, history::changed((old, new), patch, node, asked));

@@ -201,7 +201,12 @@ impl Node {
         if let Some(timer) = self.procedures.timers.get_mut(&step.progress.id) {
             timer.note_request(step.progress.steps);
         }
-        self.permitted(now, OWN_CLIENT, cib::internal("systole"), request);
+        let who = Requester {
+            user: step.progress.user.unwrap_or_default(),
+            command: step.progress.title,
+            ..cib::internal("systole")
+        };
+        self.permitted(now, OWN_CLIENT, who, request);
     }
 
     fn back_off(&mut self, now: Instant) {

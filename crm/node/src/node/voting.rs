@@ -126,6 +126,7 @@ impl Node {
             Input::Persisted { .. }
             | Input::DiskFull { .. }
             | Input::Client { .. }
+            | Input::AskedOfRing { .. }
             | Input::Answered { .. }
             | Input::ChecksListed(_)
             | Input::Checked(..)

@@ -127,8 +127,14 @@ fn from_record(entry: Entry, context: &Context) -> Option<Event> {
         }
         Entry::Transition(transition) => transition_event(&transition, context),
         Entry::Absence(absence) => {
-            let tone = if absence.announced { Severity::Off } else { Severity::Warning };
-            Event::new(absence.since_ms, tone, absence.to_string(), String::new())
+            let is_planned = absence.announced && context.fault_before(&absence).is_none();
+            let tone = if is_planned { Severity::Off } else { Severity::Warning };
+            Event::new(absence.since_ms, tone, context.describe_outage(&absence), String::new())
+        }
+        Entry::Request(request) => {
+            let title = format!("{} asked to {}", request.user, request.action);
+            let note = format!("{} {} from {}", request.client, request.command, request.node);
+            Event::new(request.at_ms, Severity::Off, title, note)
         }
         Entry::Gap { at_ms, lost } => {
             let title =
