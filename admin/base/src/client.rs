@@ -7,6 +7,7 @@
 //! with the password in `CIB_passwd`. See Pacemaker Administration, "Connecting from a Remote Machine".
 
 use std::io::IsTerminal;
+use std::path::Path;
 use std::sync::{Once, OnceLock};
 
 use crm_api::{Login, Request, exit};
@@ -15,6 +16,7 @@ use crm_ipc::{Client, Error};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 
 use crate::cib::{env, groups_from_env};
+use crate::qdevice;
 
 /// Connects to the cluster.
 ///
@@ -30,7 +32,7 @@ pub fn connect() -> Result<Client, Error> {
             errln!("warning: CIB_server has no effect without CIB_port: using the local cluster");
         });
     }
-    let mut client = Client::connect()?;
+    let mut client = Client::connect().map_err(on_witness)?;
     let Some(user) = env("CIB_user") else { return Ok(client) };
     match client.ask(&Request::ActFor { user, groups: groups_from_env() }) {
         // As in Pacemaker, unprivileged users keep their own identity.
@@ -43,6 +45,16 @@ pub fn connect() -> Result<Client, Error> {
         Ok(_) => {}
     }
     Ok(client)
+}
+
+/// The usual advice, to start the daemon, is wrong on a host that is only a witness.
+fn on_witness(error: Error) -> Error {
+    if !matches!(error, Error::Connect { .. }) || !qdevice::is_only_witness(Path::new("/")) {
+        return error;
+    }
+    let reason = "this host is a witness, and not a node of a cluster: run this command on a node. \
+        'corosync-qnetd-tool -l' lists the clusters that use this witness";
+    Error::Failed { code: exit::DISCONNECT, reason: reason.to_owned() }
 }
 
 fn wrong(reason: impl Into<String>) -> Error {

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::time::Duration;
 
 use crate::error::ToolError;
@@ -26,6 +27,13 @@ pub const WITNESS: Socket<'static> = Socket {
     hint: "is a witness running on this host?",
 };
 
+/// Whether the host with this root directory runs a witness or is set up as one, and is no node.
+pub(crate) fn is_only_witness(root: &Path) -> bool {
+    let has = |path: &str| root.join(path.trim_start_matches('/')).exists();
+    (has(WITNESS.path) || has("/etc/corosync/qnetd/cert.pem"))
+        && !has("/etc/corosync/corosync.conf")
+}
+
 impl Socket<'_> {
     /// Sends a command, such as `status`, and returns the response.
     ///
@@ -49,4 +57,23 @@ fn exchange(socket: &str, line: &str) -> std::io::Result<String> {
     stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.write_all(line.as_bytes())?;
     common_fs::bounded::text(stream, common_fs::SETTINGS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_witness_may_also_be_a_node_of_another_cluster() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("etc/corosync");
+        std::fs::create_dir_all(directory.join("qnetd")).unwrap();
+        assert!(!is_only_witness(root.path()));
+
+        common_fs::volatile::write(directory.join("qnetd/cert.pem"), "").unwrap();
+        assert!(is_only_witness(root.path()));
+
+        common_fs::volatile::write(directory.join("corosync.conf"), "").unwrap();
+        assert!(!is_only_witness(root.path()));
+    }
 }

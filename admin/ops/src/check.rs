@@ -78,7 +78,8 @@ impl Report {
         let mut seen = BTreeSet::new();
         problems.retain(|problem| seen.insert((problem.code, problem.cause.clone())));
         problems.sort_by_key(|problem| Reverse(problem.severity));
-        causes::link(cluster, &status, &mut problems);
+        causes::link_with_standbys(cluster, &status, &mut problems);
+        problems.sort_by_key(|problem| Reverse(problem.severity));
 
         let causes = problems.iter().filter(|problem| problem.caused_by.is_none());
         let serious = causes.filter(|problem| problem.severity > Severity::Notice).count();

@@ -68,6 +68,11 @@ pub(crate) fn with_cib(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts>
     let membership = if_available(cluster.membership())?;
     let mut facts = of_services(cluster, cib)?;
     facts.ring = membership.as_ref().map_or(0, |membership| membership.ring);
+    if membership.as_ref().is_some_and(|membership| membership.device.is_some()) {
+        let prefix = crm_api::witness::KEYS.to_owned();
+        let response = if_available(cluster.ask(Request::Cmap { prefix }))?;
+        facts.witness_address = response.as_ref().and_then(crm_api::witness::address_in);
+    }
     facts.membership = membership;
 
     let fences = if_available(cluster.fencing_history())?.unwrap_or_default();

@@ -194,6 +194,10 @@ fn a_witness_without_a_vote_degrades_the_cluster() {
             Some(Membership { device: Some((1, holders)), ..Membership::default() });
         assert_eq!(found(&facts), expected);
     }
+
+    facts.facts.witness_address = Some("gamma:5403".to_owned());
+    let remedy = &Status::of(&facts).health.problems[0].remedy;
+    assert_eq!(remedy, "Check the witness at gamma:5403, and the network to it.");
 }
 
 #[test]
@@ -761,4 +765,61 @@ fn a_pinned_service_is_down_because_of_its_own_node() {
     let outage = Status::of(&facts(settled(standby, &[], &[]))).health.problems.remove(0);
     assert_eq!(outage.steps[0].command, ["systole", "node", "unstandby", "n3"]);
     assert!(outage.cause.contains("(n3: "), "{outage}");
+}
+
+fn in_standby(state: ClusterState, node: &str) -> ClusterState {
+    let standby = crm_procedures::edit::standby(&state.cib, node, true);
+    let cib = settled(crm_procedures::edit::after(&state.cib, &standby).unwrap(), &[], &[]);
+    changed(state, |facts| facts.cib = Arc::new(cib))
+}
+
+#[test]
+fn a_standby_is_listed_only_as_a_cause() {
+    assert_eq!(found(&in_standby(facts(cluster(3, WEB)), "n2")), NONE);
+
+    // As in a pair, only n2 may run the device that fences n1.
+    let device = "primitive bmc1 stonith:fence_x pcmk_host_list=n1\n\
+        location l bmc1 rule score=-INFINITY #uname ne n2";
+    let state = in_standby(facts(cluster(3, &format!("{WEB}{device}"))), "n2");
+    assert_eq!(found(&state), ["fence-device-stopped bmc1", "node-in-standby n2"]);
+    assert_eq!(causes(&state), ["node-in-standby n2"]);
+    assert_eq!(
+        Status::of(&state).health.summary,
+        "No service is down, but 1 issue needs attention."
+    );
+}
+
+#[test]
+fn a_database_without_a_successor_is_listed_under_the_standby() {
+    let mut state = in_standby(in_standby(database(""), "n2"), "n3");
+    state =
+        changed(state, |facts| facts.reports.get_mut("pg").unwrap().retain(|node, _| node == "n1"));
+    state = reported(state, "n1", |primary| primary.lag.clear());
+    assert!(found(&state).len() > 1, "{:?}", found(&state));
+    assert_eq!(causes(&state), ["node-in-standby n2"]);
+}
+
+#[test]
+fn an_address_on_a_node_where_it_is_stopped_is_a_problem() {
+    let with_copy = |entries: &str, node: usize| {
+        let mut state =
+            facts(cluster(3, &format!("{WEB}location l web node=n1 score=9\n{entries}")));
+        state.view.nodes[node]
+            .attrs
+            .push(("#stray-address-web".into(), "10.0.0.100 on eth0".into()));
+        found(&state)
+    };
+    assert_eq!(with_copy("", 1), ["runs-twice web n1 n2"]);
+    assert_eq!(with_copy("", 0), NONE, "a start has adopted it");
+    assert_eq!(with_copy("property stop-all-resources=true", 1), ["stray-address web n2"]);
+}
+
+#[test]
+fn a_secret_that_may_be_outdated_is_one_problem() {
+    let mut state = facts(cluster(3, WEB));
+    for node in &mut state.view.nodes {
+        node.attrs
+            .push((format!("#doubtful-values-{}", node.name).into(), "parameter p of web".into()));
+    }
+    assert_eq!(found(&state), ["secret-outdated"]);
 }

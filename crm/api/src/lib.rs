@@ -11,6 +11,7 @@ pub mod faults;
 pub mod prospects;
 pub mod secret;
 pub mod watchdog;
+pub mod witness;
 
 use std::fmt;
 

@@ -8,6 +8,7 @@ mod instances;
 mod intent;
 mod probes;
 mod states;
+mod witness;
 
 use std::collections::BTreeSet;
 
@@ -30,6 +31,7 @@ use crate::{fates, time};
 pub use histories::since;
 pub use instances::Instances;
 pub use states::{FenceState, NodeFlag, NodeState, Note, ResourceState};
+pub use witness::Witness;
 
 /// The cluster status, as visible to the user.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -42,6 +44,9 @@ pub struct Status {
     pub quorate: bool,
     /// All nodes.
     pub nodes: Vec<Node>,
+    /// The witness; absent if there is none, or if ACLs restrict the user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub witness: Option<Witness>,
     /// The top-level resources.
     pub resources: Vec<Resource>,
     /// Failed operations.
@@ -181,6 +186,7 @@ impl Status {
             failures: failures::all(&cluster.view),
             fencing: fencing(cluster, &nodes),
             nodes,
+            witness: Witness::of(cluster),
             attention: Vec::new(),
             health: Health::default(),
             procedures: procedure::in_progress(cluster),

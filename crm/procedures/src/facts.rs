@@ -36,6 +36,8 @@ pub struct Facts {
     pub voting: Option<Voting>,
     /// Collected only for a forecast. Without them it has no times, and goes by `fence_readiness`.
     pub prospects: Option<Prospects>,
+    /// The host and port of the witness, for messages.
+    pub witness_address: Option<String>,
     /// The latest outages of nodes, oldest first.
     pub absences: Vec<Absence>,
     /// The reports of each replicated service's servers.
@@ -70,6 +72,7 @@ impl Facts {
             membership: None,
             voting: None,
             prospects: None,
+            witness_address: None,
             absences: Vec::new(),
             reports: BTreeMap::new(),
             checks: Some(crm_readiness::Results::new()),

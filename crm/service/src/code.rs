@@ -96,6 +96,7 @@ codes! {
         ResourceUnmanaged = "resource-unmanaged",
         ResourceUnmonitored = "resource-unmonitored",
         AddressUnreachable = "address-unreachable",
+        StrayAddress = "stray-address",
         NodeOffline = "node-offline",
         NodeLost = "node-lost",
         NodeExcluded = "node-excluded",
@@ -104,6 +105,7 @@ codes! {
         NodeRejected = "node-rejected",
         StateDiskFailing = "state-disk-failing",
         NodeFailed = "node-failed",
+        NodeInStandby = "node-in-standby",
         NodeLeftOff = "node-left-off",
         NodeDumping = "node-dumping",
         NodeCannotLeave = "node-cannot-leave",
@@ -116,6 +118,7 @@ codes! {
         PlanBlocked = "plan-blocked",
         ConfigurationError = "configuration-error",
         EditReplaced = "edit-replaced",
+        SecretOutdated = "secret-outdated",
         RollbackOverdue = "rollback-overdue",
         ProcedureInterrupted = "procedure-interrupted",
         QuorumAtRisk = "quorum-at-risk",
@@ -156,6 +159,7 @@ impl Code {
                 | Code::ResourceUnmanaged
                 | Code::NodeOffline
                 | Code::NodeFailed
+                | Code::NodeInStandby
                 | Code::FenceDeviceStopped
                 | Code::ViewRestricted
                 | Code::MonitorDisabled

@@ -416,6 +416,8 @@ fn an_operator_sees_a_failover_and_moves_and_repairs_a_resource() {
     browser.open("/resources/web");
     browser.wait_text("Clear failures");
     browser.click("link text", "Clear failures");
+    browser.wait_text("Further actions depend on the probe results");
+    assert!(!browser.text().contains("cannot be predicted"), "{}", browser.text());
     browser.click("css selector", "main form button");
     browser.wait_text("Done.");
     cluster.wait("the failure is gone", || !browser.text().contains("Clear failures"));

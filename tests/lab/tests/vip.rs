@@ -121,3 +121,44 @@ fn a_lost_address_is_recovered_long_before_its_monitor_is_due() {
     cluster.sh(&node, "ip link set side down").unwrap();
     cluster.wait("it moves", || home(SIDE).is_some_and(|new| new != node));
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_second_copy_is_reported_and_a_renamed_interface_leaves_none() {
+    const SIDE: Ipv4Addr = Ipv4Addr::new(10, 78, 0, 100);
+    let cluster = Cluster::start("vip-stray", 2);
+    cluster.make_fence_devices();
+    for (number, node) in (1..).zip(cluster.nodes()) {
+        let add = format!(
+            "ip link add side type veth peer name far && ip link set far up && ip link set side up && \
+             ip address add 10.78.0.{number}/24 dev side"
+        );
+        cluster.sh(node, &add).unwrap();
+    }
+    let create =
+        format!("resource create side ocf:systole:vip ip={SIDE} nic=side op monitor interval=1s");
+    cluster.must("node1", &create);
+    let holders = || {
+        let look = format!("ip -oneline address show to {SIDE} | grep .");
+        Vec::from_iter(
+            cluster.nodes().iter().filter(|node| cluster.sh(node, &look).is_ok()).cloned(),
+        )
+    };
+    cluster.wait("the address starts", || holders().len() == 1);
+    cluster.settle();
+    let home = holders().remove(0);
+    let other = cluster.another(&[&home]);
+
+    let report = format!("{other} has the address of side ({SIDE} on side)");
+    cluster.sh(other, &format!("ip address add {SIDE}/24 dev side")).unwrap();
+    cluster.wait_says(&home, "status", &report);
+    cluster.sh(other, &format!("ip address del {SIDE}/24 dev side")).unwrap();
+    cluster.wait("the report ends", || !cluster.must(&home, "status").contains(&report));
+
+    // Kernels before 6.2 rename only an interface that is down.
+    cluster
+        .sh(&home, "ip link set side down && ip link set side name lan && ip link set lan up")
+        .unwrap();
+    cluster.must(&home, &format!("node standby {home}"));
+    cluster.wait("only the other node has the address", || holders() == [other]);
+}

@@ -76,6 +76,7 @@ fn the_address_moves_to_the_node_that_the_witness_votes_for() {
         let text = cluster.sh("node1", "corosync-quorumtool -s").unwrap();
         text.contains("Qdevice") && text.contains("A,V,NMW")
     });
+    cluster.wait_says("node1", "status", "voting, at 10.77.0.3:5403");
     // Both Systole's and Debian's version of the tool on the nodes.
     for tool in ["corosync-qdevice-tool -s -v", "/usr/sbin/corosync-qdevice-tool -s -v"] {
         let text = cluster.sh("node1", tool).unwrap();

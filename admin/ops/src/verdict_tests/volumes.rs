@@ -125,3 +125,23 @@ fn a_node_without_a_copy_is_not_ready_for_the_volumes_users() {
     assert_eq!(reasons[..2], [None, None]);
     assert!(reasons[2].unwrap().starts_with("it must run with drbd: banned by"), "{reasons:?}");
 }
+
+#[test]
+fn a_primary_whose_daemon_has_restarted_is_unchecked_until_its_probe() {
+    let state = changed(with_reports(&[("n2", Report::State(in_sync(false)))]), |facts| {
+        let cib = Arc::make_mut(&mut facts.cib);
+        let status = cib.root().child("status").unwrap();
+        let node = status.children().find(|node| node.attr("uname") == Some("n1")).unwrap();
+        let history = node.descendants().find(|part| part.attr("id") == Some("drbd")).unwrap();
+        cib.detach(history.id());
+    });
+    assert_eq!(found(&state), ["resource-unchecked drbds"]);
+}
+
+#[test]
+fn a_copy_that_is_stopped_by_a_standby_is_listed_under_it() {
+    let alone = Drbd { link: Link::Connecting, peer_disk: DiskState::Outdated, ..in_sync(true) };
+    let state = in_standby(with_reports(&[("n1", Report::State(alone))]), "n2");
+    assert!(found(&state).contains(&"volume-degraded drbd".to_owned()), "{:?}", found(&state));
+    assert_eq!(causes(&state), ["node-in-standby n2"]);
+}

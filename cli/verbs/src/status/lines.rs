@@ -1,13 +1,17 @@
 //! The status as lines of text, each tagged with its subject.
 
 use admin_ops::approximate_duration;
-use admin_ops::status::{FenceState, Node, NodeFlag, Note, Resource, Status};
+use admin_ops::status::health::Headline;
+use admin_ops::status::{FenceState, Node, NodeFlag, Note, Resource, Status, Witness};
 use crm_fencer::Ready;
+
+/// Two rows of a narrow terminal.
+const HEADLINE_WIDTH: usize = 160;
 
 /// The subject of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
-    /// A title, or a blank line.
+    /// A title, a blank line, or anything else that has no actions.
     Nothing,
     /// A problem that needs attention.
     Attention,
@@ -44,8 +48,9 @@ pub(super) fn lines(shown: &Status) -> Vec<Line> {
     let dc = shown.dc.as_deref().unwrap_or("none");
     let cluster = format!("Cluster {}: {quorum}, DC {dc}", shown.cluster);
     let mut all = vec![Line::new(Subject::Nothing, !shown.quorate, cluster)];
-    let attention = shown.attention.iter();
-    all.extend(attention.map(|text| Line::new(Subject::Attention, true, format!("! {text}"))));
+    let attention = shown.health.headlines().into_iter().flat_map(|one| headline(&one));
+    all.extend(attention.map(|text| Line::new(Subject::Attention, true, text)));
+
     if shown.nodes.is_empty() {
         all.extend(Line::title("Nodes"));
     }
@@ -55,6 +60,11 @@ pub(super) fn lines(shown: &Status) -> Vec<Line> {
         all.extend(Line::title(&format!("Nodes{}", place.unwrap_or_default())));
         all.extend(group.iter().map(node));
     }
+    if shown.witness.is_some() && shown.nodes.last().is_some_and(|last| last.site.is_some()) {
+        all.extend(Line::title("Witness"));
+    }
+    all.extend(shown.witness.iter().map(witness));
+
     all.extend(Line::title("Resources"));
     if shown.resources.is_empty() {
         let text = "  none; create one with 'systole resource create'";
@@ -107,6 +117,37 @@ pub(super) fn lines(shown: &Status) -> Vec<Line> {
         }
     }
     all
+}
+
+/// One line for the problem, and one for each consequence.
+fn headline(headline: &Headline) -> Vec<String> {
+    let mut lines = by_sentences(&headline.text, "! ", "  ");
+    for consequence in &headline.consequences {
+        lines.extend(by_sentences(consequence, "  - as a result: ", "    "));
+    }
+    lines
+}
+
+/// Breaks a long text between its sentences only, so that each command can be copied.
+fn by_sentences(text: &str, lead: &str, indent: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut line = String::new();
+    for sentence in text.split_inclusive(". ") {
+        if !line.is_empty() && line.len() + sentence.len() > HEADLINE_WIDTH {
+            lines.push(std::mem::take(&mut line));
+        }
+        line += sentence;
+    }
+    lines.push(line);
+
+    let prefixes = std::iter::once(lead).chain(std::iter::repeat(indent));
+    prefixes.zip(lines).map(|(prefix, line)| format!("{prefix}{}", line.trim_end())).collect()
+}
+
+fn witness(witness: &Witness) -> Line {
+    let at = witness.address.as_ref().map(|address| format!(", at {address}"));
+    let text = format!("  {:<20} {}{}", "(witness)", witness.state(), at.unwrap_or_default());
+    Line::new(Subject::Nothing, !witness.voting, text)
 }
 
 fn node(node: &Node) -> Line {
@@ -172,5 +213,32 @@ mod tests {
         ] {
             assert!(texts.iter().any(|text| text.ends_with(end)), "{end}: {texts:#?}");
         }
+    }
+
+    #[test]
+    fn a_long_problem_has_several_lines() {
+        let long = format!("Node b was lost{}.", ", and so on".repeat(12));
+        let text = format!("{long} Repair its fence device. Then wait.");
+        let consequences = vec!["web is not running.".to_owned(), "db is not running.".to_owned()];
+        let expected = [
+            &format!("! {long}"),
+            "  Repair its fence device. Then wait.",
+            "  - as a result: web is not running.",
+            "  - as a result: db is not running.",
+        ];
+        assert_eq!(headline(&Headline { text, consequences }), expected);
+    }
+
+    #[test]
+    fn the_witness_follows_the_nodes() {
+        let status = json!({
+            "cluster": "c", "dc": null, "quorate": true, "nodes": [], "resources": [], "failures": [],
+            "fencing": [], "attention": [], "witness": {"address": "gamma:5403", "votes": 1, "voting": true}
+        });
+        let lines = lines(&serde_json::from_value(status).unwrap());
+        assert_eq!(
+            [&lines[2].text, &lines[3].text],
+            ["Nodes", "  (witness)            voting, at gamma:5403"]
+        );
     }
 }

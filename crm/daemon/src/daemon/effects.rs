@@ -45,6 +45,12 @@ impl Daemon {
         }
     }
 
+    fn witness_address(&self) -> impl Future<Output = Option<String>> + use<> {
+        let (answer, mut answers) = tokio::sync::mpsc::channel(1);
+        self.ring.cmap(crm_api::witness::KEYS.to_owned(), Vec::new(), answer);
+        async move { crm_api::witness::address_in(&answers.recv().await?) }
+    }
+
     /// Answers a query that needs the guard.
     pub(super) fn judge(&mut self, id: u64, query: Query) {
         let facts = self.node.facts(self.clock.now());
@@ -71,9 +77,11 @@ impl Daemon {
         let Some(mut facts) = self.node.begin_health_check(self.clock.now()) else { return };
         let workloads = self.node.workloads();
         let membership = self.membership();
+        let witness_address = self.witness_address();
         let sender = self.sender.clone();
         tasks::spawn(async move {
             facts.membership = membership.await;
+            facts.witness_address = witness_address.await;
             let findings = planner::on_thread("systole-health", move || {
                 crm_health::alerts::findings(workloads, facts)
             })
@@ -309,7 +317,7 @@ impl Driver for Daemon {
             Level::Notice => "notice",
             Level::Info => "info",
         };
-        self.publish(EventKind::Log { level: name.to_owned(), text });
+        self.publish(EventKind::Log { level: name.to_owned(), text: crm_logging::as_line(&text) });
     }
 
     fn read_log(&mut self, span: (u64, u64)) -> NodeLog {

@@ -393,6 +393,11 @@ pub(crate) fn recorded(view: &Overview) -> BTreeMap<(&str, usize), Candidate> {
                 let remedy = "provide that; no cleanup is needed".to_owned();
                 found.insert((id, node), Candidate::NotReady { reason, remedy });
             }
+            // A start would adopt the address, but whatever has added it may also remove it.
+            if let Some(id) = name.strip_prefix(reachability::STRAY_PREFIX) {
+                let reason = format!("something other than the cluster has added {value}");
+                found.entry((id, node)).or_insert(Candidate::Unknown(reason));
+            }
             if let Some(id) = name.strip_prefix(reachability::PREFIX)
                 && let Unreachable { is_confirmed: true, reason } = Unreachable::parse(value)
             {

@@ -14,6 +14,7 @@ mod services;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use common_text::command;
 use serde::{Deserialize, Serialize};
@@ -88,7 +89,7 @@ impl Health {
 
         problems.extend(nodes::fence_readiness(cluster));
         problems.extend(configuration::problems(cluster, status));
-        causes::link(cluster, status, &mut problems);
+        causes::link_with_standbys(cluster, status, &mut problems);
 
         let parts = cluster
             .services
@@ -144,9 +145,14 @@ impl Health {
         Health { state, summary: summary(&problems, status, parts), problems }
     }
 
-    /// The lines at the top of the status.
+    /// The [`Health::headlines`], each as one paragraph.
     pub(super) fn attention(&self) -> Vec<String> {
-        let mut lines = Vec::new();
+        self.headlines().iter().map(Headline::to_string).collect()
+    }
+
+    /// The problems at the top of the status.
+    pub fn headlines(&self) -> Vec<Headline> {
+        let mut headlines = Vec::new();
         let mut counts: BTreeMap<Code, usize> = BTreeMap::new();
         for Group { cause, mut consequences } in grouped(&self.problems) {
             consequences.retain(|problem| problem.code.is_headline());
@@ -161,24 +167,39 @@ impl Health {
             };
             let is_shown = has_room(cause);
             consequences.retain(|problem| has_room(problem));
-            let texts: Vec<String> =
-                consequences.into_iter().map(Problem::as_consequence).collect();
-            if !texts.is_empty() {
-                lines.push(format!("{cause} As a result: {}", texts.join(" ")));
-            } else if is_shown {
-                lines.push(cause.to_string());
+            if is_shown || !consequences.is_empty() {
+                let consequences = consequences.into_iter().map(Problem::as_consequence).collect();
+                headlines.push(Headline { text: cause.to_string(), consequences });
             }
         }
         // One message of an agent can have several codes.
-        lines.dedup();
+        headlines.dedup();
 
         for (code, count) in counts.into_iter().filter(|(_, count)| *count > HEADLINES_MAX) {
             let code = code.name();
-            lines.push(format!(
-                "In all, {count} problems have the code {code}: see 'systole health'."
-            ));
+            let text =
+                format!("In all, {count} problems have the code {code}: see 'systole health'.");
+            headlines.push(Headline { text, consequences: Vec::new() });
         }
-        lines
+        headlines
+    }
+}
+
+/// A problem at the top of the status.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Headline {
+    /// Its cause and its remedy.
+    pub text: String,
+    pub consequences: Vec<String>,
+}
+
+impl fmt::Display for Headline {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)?;
+        if !self.consequences.is_empty() {
+            write!(f, " As a result: {}", self.consequences.join(" "))?;
+        }
+        Ok(())
     }
 }
 

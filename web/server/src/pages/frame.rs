@@ -78,6 +78,10 @@ impl Frame {
         self.scope == Some(Scope::Administrator)
     }
 
+    pub(super) fn reads_everything(&self) -> bool {
+        self.scope >= Some(Scope::ReadsAll)
+    }
+
     /// The pages that the user may open.
     pub(super) fn menu(&self) -> Vec<&'static MenuEntry> {
         let scope = self.scope.unwrap_or(Scope::Part);

@@ -3,6 +3,7 @@
 mod nodes;
 mod rows;
 
+use admin_ops::status::Witness;
 use admin_ops::status::health::{Code, Command, Group, Problem, grouped};
 use askama::Template;
 use axum::extract::{Query, State as Shared};
@@ -30,6 +31,7 @@ struct Page {
     quorum: String,
     forecast: Option<admin_ops::forecast::Table>,
     nodes: Vec<nodes::Card>,
+    witness: Option<(Severity, Witness)>,
     databases: Vec<databases::Panel>,
     volumes: Vec<admin_ops::volume::Volume>,
     services: Vec<rows::Row>,
@@ -118,6 +120,9 @@ pub(super) async fn show(
         quorum: format!("This partition {has} quorum{}.", votes.unwrap_or_default()),
         forecast,
         nodes: nodes::cards(&state),
+        witness: state.status.witness.clone().map(|witness| {
+            (if witness.voting { Severity::Good } else { Severity::Warning }, witness)
+        }),
         databases,
         volumes: state.volumes.clone(),
         services,

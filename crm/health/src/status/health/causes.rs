@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::{Attrs, RuleInput, base_name, parse_op_key};
 
 use super::services::unbanned_nodes;
-use super::{Code, Command, Problem};
+use super::{Code, Command, Problem, nodes};
 use crate::state::ClusterState;
 use crate::status::{NodeFlag, Note, Resource, Status, intent};
 
@@ -24,6 +24,22 @@ const OF_ABSENCE: [Code; 9] = [
     Code::NodeLeftOff,
     Code::NodeOffline,
 ];
+
+/// As [`link`], and adds a problem for each standby that is the cause of another one.
+pub fn link_with_standbys(cluster: &ClusterState, status: &Status, problems: &mut Vec<Problem>) {
+    problems.retain(|problem| problem.code != Code::NodeInStandby);
+    if problems.is_empty() {
+        return;
+    }
+    problems.extend(nodes::standbys(status));
+    link(cluster, status, problems);
+
+    let causes =
+        BTreeSet::from_iter(problems.iter().filter_map(|problem| problem.caused_by.clone()));
+    problems.retain(|problem| {
+        problem.code != Code::NodeInStandby || causes.contains(&problem.reference())
+    });
+}
 
 /// Sets [`Problem::caused_by`].
 pub fn link(cluster: &ClusterState, status: &Status, problems: &mut [Problem]) {
@@ -128,6 +144,28 @@ impl<'a> Known<'a> {
         all?.first().copied()
     }
 
+    fn standby_of(&self, node: &str) -> Option<usize> {
+        self.problems
+            .iter()
+            .position(|problem| problem.code == Code::NodeInStandby && problem.is_on(node))
+    }
+
+    /// As [`Known::absence`], if each of these nodes is absent or in standby.
+    fn unavailability(&self, nodes: impl IntoIterator<Item = impl AsRef<str>>) -> Option<usize> {
+        let cause = |node: &str| self.absent.get(node).copied().or_else(|| self.standby_of(node));
+        let all: Option<Vec<usize>> = nodes.into_iter().map(|node| cause(node.as_ref())).collect();
+        all?.first().copied()
+    }
+
+    /// The standby of a node that could otherwise run an instance, if the service has no second one.
+    fn partner_in_standby(&self, top: &Resource, problem: &Problem) -> Option<usize> {
+        let running = top.instances.as_ref()?.running;
+        if running > 1 && !self.lacks_partner(problem) {
+            return None;
+        }
+        unbanned_nodes(self.cluster, &top.id).iter().find_map(|node| self.standby_of(&node.name))
+    }
+
     fn absent_member(&self) -> Option<usize> {
         self.cluster.info.nodes.iter().find_map(|(_, name, _)| self.absence([name]))
     }
@@ -147,7 +185,8 @@ impl<'a> Known<'a> {
             | Code::ConfigurationError
             | Code::SettingImpossible
             | Code::SettingUnsafe
-            | Code::SettingDoubtful => None,
+            | Code::SettingDoubtful
+            | Code::NodeInStandby => None,
             // Without quorum, nothing is fenced.
             Code::NodeLost if !self.status.quorate && self.stands_for_node(problem) => {
                 self.with_code(Code::NoQuorum)
@@ -172,7 +211,8 @@ impl<'a> Known<'a> {
 
     fn lack_of_nodes(&self) -> Option<usize> {
         let online = self.status.nodes.iter().filter(|node| node.is_online());
-        self.absent_member().filter(|_| online.count() < 2)
+        let hosts = online.filter(|node| self.standby_of(&node.name).is_none());
+        self.absent_member().or(self.with_code(Code::NodeInStandby)).filter(|_| hosts.count() < 2)
     }
 
     fn cause_for_resource(&self, problem: &Problem) -> Option<usize> {
@@ -184,18 +224,23 @@ impl<'a> Known<'a> {
         let lost = top.leaves().into_iter().filter(|leaf| leaf.has_note(Note::Lost));
         let loss = self.absence(lost.flat_map(|leaf| &leaf.nodes));
         let lacks_instances = || loss.or(self.absence(&top.instances.as_ref()?.missing_on));
+        let lacks_partner = || lacks_instances().or_else(|| self.partner_in_standby(top, problem));
         match problem.code {
             Code::FenceDeviceStopped | Code::OperationFailed if top.is_fence_device() => {
                 self.cause_for_device(problem).or(loss)
             }
             Code::InstancesMissing => lacks_instances().or_else(|| self.lack_of_copies(top)),
-            Code::NoSuccessor => lacks_instances()
+            Code::NoSuccessor => lacks_partner()
                 .or_else(|| self.lack_of_copies(top))
                 .or_else(|| self.maintenance_of(top))
                 .or_else(|| self.lack_of_quorum()),
-            Code::WritesBlocked if problem.subject.nodes.is_empty() => lacks_instances(),
             Code::CommitsInOneSite => lacks_instances(),
-            Code::AgentProblem if self.lacks_partner(problem) => lacks_instances(),
+            Code::WritesBlocked if problem.subject.nodes.is_empty() => lacks_partner(),
+            Code::AgentProblem if self.lacks_partner(problem) => lacks_partner(),
+            Code::VolumeDegraded if problem.subject.nodes.is_empty() => {
+                self.partner_in_standby(top, problem)
+            }
+            Code::VolumeDegraded => self.unavailability(&problem.subject.nodes),
             Code::OperationFailed => self.problems.iter().position(|other| {
                 other.code == Code::NodeFailed && other.subject.nodes == problem.subject.nodes
             }),
@@ -213,10 +258,10 @@ impl<'a> Known<'a> {
     }
 
     fn lack_of_hosts(&self, top: &Resource) -> Option<usize> {
-        if self.absent.is_empty() {
+        if self.absent.is_empty() && self.with_code(Code::NodeInStandby).is_none() {
             return None;
         }
-        self.absence(unbanned_nodes(self.cluster, &top.id).iter().map(|node| &*node.name))
+        self.unavailability(unbanned_nodes(self.cluster, &top.id).iter().map(|node| &*node.name))
     }
 
     /// Whether it is about a replicated service in which nothing is being replicated.
@@ -297,7 +342,7 @@ impl<'a> Known<'a> {
             }),
             // A device is often kept off the node that it fences.
             None if problem.code == Code::FenceDeviceStopped && !self.has_failed(problem) => {
-                self.lack_of_nodes()
+                self.lack_of_nodes().or_else(|| self.lack_of_hosts(self.top(problem)?))
             }
             None => None,
         }

@@ -4,7 +4,7 @@ use common_text::command;
 
 use super::{Code, Command, Problem, Remedy};
 use crate::state::ClusterState;
-use crate::status::{Node, NodeFlag, Status};
+use crate::status::{Node, NodeFlag, Status, Witness};
 
 /// Why nothing can be said about nodes and resources, if so.
 pub(super) fn unknown_state(cluster: &ClusterState) -> Option<Problem> {
@@ -73,13 +73,10 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         found.push(waiting_for_all(cluster).unwrap_or_else(|| no_quorum(cluster, status)));
     }
 
-    if lacks_witness(cluster) {
+    if let Some(witness) = silent_witness(status) {
         let cause = "The witness gives this partition no vote";
-        found.push(Problem::new(
-            Code::WitnessDown,
-            cause,
-            Remedy::repair("Check the witness, and the network to it"),
-        ));
+        let remedy = Remedy::repair(format!("Check the {witness}, and the network to it"));
+        found.push(Problem::new(Code::WitnessDown, cause, remedy));
     }
 
     // Without quorum, nothing starts anyway.
@@ -123,9 +120,8 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
     found
 }
 
-fn lacks_witness(cluster: &ClusterState) -> bool {
-    let witness = cluster.membership.as_ref().and_then(|ring| ring.device.as_ref());
-    witness.is_some_and(|(_, holders)| holders.is_empty())
+fn silent_witness(status: &Status) -> Option<&Witness> {
+    status.witness.as_ref().filter(|witness| !witness.voting)
 }
 
 /// A partition that has enough votes lacks quorum only because it has not seen the other nodes since its start.
@@ -164,7 +160,7 @@ fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
     let cause =
         format!("No quorum: only {online} of {all} nodes are online; no resources will be started");
 
-    if lacks_witness(cluster) {
+    if silent_witness(status).is_some() {
         let lead = "Restore the witness or the other nodes. If you know that those nodes are off,";
         let remedy = Remedy::after_repair(lead, Command::ExpectVotes(online)).followed_by(
             " continues without them; if they are running, both sides then fence each other",

@@ -1,10 +1,11 @@
 //! Problems of nodes, their links and their fencing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::reachability::{self, Unreachable};
 use common_text::command;
 use crm_api::Membership;
+use crm_api::secret::DOUBTFUL_VALUES;
 use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
 use crm_graph::NODE_UNFENCED;
 use crm_history::Absence;
@@ -35,6 +36,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
     }
     found.extend(after_fencing(cluster, status));
     found.extend(partial::problems(cluster));
+    found.extend(outdated_secrets(cluster));
 
     let expected = status.nodes.iter().filter(|node| is_expected(cluster, status, &node.name));
     let running = partial::running_outside(cluster);
@@ -93,6 +95,27 @@ pub(super) fn out_of_service(node: &Node) -> Option<Problem> {
     let since = node.absence.as_ref().map(|away| format!(" {}", away.since())).unwrap_or_default();
     let cause = format!("Node {} is {}{since}", node.name, node.state);
     Some(Problem::new(code, cause, remedy).on(&node.name))
+}
+
+/// A standby is intended, so these are listed only as the causes of other problems.
+pub(super) fn standbys(status: &Status) -> Vec<Problem> {
+    let mut found = Vec::new();
+    for node in
+        status.nodes.iter().filter(|node| node.is_online() && node.state.has(NodeFlag::Standby))
+    {
+        let name = &node.name;
+        // Ending the standby would interrupt a reboot or a drill.
+        let remedy = if status.procedures.iter().any(|procedure| procedure.nodes.contains(name)) {
+            Remedy::watch(command!("systole procedure list"))
+        } else {
+            Remedy::run("To end that, run", Command::Unstandby { node: name.clone() })
+        };
+        found.push(
+            Problem::new(Code::NodeInStandby, format!("Node {name} is in standby"), remedy)
+                .on(name),
+        );
+    }
+    found
 }
 
 fn lost(cluster: &ClusterState, node: &NodeView, fence: Option<&Fencing>) -> Option<Problem> {
@@ -274,6 +297,25 @@ fn without_disks_in_maintenance<'a>(view: &'a Overview, targets: &[String]) -> O
         return None;
     }
     others.first().map(|node| &*node.name)
+}
+
+fn outdated_secrets(cluster: &ClusterState) -> Vec<Problem> {
+    let online = cluster.view.nodes.iter().filter(|node| node.online);
+    let reports =
+        online.flat_map(|node| &node.attrs).filter(|(name, _)| name.starts_with(DOUBTFUL_VALUES));
+    let causes = BTreeSet::from_iter(reports.map(|(_, cause)| &**cause));
+
+    let set = command!("systole secret set");
+    let remedy =
+        Remedy::repair(format!("Start the offline nodes, or set the value again with {set}"))
+            .naming(&set);
+    let problem = |places| {
+        let cause = format!(
+            "The secret value of {places} may be outdated, because a member has lost its copy"
+        );
+        Problem::new(Code::SecretOutdated, cause, remedy.clone())
+    };
+    causes.into_iter().map(problem).collect()
 }
 
 fn replaced_edits(node: &NodeView) -> Vec<Problem> {

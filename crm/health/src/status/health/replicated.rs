@@ -4,7 +4,7 @@ use crm_scheduler::overview::reported_problems;
 use crm_service::{Freshness, Mode, Service};
 
 use super::failures::see_logs;
-use super::services::lacks_promoted;
+use super::services::{lacks_promoted, may_find_promoted};
 use super::{Code, Problem, Remedy};
 use crate::failover;
 use crate::state::ClusterState;
@@ -53,7 +53,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         let contains = |top: &&Resource| top.leaves().iter().any(|leaf| leaf.id == service.id);
         let Some(clone) = status.resources.iter().find(contains) else { continue };
 
-        if clone.is_wanted() {
+        if clone.is_wanted() && !may_find_promoted(clone) {
             found.extend(service.lack_of_copies.clone());
         }
 

@@ -28,6 +28,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         }
     }
     found.extend(running_twice(cluster));
+    found.extend(stray_addresses(cluster, status));
     found.extend(unmonitored(cluster));
     found.extend(cut_off(cluster));
     found.extend(tolerated_failures(cluster));
@@ -130,6 +131,54 @@ fn running_twice(cluster: &ClusterState) -> Vec<Problem> {
     found
 }
 
+/// Addresses that something other than the cluster has added to a node.
+fn stray_addresses(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
+    let view = &cluster.view;
+    let mut found = Vec::new();
+    for node in view.nodes.iter().filter(|node| cluster.is_present(node)) {
+        for (name, place) in &node.attrs {
+            let Some(id) = name.strip_prefix(reachability::STRAY_PREFIX) else { continue };
+            let instances = Vec::from_iter(cluster.instances_of(id));
+            let homes = instances.iter().flat_map(|rsc| &rsc.nodes);
+            let homes = Vec::from_iter(homes.map(|at| &*view.nodes[*at].name));
+
+            // The attribute lags behind a start that has adopted the address.
+            if homes.contains(&&*node.name) || is_refused(status, id, &node.name) {
+                continue;
+            }
+
+            let cause = format!("{} has the address of {id} ({place})", node.name);
+            let remedy = Remedy::repair(format!(
+                "Remove it from {}, and from whatever has added it, such as keepalived or a network profile",
+                node.name
+            ));
+            let problem = if let ([home], [_]) = (&homes[..], &instances[..]) {
+                let cause =
+                    format!("{cause}, although {id} runs on {home}: clients may reach either");
+                Problem::new(Code::RunsTwice, cause, remedy).on(home)
+            } else {
+                Problem::new(
+                    Code::StrayAddress,
+                    format!("{cause}, although {id} is stopped there"),
+                    remedy,
+                )
+            };
+            found.push(problem.of(id).on(&node.name));
+        }
+    }
+    found
+}
+
+/// The agent refuses a node's own address, which must not be removed.
+fn is_refused(status: &Status, id: &str, node: &str) -> bool {
+    status.failures.iter().any(|failure| {
+        let key = cib_model::parse_op_key(&failure.operation);
+        failure.node == node
+            && failure.code == cib_model::exit::NOT_CONFIGURED
+            && key.is_some_and(|(failed, ..)| base_name(failed) == id)
+    })
+}
+
 /// Why the first few services that are down cannot start. That takes a plan, so large clusters go without.
 fn scheduler_reasons<'a>(cluster: &ClusterState, status: &'a Status) -> BTreeMap<&'a str, String> {
     let down = status.resources.iter().flat_map(Resource::down);
@@ -213,12 +262,25 @@ pub(super) fn lacks_promoted(top: &Resource) -> bool {
     is_pending || top.instances.as_ref().is_some_and(|instances| instances.lacks_promoted)
 }
 
+/// After a restart of its daemon, the promoted instance is known again only from its probe.
+pub(super) fn may_find_promoted(top: &Resource) -> bool {
+    lacks_promoted(top) && top.has_state(ResourceState::Checking)
+}
+
 /// What a resource lacks, although it is not known to be down.
 fn incomplete(top: &Resource) -> Vec<Problem> {
     let id = &top.id;
     let problem = |code, cause: String| Problem::new(code, cause, Remedy::see(explain(id))).of(id);
     let mut found = Vec::new();
 
+    let unchecked = || {
+        let cause = format!("{id} has yet to be probed");
+        Problem::new(Code::ResourceUnchecked, cause, Remedy::watch(explain(id))).of(id)
+    };
+
+    if may_find_promoted(top) {
+        return vec![unchecked()];
+    }
     if lacks_promoted(top) {
         found.push(problem(
             Code::NotPromoted,
@@ -231,12 +293,7 @@ fn incomplete(top: &Resource) -> Vec<Problem> {
             found.push(problem(Code::InstancesMissing, cause));
         }
         Some(Instances { running: 1.., .. }) => {}
-        _ if top.has_state(ResourceState::Checking) => {
-            let cause = format!("{id} has yet to be probed");
-            found.push(
-                Problem::new(Code::ResourceUnchecked, cause, Remedy::watch(explain(id))).of(id),
-            );
-        }
+        _ if top.has_state(ResourceState::Checking) => found.push(unchecked()),
         _ => {}
     }
     found
