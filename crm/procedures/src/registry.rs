@@ -16,7 +16,7 @@ use crate::{reboot, record, takeover, update};
 
 /// The ids and kinds of the procedures of which there is at most one.
 pub const UPDATE: &str = "update";
-pub const REBOOT: &str = "reboot";
+pub const REBOOT: &str = reboot::record::ID;
 pub const TAKEOVER: &str = "takeover";
 
 /// If the cluster records a procedure in the option block with this id: a noun for it.

@@ -6,8 +6,10 @@ use cib_xml::{Doc, Node, Style};
 use super::Reboot;
 use crate::progress::{Progress, State};
 use crate::step::Cause;
-use crate::{edit, record, registry};
+use crate::{edit, record};
 
+/// The id and the kind of every reboot among the procedures.
+pub(crate) const ID: &str = "reboot";
 /// The id of the block. It exists until the reboot has succeeded or is cancelled.
 pub const BLOCK: &str = "systole-reboot";
 /// The node that has work to do. Daemons poll it, so it is kept outside of the JSON.
@@ -102,8 +104,8 @@ pub fn cancel(reboot: &Reboot) -> Operation {
 fn result(reboot: &Reboot) -> Progress {
     let nodes = reboot.done.iter().chain([&reboot.node]).chain(&reboot.pending);
     Progress {
-        id: registry::REBOOT.to_owned(),
-        kind: registry::REBOOT.to_owned(),
+        id: ID.to_owned(),
+        kind: ID.to_owned(),
         title: format!("reboot of {}", Vec::from_iter(nodes.map(String::as_str)).join(", ")),
         started_s: i64::try_from(reboot.id / 1000).ok(),
         ..Progress::default()
