@@ -78,7 +78,7 @@ pub fn schema_problems(doc: &Doc) -> Vec<String> {
 /// The actions that the cluster would take for the CIB `after`.
 pub fn effects(after: &Doc) -> Vec<String> {
     let (model, now) = model_of(after.clone());
-    let plan = schedule_model(model, now, PlanFlags::for_live_cluster(), 0);
+    let plan = schedule_model(model, now, PlanFlags::for_explanation(), 0);
     explain::effects(&plan)
 }
 

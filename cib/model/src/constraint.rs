@@ -79,7 +79,10 @@ impl LocationTarget {
 /// `<rsc_location>`
 #[derive(Clone, Debug)]
 pub struct Location {
+    /// With several rules, the element's id followed by the rule's number.
     pub id: Str,
+    /// The id by which commands know the constraint.
+    pub element_id: Str,
     pub target: LocationTarget,
     /// The node, unless a rule is used.
     pub node: Option<Str>,
@@ -211,6 +214,16 @@ fn read_sets(reader: &Reader<'_>, node: Node<'_>) -> Vec<ResourceSet> {
 }
 
 impl Constraint {
+    /// The id of the constraint's element, by which commands know it.
+    pub fn element_id(&self) -> &Str {
+        match self {
+            Constraint::Location(location) => &location.element_id,
+            Constraint::Colocation(colocation) => &colocation.id,
+            Constraint::Order(order) => &order.id,
+            Constraint::Ticket(ticket) => &ticket.id,
+        }
+    }
+
     /// Reads one child of `<constraints>` into `into`.
     pub(crate) fn read(reader: &Reader<'_>, node: Node<'_>, into: &mut Vec<Constraint>) {
         let Some(id) = node.attr("id") else {
@@ -290,6 +303,7 @@ fn read_locations(reader: &Reader<'_>, node: Node<'_>, id: &str, into: &mut Vec<
         rules.push(None);
     }
     for (at, rule) in rules.into_iter().enumerate() {
+        let element_id = id.into();
         let id = if several { format!("{id}-{}", at + 1) } else { id.to_owned() };
         into.push(Constraint::Location(Location {
             target: target.clone(),
@@ -300,6 +314,7 @@ fn read_locations(reader: &Reader<'_>, node: Node<'_>, id: &str, into: &mut Vec<
             rule: limited(&id, rule, &lifetime),
             sets: read_sets(reader, node),
             id: id.into(),
+            element_id,
         }));
     }
 }

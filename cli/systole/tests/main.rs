@@ -13,6 +13,7 @@ mod pacemaker_agents;
 mod pages;
 mod plans;
 mod readers;
+mod remedies;
 mod simulated;
 mod stored;
 mod support;

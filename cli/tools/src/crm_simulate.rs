@@ -15,7 +15,7 @@ use admin_base::simulation::{Event, OpResult, State, recorded_time};
 use cib_model::Time;
 use cib_xml::{Doc, Style};
 use crm_scheduler::overview::Present;
-use crm_scheduler::{Change, Note, Plan, PlanFlags, schedule_present};
+use crm_scheduler::{Change, Note, Plan, PlanFlags, Topic, schedule_present};
 
 use crate::args::{Opt, ParsedArgs, Value, flag, opt, value};
 use crate::common::{cib_error, usage};
@@ -301,10 +301,9 @@ impl Session<'_> {
 
     fn show_plan(&mut self, plan: &Plan) -> Result<(), ToolError> {
         for problem in plan.problems().filter(|p| !p.error) {
-            let part = if problem.text.starts_with("Unknown action") {
-                "invert_action"
-            } else {
-                "unpack_constraints"
+            let part = match problem.topic {
+                Topic::UnknownAction => "invert_action",
+                _ => "unpack_constraints",
             };
             log::write(part, "sched", Level::Warning, self.out.verbose, &problem.text);
         }

@@ -148,7 +148,7 @@ fn compare(input: &Path, program: &Path) -> anyhow::Result<Vec<Difference>> {
     let noted = doc.root().attr("execution-date").and_then(|seconds| seconds.parse().ok());
     let now = noted.map_or_else(Date::now, Date::local).time();
     // Plan as for real execution. Ignore changed secrets, as crm_simulate does.
-    let flags = PlanFlags { sanitized: true, ..PlanFlags::for_live_cluster() };
+    let flags = PlanFlags { sanitized: true, ..PlanFlags::for_explanation() };
     Ok(differences(&schedule(&doc, now, flags, 0), &graph))
 }
 

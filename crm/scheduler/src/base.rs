@@ -3,6 +3,7 @@
 mod action;
 mod names;
 mod node;
+mod reason;
 mod resource;
 mod sort;
 mod table;
@@ -10,6 +11,7 @@ mod table;
 pub(crate) use action::{Action, ActionFlags, OnFail, OrderFlags, Rel, Rels, Requires};
 pub(crate) use names::{Names, Sym, task};
 pub(crate) use node::{DigestMatch, Digests, Node, NodeKind};
+pub(crate) use reason::{Contribution, Reason};
 pub(crate) use resource::{Assignment, MultiplyActive, Replica, Rsc, RscFlags, Variant};
 pub(crate) use sort::{insert_sorted, merge_sort};
 pub(crate) use table::{Probe, Slot, Table};

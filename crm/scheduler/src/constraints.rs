@@ -10,6 +10,7 @@ mod implied;
 mod location;
 mod order;
 mod orders;
+mod sources;
 mod ticket;
 mod unfencing;
 mod unreachable;
@@ -17,6 +18,7 @@ mod unreachable;
 use cib_model::{Constraint, ResourceSet, Role, Str, TicketState};
 use fixedbitset::FixedBitSet;
 
+use self::sources::Sources;
 use crate::base::{RscIx, builds_on};
 use crate::status::Status;
 
@@ -58,6 +60,8 @@ pub(crate) struct Constrained {
     pub(crate) orderings: Vec<Ordering>,
     pub(crate) tickets: Vec<Ticket>,
     pub(crate) followers: Vec<Follower>,
+    /// Empty unless the plan keeps origins.
+    pub(crate) sources: Sources,
 }
 
 builds_on!(Constrained, status: Status);
@@ -103,6 +107,7 @@ impl Constrained {
             locations: Vec::with_capacity(model.constraints.len()),
             colocs: Vec::new(),
             followers: Vec::new(),
+            sources: Sources::default(),
             orderings: Vec::with_capacity(resources * 10),
             tickets: model.tickets.iter().map(ticket).collect(),
         }
@@ -119,12 +124,16 @@ impl Constrained {
 
     fn unpack_constraints(&mut self) {
         let model = self.model.clone();
-        for constraint in &model.constraints {
+        for (at, constraint) in model.constraints.iter().enumerate() {
+            let start = self.list_ends();
             match constraint {
                 Constraint::Location(c) => self.unpack_location(c),
                 Constraint::Colocation(c) => self.unpack_colocation(c),
                 Constraint::Order(c) => self.unpack_order(c),
-                Constraint::Ticket(c) => self.unpack_ticket(c),
+                Constraint::Ticket(c) => self.unpack_ticket(c, at),
+            }
+            if self.config.keep_origins {
+                self.note_source(at, start);
             }
         }
     }

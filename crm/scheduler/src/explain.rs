@@ -1,34 +1,48 @@
 //! Explains the placement of a resource in plain sentences.
 //!
-//! Facts come from the tables of a finished plan: the contributions to each score, and the conditions that
-//! block a node or an action. Decisive facts are found by experiment: each changeable fact is changed in a
-//! copy of the model, which is then planned again. A change that alters the result is decisive, and the
-//! smallest one is the remedy.
+//! Facts come from a plan that has kept the origin of each score, and of each blocked action. A fact about another
+//! resource leads to that resource's facts, until they end at something that the user can change.
+//!
+//! Decisive facts are found by experiment: each changeable fact is changed in a copy of the model, which is then
+//! planned again. A change that alters the result is decisive, and the smallest one is the remedy.
 
 mod actions;
 mod bans;
 mod causes;
 mod change;
-mod facts;
+mod constraints;
+mod fact;
+mod failures;
+mod hindrances;
+mod nodes;
+mod parts;
+mod promotion;
+mod question;
+mod rules;
 mod search;
 mod subject;
 mod text;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cib_model::{Model, Str, Time, readable_score};
 use cib_schema::similar;
-use facts::Fact;
-use search::Goal;
 use serde::Serialize;
-use subject::Subject;
 
+use self::causes::{Causes, Whose};
+use self::fact::{Fact, sentences};
+use self::question::{Findings, Goal};
+use self::search::{Found, Search};
+use self::subject::Subject;
 use crate::actions::NO_NODE;
 use crate::base::{ActionFlags, NodeIx, RscIx, Variant};
 use crate::ordering::Ordered;
 use crate::plan::Plan;
 use crate::status::PlanFlags;
+pub use change::Change;
+pub use fact::Origin;
 pub use text::action_lines;
 
 /// The answer to "why is it (not) there?".
@@ -40,7 +54,7 @@ pub struct Explanation {
     pub node: Option<String>,
     /// The answer in a sentence or two.
     pub verdict: String,
-    /// Causes that prevent the resource from running or being managed on any node.
+    /// Why the resource does not run, is not promoted or is not managed, each followed by its own causes.
     pub causes: Vec<String>,
     /// Reasons for and against each node (or the one that was asked about).
     pub nodes: Vec<NodeExplanation>,
@@ -50,6 +64,22 @@ pub struct Explanation {
     pub remedies: Vec<Remedy>,
     /// The planned actions on the resource, with their reasons.
     pub actions: Vec<ActionReason>,
+    /// Whether the resource does not run or is not promoted: on the node that was asked about, or else anywhere.
+    #[serde(skip)]
+    pub shortfall: Option<Shortfall>,
+    /// Where the causes come from, and the reasons against the nodes.
+    #[serde(skip)]
+    pub origins: BTreeSet<Origin>,
+}
+
+/// What a resource lacks after the plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Shortfall {
+    /// It runs, but is not promoted.
+    Unpromoted,
+    /// A member of a group does not run, or a part of a bundle's replica.
+    Incomplete,
+    Stopped,
 }
 
 /// Reasons for and against one node.
@@ -92,6 +122,8 @@ pub struct Step {
     pub text: String,
     /// The command to run, if there is one.
     pub command: Option<String>,
+    #[serde(skip)]
+    pub change: Change,
 }
 
 /// A planned action and its reason.
@@ -144,19 +176,7 @@ pub fn explain(
     resource: &str,
     node: Option<&str>,
 ) -> Result<Explanation, Unknown> {
-    let plan = planned(model.clone(), now);
-    let subject = Subject::find(&plan, resource).ok_or_else(|| Unknown::Resource {
-        id: resource.to_owned(),
-        known: similar(resource, plan.rscs.iter().map(|r| &*r.id)).map(str::to_owned),
-    })?;
-    let asked = match node {
-        None => None,
-        Some(name) => Some(plan.find_node(name).ok_or_else(|| Unknown::Node {
-            id: name.to_owned(),
-            known: similar(name, plan.nodes.iter().map(|n| &*n.name)).map(str::to_owned),
-        })?),
-    };
-    Ok(Explainer { subject, asked }.explain(model, now))
+    Explainer::new(model, now).explain(resource, node)
 }
 
 /// The conditions that prevent a resource from running or being promoted.
@@ -179,17 +199,21 @@ pub fn obstacles<'a>(
 ) -> BTreeMap<&'a str, Obstacles> {
     let plan = planned(model.clone(), now);
     let against = |rsc: RscIx, node: NodeIx| {
-        Some((plan[node].name.to_string(), facts::strongest(&plan, rsc, node)?))
+        Some((plan[node].name.to_string(), nodes::strongest(&plan, rsc, node)?))
     };
     let of = |id: &'a str| {
         let rsc = plan.find_rsc(id)?;
-        // Skip the first fact, which only states that no instance is promoted.
-        let promotion = causes::of_promotion(&plan, rsc).into_iter().skip(1);
-        let causes = causes::of(&plan, rsc).into_iter().chain(promotion).map(|fact| fact.text);
+        let mut causes = Causes::new(&plan, &[rsc]);
+        causes.hindrances(rsc);
+        if Subject::of(&plan, rsc).promoted().is_empty() {
+            causes.unpromoted(rsc, None, Whose::Own);
+        }
+        let causes = sentences(&plan, &causes.into_facts());
+
         let nodes = plan.node_order.iter().filter_map(|node| against(rsc, *node));
-        let full = plan.node_order.iter().filter(|node| facts::lacks_capacity(&plan, rsc, **node));
+        let full = plan.node_order.iter().filter(|node| nodes::lacks_capacity(&plan, rsc, **node));
         let full = full.map(|node| plan[*node].name.to_string()).collect();
-        Some((id, Obstacles { causes: causes.collect(), nodes: nodes.collect(), full }))
+        Some((id, Obstacles { causes, nodes: nodes.collect(), full }))
     };
     resources.into_iter().filter_map(of).collect()
 }
@@ -200,20 +224,24 @@ pub fn explain_plan(model: &Arc<Model>, now: Time) -> Vec<ActionReason> {
     actions::of_plan(&plan)
 }
 
-/// As [`explain_plan`], for an existing plan.
+/// As [`explain_plan`], for an existing plan. Like [`verdict`] and [`effects`], this needs a plan that was made
+/// with [`PlanFlags::keep_origins`].
 pub fn reasons(plan: &Plan) -> Vec<ActionReason> {
-    actions::of_plan(plan.ordered())
+    actions::of_plan(with_origins(plan))
 }
 
 /// Describes a plan's outcome for a resource and what limits it; for a clone instance, the outcome for the
 /// clone. `None` if there is no such resource.
 pub fn verdict(plan: &Plan, resource: &str) -> Option<String> {
-    let plan = plan.ordered();
+    let plan = with_origins(plan);
     let found = plan.find_rsc(resource)?;
     let outermost = plan.outermost(found);
     let rsc = if plan.is_clone(outermost) { outermost } else { found };
     let verdict = Subject::of(plan, rsc).verdict();
-    let causes: Vec<String> = causes::of(plan, rsc).into_iter().map(|fact| fact.text).collect();
+
+    let mut causes = Causes::new(plan, &[rsc]);
+    causes.hindrances(rsc);
+    let causes = sentences(plan, &causes.into_facts());
     Some(match causes.is_empty() {
         true => verdict,
         false => format!("{verdict} Reasons: {}", causes.join("; ")),
@@ -223,14 +251,14 @@ pub fn verdict(plan: &Plan, resource: &str) -> Option<String> {
 /// The changes of a plan, one per line. Unlike Pacemaker's wording in [`Plan::summary`], this gives the
 /// reason why a stopped resource has no node.
 pub fn effects(plan: &Plan) -> Vec<String> {
-    let ordered = plan.ordered();
+    let ordered = with_origins(plan);
     let changes = plan.summary().iter().map(|change| {
         let text = change.text.split_whitespace().collect::<Vec<_>>().join(" ");
         let rsc = change.resource.as_deref().and_then(|id| ordered.find_rsc(id));
         let node = change.from.as_deref().and_then(|name| ordered.find_node(name));
         match (rsc, node) {
             (Some(rsc), Some(node)) if change.reason.as_deref() == Some(NO_NODE) => {
-                let why = facts::without_node(ordered, rsc, node);
+                let why = nodes::without_node(ordered, rsc, node);
                 text.replace(&format!(" due to {NO_NODE}"), &format!(": {why}"))
             }
             _ => text,
@@ -239,121 +267,130 @@ pub fn effects(plan: &Plan) -> Vec<String> {
     changes.collect()
 }
 
+fn with_origins(plan: &Plan) -> &Ordered {
+    debug_assert!(plan.ordered().config.keep_origins, "the plan cannot be explained");
+    plan.ordered()
+}
+
 fn planned(model: Arc<Model>, now: Time) -> Ordered {
-    crate::schedule_model(model, now, PlanFlags::for_live_cluster(), 0).into_ordered()
+    crate::schedule_model(model, now, PlanFlags::for_explanation(), 0).into_ordered()
 }
 
-struct Explainer<'a> {
-    subject: Subject<'a>,
-    asked: Option<NodeIx>,
+/// Answers several questions about one CIB.
+pub struct Explainer {
+    plan: Ordered,
 }
 
-impl Explainer<'_> {
-    fn explain(&self, model: &Arc<Model>, now: Time) -> Explanation {
-        let (subject, plan) = (&self.subject, self.subject.plan);
-        let causes = causes::of_all(plan, &subject.parts);
-        let promotion = causes::of_promotion(plan, subject.parts[0]);
-        let wanted: Vec<NodeIx> = match self.asked {
-            Some(node) => vec![node],
-            None => plan.node_order.iter().rev().copied().collect(),
-        };
-        let mut changes = BTreeSet::new();
-        let mut facts: Vec<Fact> = causes.iter().chain(&promotion).cloned().collect();
-        let mut nodes = Vec::new();
-        for node in &wanted {
-            let own = facts::of_node(plan, subject.on(*node), *node);
-            nodes.push(self.node(*node, &own));
-            facts.extend(own);
-        }
-        // Facts about the nodes that were not asked about may be decisive too.
-        for node in plan.node_order.iter().filter(|n| !wanted.contains(n)) {
-            facts.extend(facts::of_node(plan, subject.on(*node), *node));
-        }
-        changes.extend(facts.iter().filter_map(|f| f.change.clone()));
-        let goal = self.goal(&promotion);
-        let found = search::search(subject, model, now, &goal, &changes);
-        let mut decisive: Vec<String> = Vec::new();
-        let mut to_sentence = BTreeSet::new();
-        for fact in &facts {
-            let decides = fact.change.as_ref().is_some_and(|c| found.single.contains(c));
-            if decides && to_sentence.insert(fact.change.as_ref()) {
-                decisive.push(fact.to_sentence(plan));
-            }
-        }
-        let texts = |facts: &[Fact]| facts.iter().map(|f| f.text.clone()).collect::<Vec<_>>();
-        let mut all = texts(&causes);
-        all.extend(texts(&promotion));
-        all.dedup();
-        let mut explanation = Explanation {
-            resource: subject.name.to_string(),
-            node: self.asked.map(|n| plan[n].name.to_string()),
-            verdict: self.verdict(),
-            causes: all,
-            nodes,
-            decisive,
-            remedies: found.remedies,
-            actions: subject
-                .parts
-                .iter()
-                .flat_map(|rsc| actions::of_resource(plan, *rsc))
-                .collect(),
-        };
-        if explanation.decisive.is_empty()
-            && let Some(text) = self.tie()
-        {
-            explanation.decisive.push(text);
-        }
-        explanation
+impl Explainer {
+    pub fn new(model: &Arc<Model>, now: Time) -> Explainer {
+        Explainer { plan: planned(model.clone(), now) }
     }
 
-    /// The outcome that counts as a different answer.
-    fn goal(&self, promotion: &[Fact]) -> Goal {
-        let (chosen, runs) = (self.subject.places(), self.subject.runs_on());
-        match self.asked {
-            Some(node) if runs.contains(&node) => Goal::NotOn(node),
-            Some(node) => Goal::On(node),
-            None if !promotion.is_empty() => Goal::Promoted,
-            None if runs.is_empty() => Goal::Somewhere,
-            None => Goal::Otherwise(chosen),
+    /// See [`explain`].
+    ///
+    /// # Errors
+    /// If the CIB has no such resource or node.
+    pub fn explain(&self, resource: &str, node: Option<&str>) -> Result<Explanation, Unknown> {
+        let (subject, asked) = self.look_up(resource, node)?;
+        let (goal, findings) = (Goal::of(&subject, asked), Findings::new(&subject, asked));
+        let found = Search { subject: &subject, goal: &goal }.run(&findings);
+        Ok(answer(&subject, &goal, &findings, found))
+    }
+
+    /// As [`Explainer::explain`], without the decisive facts and the remedies, which take many more plans.
+    ///
+    /// # Errors
+    /// If the CIB has no such resource or node.
+    pub fn describe(&self, resource: &str, node: Option<&str>) -> Result<Explanation, Unknown> {
+        let (subject, asked) = self.look_up(resource, node)?;
+        let (goal, findings) = (Goal::of(&subject, asked), Findings::new(&subject, asked));
+        Ok(answer(&subject, &goal, &findings, Found::default()))
+    }
+
+    fn look_up(
+        &self,
+        resource: &str,
+        node: Option<&str>,
+    ) -> Result<(Subject<'_>, Option<NodeIx>), Unknown> {
+        let plan = &self.plan;
+        let subject = Subject::find(plan, resource).ok_or_else(|| Unknown::Resource {
+            id: resource.to_owned(),
+            known: similar(resource, plan.rscs.iter().map(|r| &*r.id)).map(str::to_owned),
+        })?;
+
+        let Some(name) = node else { return Ok((subject, None)) };
+        let asked = plan.find_node(name).ok_or_else(|| Unknown::Node {
+            id: name.to_owned(),
+            known: similar(name, plan.nodes.iter().map(|n| &*n.name)).map(str::to_owned),
+        })?;
+        Ok((subject, Some(asked)))
+    }
+}
+
+fn answer(subject: &Subject<'_>, goal: &Goal, findings: &Findings, found: Found) -> Explanation {
+    let (plan, asked) = (subject.plan, goal.node());
+
+    let is_decisive = |fact: &&Fact| fact.change.as_ref().is_some_and(|c| found.single.contains(c));
+    let mut decisive: Vec<&Fact> = findings.all().filter(is_decisive).collect();
+    let mut causes: Vec<&Fact> = findings.causes.iter().collect();
+    if decisive.is_empty() {
+        let is_own_tie = |fact: &&Fact| fact.origin == Origin::Tie && fact.owner.is_none();
+        (decisive, causes) = causes.into_iter().partition(is_own_tie);
+    }
+
+    let mut verdict = subject.verdict();
+    match *goal {
+        Goal::On(node) if !subject.afterwards().contains(&node) => {
+            verdict += &format!(" It will not run on {}.", plan[node].name);
+        }
+        Goal::PromotedOn(node) if !subject.promoted().is_empty() => {
+            verdict += &format!(" It will not be promoted on {}.", plan[node].name);
+        }
+        _ => {}
+    }
+
+    let wanted = findings.nodes.iter().filter(|(node, _)| asked.is_none_or(|asked| asked == *node));
+    Explanation {
+        resource: subject.name.to_string(),
+        node: asked.map(|node| plan[node].name.to_string()),
+        verdict,
+        causes: sentences(plan, causes),
+        nodes: wanted.map(|(node, facts)| node_explanation(subject, *node, facts)).collect(),
+        decisive: sentences(plan, decisive),
+        remedies: found.remedies,
+        actions: subject.parts.iter().flat_map(|rsc| actions::of_resource(plan, *rsc)).collect(),
+        shortfall: match goal {
+            Goal::Somewhere | Goal::On(_) => Some(Shortfall::Stopped),
+            Goal::Complete => Some(Shortfall::Incomplete),
+            Goal::Promoted | Goal::PromotedOn(_) => Some(Shortfall::Unpromoted),
+            Goal::NotOn(_) | Goal::Otherwise(_) => None,
+        },
+        origins: findings.against(asked).map(|fact| fact.origin.clone()).collect(),
+    }
+}
+
+fn node_explanation(subject: &Subject<'_>, node: NodeIx, facts: &[Fact]) -> NodeExplanation {
+    let (plan, rsc) = (subject.plan, subject.on(node));
+    let score = plan[parts::leaf(plan, rsc, node)].allowed.score(node);
+    let mut reasons: Vec<Line> = facts.iter().map(Fact::line).collect();
+
+    // The reasons against a promotion are not part of the node's score.
+    let instances = promotion::instances(plan, rsc, Some(node)).into_iter();
+    for fact in instances.flat_map(|instance| promotion::against(plan, instance)) {
+        let score =
+            fact.score.map(|score| format!(" {}", readable_score(score))).unwrap_or_default();
+        let line = Line { score: None, text: format!("for promotion{score}: {}", fact.text) };
+        if fact.is_against() && !facts.contains(&fact) && !reasons.contains(&line) {
+            reasons.push(line);
         }
     }
 
-    fn node(&self, node: NodeIx, facts: &[Fact]) -> NodeExplanation {
-        let (subject, plan) = (&self.subject, self.subject.plan);
-        let leaf = facts::leaf(plan, subject.on(node), node);
-        let score = plan[leaf].allowed.score(node);
-        let roles = facts::against_promotion(plan, leaf, node);
-        NodeExplanation {
-            name: plan[node].name.to_string(),
-            score: score.map(readable_score).map(|s| s.to_string()),
-            active: subject.active().contains(&node),
-            chosen: subject.places().contains(&node),
-            reasons: facts.iter().map(Fact::line).chain(roles).collect(),
-        }
-    }
-
-    fn verdict(&self) -> String {
-        let mut text = self.subject.verdict();
-        if let Some(node) = self.asked.filter(|n| !self.subject.afterwards().contains(n)) {
-            text.push_str(&format!(" It will not run on {}.", self.subject.plan[node].name));
-        }
-        text
-    }
-
-    /// The tie-break between equal scores.
-    fn tie(&self) -> Option<String> {
-        let plan = self.subject.plan;
-        let leaf = facts::leaf(plan, self.subject.on(self.asked?), self.asked?);
-        let chosen = plan[leaf].assigned_node()?;
-        let asked = self.asked.filter(|n| *n != chosen)?;
-        let row = &plan[leaf].allowed;
-        (row.score(asked) == row.score(chosen) && plan.available(asked)).then(|| {
-            format!(
-                "Both nodes have the same score; {} is chosen because it has fewer resources or \
-                 comes first.",
-                plan[chosen].name
-            )
-        })
+    NodeExplanation {
+        name: plan[node].name.to_string(),
+        score: score.map(|score| readable_score(score).to_string()),
+        active: subject.active().contains(&node),
+        chosen: subject.places().contains(&node),
+        reasons,
     }
 }
 

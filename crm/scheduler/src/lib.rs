@@ -30,7 +30,6 @@ mod notes;
 mod ordering;
 pub mod overview;
 mod plan;
-mod reasons;
 mod status;
 pub mod update;
 
@@ -48,7 +47,6 @@ use self::status::Status;
 pub use base::{ActionIx, NodeIx, RscIx};
 pub use notes::Note;
 pub use plan::{Change, Plan};
-pub use reasons::{Contribution, Reason, Reasons};
 pub use status::{DELETING, PlanFlags, Problem, Topic};
 
 /// Plans for a CIB at a certain time.

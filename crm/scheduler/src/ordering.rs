@@ -41,6 +41,18 @@ pub(crate) struct Ordered {
     overcommitting: Vec<RscIx>,
     /// As found by an earlier pass.
     futile: Futile,
+    /// What has made each action unrunnable, in a plan that keeps origins. The relations do not tell: those of a
+    /// group or clone also apply to its parts.
+    pub(crate) blockers: FxHashMap<ActionIx, Blocker>,
+}
+
+/// What has made an action unrunnable.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Blocker {
+    /// An action that has to come first is unrunnable.
+    Action(ActionIx),
+    /// The primary of a colocation cannot be started or promoted, as the task says.
+    Colocation(usize, Sym),
 }
 
 /// A resource, and the name of one of its actions.
@@ -66,9 +78,16 @@ impl Ordered {
             shortfalls: Vec::new(),
             overcommitting: Vec::new(),
             futile,
+            blockers: FxHashMap::default(),
         };
         ordered.apply_orderings();
         ordered
+    }
+
+    fn note_blocker(&mut self, action: ActionIx, blocker: Blocker) {
+        if self.config.keep_origins {
+            self.blockers.insert(action, blocker);
+        }
     }
 
     /// Reports a dropped safety ordering or an exhausted limit, as a problem and for the DC's log.

@@ -9,7 +9,6 @@ use self::summary::Summary;
 use crate::graph;
 use crate::notes::Note;
 use crate::ordering::Ordered;
-use crate::reasons::Reasons;
 use crate::status::Problem;
 
 pub use summary::Change;
@@ -60,11 +59,6 @@ impl Plan {
     /// The problems that were found while planning.
     pub fn problems(&self) -> impl Iterator<Item = Problem> {
         self.ordered.problems.iter().cloned()
-    }
-
-    /// The contributions to each score.
-    pub fn reasons(&self) -> &Reasons {
-        &self.ordered.reasons
     }
 
     /// Whether a resource with this id is configured or known from history.

@@ -30,7 +30,6 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use self::config::{Config, read_config};
 use self::lookup::HistoryIndex;
 use crate::base::{Action, ActionIx, Names, Node, NodeIx, Rsc, RscIx, Sym};
-use crate::reasons::Reasons;
 
 pub(crate) use config::Placement;
 pub use config::PlanFlags;
@@ -108,6 +107,8 @@ pub struct Problem {
 pub enum Topic {
     /// A fault of the CIB itself, which lasts until the CIB is edited.
     Configuration,
+    /// An order constraint names an action that has no inverse. This is a fault of the CIB too.
+    UnknownAction,
     /// Fencing is enabled without a device, as in every new cluster.
     NoFenceDevice,
     /// A node would have to be fenced, and cannot be. In a file without a status, that is every node.
@@ -167,7 +168,6 @@ pub(crate) struct Status {
     pub(crate) notes: Vec<crate::Note>,
     pub(crate) problems: Vec<Problem>,
     pub(crate) counts: Known<Counts>,
-    pub(crate) reasons: Reasons,
 }
 
 impl Status {
@@ -200,7 +200,6 @@ impl Status {
             notes: Vec::new(),
             problems: Vec::new(),
             counts: Known(Counts::default()),
-            reasons: Reasons::default(),
             model,
         };
         let model = status.model.clone();

@@ -130,7 +130,7 @@ fn check(cluster: &str) -> Vec<String> {
     let graph = schedule_model(model.clone(), now, PlanFlags::for_live_cluster(), 1).transition;
     let graph = feasible(graph);
     let names: BTreeSet<&str> = view.resources.iter().map(|rsc| &*rsc.def.id).collect();
-    let mut report = Vec::new();
+    let (mut report, _) = crate::explain_causes::check(small::cib(cluster));
     for name in names {
         let explanation = explain(&model, now, name, None).unwrap();
         let mut wrong = check_verdict(&view, &graph, name, &explanation.verdict);

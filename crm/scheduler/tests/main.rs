@@ -3,6 +3,7 @@
 mod disruption;
 mod explain;
 mod explain_agrees;
+mod explain_causes;
 mod placement;
 mod production_mode;
 mod random;

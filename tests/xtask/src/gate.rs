@@ -17,6 +17,7 @@ pub(crate) const SEEDS: &str = "tests/sim/seeds.txt";
 
 /// The ignored unit tests that read the conformance suites, or need Python for their runners.
 pub(crate) const NEEDS_SUITES: &str = "(package(admin-ops) & binary(=text)) | (package(crm-scheduler) & test(/^replanning::/)) \
+     | (package(crm-scheduler) & test(/^explain_causes::/)) | (package(cli-systole) & test(/^remedies::/)) \
      | (package(tests-xtask) & test(/^conformance::/))";
 
 /// The ignored tests that only take too long without optimization.

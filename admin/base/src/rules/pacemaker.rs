@@ -89,7 +89,9 @@ pub(super) fn scheduler(input: &Input<'_>) -> Vec<Finding> {
                 "start the node, or see whether the cluster has quorum and a device for it",
             ),
             Topic::Configuration if problem.error => Finding::new(Class::Invalid, problem.text),
-            Topic::Configuration => Finding::new(Class::Doubtful, problem.text),
+            Topic::Configuration | Topic::UnknownAction => {
+                Finding::new(Class::Doubtful, problem.text)
+            }
         });
     }
     found

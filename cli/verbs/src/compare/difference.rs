@@ -115,7 +115,7 @@ mod tests {
 
     fn plan() -> Plan {
         let cib = Arc::new(Doc::parse(CIB).unwrap());
-        schedule(&cib, Time::from_epoch(1_700_000_000), PlanFlags::for_live_cluster(), 1)
+        schedule(&cib, Time::from_epoch(1_700_000_000), PlanFlags::for_explanation(), 1)
     }
 
     /// A graph with these actions.

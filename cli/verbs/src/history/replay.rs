@@ -55,7 +55,7 @@ pub(super) fn run(
     let doc = read_cib(&input)?;
     let now = time_of(&doc, &transition);
     let model = Arc::new(Model::from_doc(&Arc::new(doc), now));
-    let flags = PlanFlags::for_live_cluster();
+    let flags = PlanFlags::for_explanation();
     let number = transition.id.split('-').next().and_then(|n| n.parse().ok()).unwrap_or(0);
     let plan = schedule_model(Arc::clone(&model), now, flags, number);
     let differences = differences(&transition, &plan);

@@ -171,6 +171,7 @@ fn set_attribute(model: &mut Model, host: &NodeView, pair: (&str, &str)) {
 fn constraint(ban: &Ban, role: Option<&str>) -> Constraint {
     Constraint::Location(Location {
         id: ban.id.as_str().into(),
+        element_id: ban.id.as_str().into(),
         target: LocationTarget::Resource(ban.resource.as_str().into()),
         node: Some(ban.node.as_str().into()),
         score: Some("-INFINITY".into()),

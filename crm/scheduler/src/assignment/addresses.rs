@@ -3,7 +3,7 @@
 use cib_model::INFINITY;
 
 use super::Assigned;
-use crate::base::{NodeIx, OrderFlags, RscIx, task};
+use crate::base::{NodeIx, OrderFlags, Reason, RscIx, task};
 use crate::constraints::{Follower, Ordering};
 
 impl Assigned {
@@ -27,8 +27,7 @@ impl Assigned {
             if self.any_available(&allowed) {
                 let best = allowed.iter().map(|(_, slot)| slot.score).max().unwrap_or(INFINITY);
                 self.recheck_if_displaced(rsc, follower.clone, best);
-                self.note_changes(rsc, &allowed, follower.colocation);
-                self[rsc].allowed = allowed;
+                self.replace_scores(rsc, allowed, &Reason::NotServing(follower.colocation));
                 stays_on = self.current_node(rsc).filter(|node| serving.contains(node));
             }
         }

@@ -116,9 +116,7 @@ impl Assigned {
         if self[c.dependent].variant > Variant::Group {
             match self.compatible_container(dependent, bundle) {
                 Some(container) => return self.apply_coloc(dependent, container, coloc, true),
-                None if c.score >= INFINITY => {
-                    self.assign_to(dependent, None, true, true);
-                }
+                None if c.score >= INFINITY => self.stop_unpaired(dependent, coloc),
                 None => {}
             }
             return 0;
@@ -144,7 +142,7 @@ impl Assigned {
             hosts.push(Assignment { node, score: 0 });
         }
         if c.score >= INFINITY {
-            self.intersect(dependent, &hosts, false);
+            self.intersect(dependent, &hosts, coloc, false);
         }
         delta
     }

@@ -84,9 +84,7 @@ impl Assigned {
         if self.can_interleave_coloc(coloc) {
             match self.compatible_instance(dependent, clone, Role::Unknown, false, None) {
                 Some(instance) => return self.apply_coloc(dependent, instance, coloc, true),
-                None if c.score >= INFINITY => {
-                    self.assign_to(dependent, None, true, true);
-                }
+                None if c.score >= INFINITY => self.stop_unpaired(dependent, coloc),
                 None => {}
             }
             return 0;
@@ -101,7 +99,7 @@ impl Assigned {
                     nodes.push(Assignment { node, score: 0 });
                 }
             }
-            self.intersect(dependent, &nodes, false);
+            self.intersect(dependent, &nodes, coloc, false);
             return 0;
         }
         let mut delta = 0;

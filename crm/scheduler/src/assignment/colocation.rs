@@ -5,8 +5,7 @@ use cib_model::{INFINITY, Role, Str, add_scores};
 use rustc_hash::FxHashMap;
 
 use super::Assigned;
-use crate::base::{Assignment, NodeIx, RscFlags, RscIx, Table, Variant};
-use crate::reasons::Reason;
+use crate::base::{Assignment, NodeIx, Reason, RscFlags, RscIx, Table, Variant};
 
 bitflags! {
     /// Selects the colocations that add to a row of scores, and how they are added.
@@ -123,20 +122,34 @@ impl Assigned {
         }
         self.values.insert(attr, values);
         if score <= -INFINITY || score >= INFINITY || self.any_available(&work) {
-            self.note_changes(dependent, &work, coloc);
-            self[dependent].allowed = work;
+            self.replace_scores(dependent, work, &Reason::Colocation(coloc));
         }
     }
 
-    pub(super) fn note_changes(&mut self, rsc: RscIx, new: &Table, coloc: usize) {
-        let why = Reason::Colocation(self.colocs[coloc].id.clone());
-        for (node, slot) in new.iter() {
-            let old = self[rsc].allowed.score(node).unwrap_or(0);
-            if old != slot.score {
-                let change = add_scores(slot.score, -old.clamp(1 - INFINITY, INFINITY - 1));
-                self.reasons.score(rsc, node, change, &why);
+    /// Replaces the row of a resource by a changed copy, and attributes the differences to `why`.
+    pub(super) fn replace_scores(&mut self, rsc: RscIx, new: Table, why: &Reason) {
+        let old = std::mem::replace(&mut self[rsc].allowed, new);
+        if !self.config.keep_origins {
+            return;
+        }
+
+        // While the old row exists, it shares the origins, and adding one would copy them all.
+        let scores: Vec<(NodeIx, i32)> =
+            old.iter().map(|(node, slot)| (node, slot.score)).collect();
+        drop(old);
+        for (node, before) in scores {
+            let after = self[rsc].allowed.score(node).unwrap_or(before);
+            if after != before {
+                let change = add_scores(after, -before.clamp(1 - INFINITY, INFINITY - 1));
+                self.note_score(rsc, node, change, why);
             }
         }
+    }
+
+    /// Stops an instance whose primary has no instance that it could be paired with.
+    pub(super) fn stop_unpaired(&mut self, dependent: RscIx, coloc: usize) {
+        self.assign_to(dependent, None, true, true);
+        self.note_veto(dependent, &Reason::Colocation(coloc));
     }
 
     /// Applies a colocation to the promotion priority of its dependent.
@@ -195,13 +208,31 @@ impl Assigned {
 
     /// Bans a dependent from nodes without an instance of its primary. With `merge`, it gets the
     /// scores of the instances on the others.
-    pub(super) fn intersect(&mut self, dependent: RscIx, nodes: &[Assignment], merge: bool) {
+    pub(super) fn intersect(
+        &mut self,
+        dependent: RscIx,
+        nodes: &[Assignment],
+        coloc: usize,
+        merge: bool,
+    ) {
         for (node, slot) in self[dependent].allowed.iter_mut() {
             match nodes.iter().find(|a| a.node == node) {
                 None => slot.score = -INFINITY,
                 Some(a) if merge => slot.score = add_scores(slot.score, a.score),
                 Some(_) => {}
             }
+        }
+        if !self.config.keep_origins {
+            return;
+        }
+
+        for node in self[dependent].allowed.nodes().collect::<Vec<_>>() {
+            let score = match nodes.iter().find(|a| a.node == node) {
+                None => -INFINITY,
+                Some(a) if merge => a.score,
+                Some(_) => continue,
+            };
+            self.note_score(dependent, node, score, &Reason::Colocation(coloc));
         }
     }
 
@@ -409,8 +440,7 @@ impl Assigned {
         let mut row = Some(self[target].allowed.clone());
         self.add_colocated_scores(source, Some(target), &mut row, Some(coloc), factor, flags);
         if let Some(row) = row {
-            self.note_changes(target, &row, coloc);
-            self[target].allowed = row;
+            self.replace_scores(target, row, &Reason::Dependent(coloc));
         }
     }
 }

@@ -5,8 +5,7 @@
 use cib_model::INFINITY;
 
 use super::Assigned;
-use crate::base::{NodeIx, RscFlags, RscIx, Slot, Table};
-use crate::reasons::Reason;
+use crate::base::{NodeIx, Reason, RscFlags, RscIx, Slot, Table};
 
 impl Assigned {
     /// Assigns up to `max_total` of the sorted instances, at most `max_per_node` to a node.

@@ -3,8 +3,7 @@
 use cib_model::{INFINITY, NoQuorumPolicy, Role};
 
 use super::Assigned;
-use crate::base::{ActionFlags, Assignment, NodeIx, RscFlags, RscIx, Variant, task};
-use crate::reasons::Reason;
+use crate::base::{ActionFlags, Assignment, NodeIx, Reason, RscFlags, RscIx, Variant, task};
 
 impl Assigned {
     /// Assigns a resource to a node. Without a suitable node, it is stopped if `stop_if_fail`.

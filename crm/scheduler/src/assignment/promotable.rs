@@ -6,8 +6,7 @@ use cib_model::{INFINITY, NoQuorumPolicy, Role, add_scores, base_name, parse_sco
 
 use super::Assigned;
 use super::colocation::ScoreFlags;
-use crate::base::{Assignment, NodeIx, RscFlags, RscIx, merge_sort};
-use crate::reasons::Reason;
+use crate::base::{Assignment, Contribution, NodeIx, Reason, RscFlags, RscIx, merge_sort};
 use crate::status::{Places, Where};
 
 impl Assigned {
@@ -110,10 +109,17 @@ impl Assigned {
         let next_role = self.state(instance, false);
         match next_role {
             Role::Started | Role::Unknown => {
-                let score = self.promotion_score(instance, chosen).unwrap_or(-1);
+                let (score, why) = match self.promotion_score(instance, chosen) {
+                    Some(score) => (score, Reason::AgentScore),
+                    None => (-1, Reason::NoAgentScore),
+                };
                 self[instance].priority = score;
+                self.note_priority(instance, chosen, score, why);
             }
-            Role::Unpromoted | Role::Stopped => self[instance].priority = -INFINITY,
+            Role::Unpromoted | Role::Stopped => {
+                self[instance].priority = -INFINITY;
+                self.note_priority(instance, chosen, -INFINITY, Reason::TargetRole);
+            }
             Role::Promoted => {}
         }
         for owner in [instance, clone] {
@@ -122,17 +128,25 @@ impl Assigned {
                 if con.role != Role::Promoted {
                     continue;
                 }
-                if let Some((_, score)) = con.nodes.iter().find(|(n, _)| *n == chosen) {
-                    self[instance].priority = add_scores(self[instance].priority, *score);
+                if let Some(&(_, score)) = con.nodes.iter().find(|(n, _)| *n == chosen) {
+                    self[instance].priority = add_scores(self[instance].priority, score);
+                    self.note_priority(instance, chosen, score, Reason::Location(location));
                 }
             }
         }
         for coloc in self.this_with(instance) {
             let primary = self.colocs[coloc].primary;
-            self.apply_coloc(instance, primary, coloc, true);
+            let score = self.apply_coloc(instance, primary, coloc, true);
+            self.note_priority(instance, chosen, score, Reason::Colocation(coloc));
         }
         let r = &mut self[instance];
         r.promotion_priority = if next_role == Role::Promoted { INFINITY } else { r.priority };
+    }
+
+    fn note_priority(&mut self, instance: RscIx, node: NodeIx, score: i32, why: Reason) {
+        if self.config.keep_origins && score != 0 {
+            self[instance].promotion_origins.push(Contribution { node, score, why });
+        }
     }
 
     fn started_is_unpromoted(&mut self, rsc: RscIx) {
@@ -205,7 +219,9 @@ impl Assigned {
         for ticket in self.constraints_of(clone).tickets.clone() {
             let t = &self.tickets[ticket.ticket];
             if ticket.role == Role::Promoted && (!t.granted || t.standby) {
-                self.resource_location(clone, None, -INFINITY, Reason::Ticket);
+                let (ticket, constraint) = (ticket.ticket, ticket.constraint);
+                let why = Reason::PromotionTicket { ticket, constraint };
+                self.resource_location(clone, None, -INFINITY, why);
             }
         }
     }
@@ -294,7 +310,7 @@ impl Assigned {
         let both = c.dependent_role == Role::Promoted && c.primary_role == Role::Promoted;
         if c.score >= INFINITY && !both {
             affected.reverse();
-            self.intersect(dependent, &affected, true);
+            self.intersect(dependent, &affected, coloc, true);
         }
     }
 
@@ -308,7 +324,7 @@ impl Assigned {
     fn prefer_matching(&mut self, dependent: RscIx, clone: RscIx, node: NodeIx, coloc: usize) {
         let (attr, score) = (self.colocs[coloc].attr.clone(), self.colocs[coloc].score);
         let value = self.coloc_attr(node, &attr, Some(clone)).map(str::to_owned);
-        let why = Reason::Colocation(self.colocs[coloc].id.clone());
+        let why = Reason::Colocation(coloc);
 
         let nodes: Vec<NodeIx> = self[dependent].allowed.nodes().collect();
         for n in nodes {
@@ -320,7 +336,7 @@ impl Assigned {
             };
             if same {
                 self[dependent].allowed.add(n, score);
-                self.reasons.score(dependent, n, score, &why);
+                self.note_score(dependent, n, score, &why);
             }
         }
     }

@@ -4,8 +4,7 @@ use cib_model::{INFINITY, Str};
 
 use super::Assigned;
 use super::colocation::Affects;
-use crate::base::{NodeIx, RscFlags, RscIx, Variant};
-use crate::reasons::Reason;
+use crate::base::{NodeIx, Reason, RscFlags, RscIx, Variant};
 use crate::status::Placement;
 
 type Needs = Vec<(Str, i32)>;

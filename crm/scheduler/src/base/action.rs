@@ -30,8 +30,6 @@ bitflags! {
         const INPUTS_MERGED = 1 << 10;
         /// Can be done by the DC on behalf of the node.
         const ON_DC = 1 << 11;
-        /// Its reason is that a resource with which it is colocated cannot run.
-        const BLOCKED_BY_COLOCATION = 1 << 12;
     }
 }
 

@@ -8,7 +8,7 @@ use fixedbitset::FixedBitSet;
 
 use super::names::Sym;
 use super::table::Table;
-use super::{ActionIx, NodeIx, RscIx};
+use super::{ActionIx, Contribution, NodeIx, Reason, RscIx};
 
 pub(crate) use cib_model::ResourceKind as Variant;
 
@@ -148,6 +148,10 @@ pub(crate) struct Rsc {
     pub(crate) active: Vec<NodeIx>,
     pub(crate) assigned: Option<Assignment>,
     pub(crate) allowed: Table,
+    /// What has stopped or blocked the resource regardless of its scores, in a plan that keeps origins. Newest last.
+    pub(crate) vetoes: Vec<Reason>,
+    /// Where an instance's priority for promotion comes from, in a plan that keeps origins.
+    pub(crate) promotion_origins: Vec<Contribution>,
     /// Nodes where the resource's state is known.
     pub(crate) probed: FixedBitSet,
     /// The resource that this one runs in.
@@ -207,6 +211,8 @@ impl Rsc {
             active: Vec::new(),
             assigned: None,
             allowed: Table::default(),
+            vetoes: Vec::new(),
+            promotion_origins: Vec::new(),
             probed: FixedBitSet::new(),
             launcher: None,
             launched: Vec::new(),

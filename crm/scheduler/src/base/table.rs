@@ -1,8 +1,10 @@
 //! The scores of a resource on all nodes: one row of a matrix.
 
+use std::sync::Arc;
+
 use cib_model::add_scores;
 
-use super::NodeIx;
+use super::{Contribution, NodeIx, Reason};
 
 /// Whether a resource is probed on a node. If constraints differ, the greatest value wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,12 +38,15 @@ impl Slot {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
     slots: Vec<Slot>,
+    /// Where the scores come from, in a plan that keeps origins. They are part of the row, so that restoring a row
+    /// after a trial also forgets the trial's origins. Shared, because most copies of a row are discarded.
+    origins: Option<Arc<Vec<Contribution>>>,
 }
 
 /// A row from the slots of all nodes.
 impl FromIterator<Slot> for Table {
     fn from_iter<I: IntoIterator<Item = Slot>>(slots: I) -> Table {
-        Table { slots: slots.into_iter().collect() }
+        Table { slots: slots.into_iter().collect(), origins: None }
     }
 }
 
@@ -100,6 +105,26 @@ impl Table {
 
     pub(crate) fn score(&self, node: NodeIx) -> Option<i32> {
         self.get(node).map(|s| s.score)
+    }
+
+    /// Records the origin of a score that has been added.
+    pub(crate) fn note(&mut self, node: NodeIx, score: i32, why: Reason) {
+        let origins = Arc::make_mut(self.origins.get_or_insert_default());
+        origins.push(Contribution { node, score, why });
+    }
+
+    /// The recorded contributions to all scores, in the order in which they were made.
+    pub(crate) fn origins(&self) -> &[Contribution] {
+        self.origins.as_deref().map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn origins_on(&self, node: NodeIx) -> impl Iterator<Item = &Contribution> {
+        self.origins().iter().filter(move |part| part.node == node)
+    }
+
+    /// Replaces the scores, and keeps the origins recorded so far.
+    pub(crate) fn overwrite(&mut self, other: Table) {
+        self.slots = other.slots;
     }
 
     pub(crate) fn add(&mut self, node: NodeIx, score: i32) {

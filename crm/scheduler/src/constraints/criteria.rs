@@ -9,8 +9,7 @@ use smallvec::smallvec;
 
 use super::Constrained;
 use super::location::LocationCon;
-use crate::base::{NodeIx, Probe, RscFlags, RscIx, Slot, Variant, task};
-use crate::reasons::Reason;
+use crate::base::{NodeIx, Probe, Reason, RscFlags, RscIx, Slot, Variant, task};
 use crate::status::Count;
 
 impl Constrained {
@@ -124,7 +123,7 @@ impl Constrained {
         if con.role != Role::Unknown && con.role != status[rsc].next_role {
             return;
         }
-        let why = Reason::Location(con.id.clone());
+        let why = Reason::Location(at);
         for (node, score) in con.nodes.iter().rev().copied() {
             let score = if zero { 0 } else { score };
             let base = status[node].base;
@@ -139,7 +138,7 @@ impl Constrained {
                     status[rsc].set(RscFlags::EXCLUSIVE_PROBES);
                 }
             }
-            status.reasons.score(rsc, node, score, &why);
+            status.note_score(rsc, node, score, &why);
         }
     }
 

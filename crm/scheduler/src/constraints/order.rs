@@ -4,6 +4,7 @@ use cib_model::{Order, OrderKind, ResourceSet, Str, scan_min_int};
 
 use super::{Constrained, Named};
 use crate::base::{OrderFlags, RscIx, Sym, task};
+use crate::status::{Problem, Topic};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Symmetry {
@@ -158,7 +159,9 @@ impl Constrained {
                         // `then-action` defaults to `first-action`.
                         let name = given.as_deref().or(con.first_action.as_deref());
                         let name = name.unwrap_or("start");
-                        self.warn(format!("Unknown action '{name}' specified in order constraint"));
+                        let text = format!("Unknown action '{name}' specified in order constraint");
+                        let topic = Topic::UnknownAction;
+                        self.problems.push(Problem { error: false, topic, text });
                     }
                     self.warn(format!(
                         "Cannot invert constraint '{}' (please specify inverse manually)",

@@ -4,8 +4,7 @@ use cib_model::{INFINITY, ResourceSet, Role, Str, TicketConstraint, eq_ci};
 use crm_graph::Ground;
 
 use super::{Constrained, Named};
-use crate::base::{RscFlags, RscIx};
-use crate::reasons::Reason;
+use crate::base::{Reason, RscFlags, RscIx};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Ticket {
@@ -28,12 +27,14 @@ pub(crate) enum LossPolicy {
 pub(crate) struct RscTicket {
     /// Index of the ticket.
     pub(crate) ticket: usize,
+    /// Index of the constraint in the model.
+    pub(crate) constraint: usize,
     pub(crate) role: Role,
     pub(crate) policy: LossPolicy,
 }
 
 impl Constrained {
-    pub(super) fn unpack_ticket(&mut self, con: &TicketConstraint) {
+    pub(super) fn unpack_ticket(&mut self, con: &TicketConstraint, at: usize) {
         let Some(name) = con.ticket.as_ref().filter(|t| !t.is_empty()) else {
             self.error(format!("Ignoring constraint '{}' without ticket", con.id));
             return;
@@ -50,7 +51,14 @@ impl Constrained {
                     self.error(format!("{id}: No resource found for {member}"));
                     return;
                 };
-                self.add_ticket(&id, rsc, ticket, set.role.as_deref(), con.loss_policy.as_deref());
+                self.add_ticket(
+                    &id,
+                    at,
+                    rsc,
+                    ticket,
+                    set.role.as_deref(),
+                    con.loss_policy.as_deref(),
+                );
             }
         }
         if !sets.is_empty() {
@@ -59,7 +67,7 @@ impl Constrained {
         match con.rsc.as_deref().and_then(|r| self.constraint_rsc(r)) {
             Some(rsc) => {
                 let policy = con.loss_policy.as_deref();
-                self.add_ticket(&con.id, rsc, ticket, con.role.as_deref(), policy);
+                self.add_ticket(&con.id, at, rsc, ticket, con.role.as_deref(), policy);
             }
             None => self.error(format!("Ignoring constraint '{}' without resource", con.id)),
         }
@@ -90,6 +98,7 @@ impl Constrained {
     fn add_ticket(
         &mut self,
         id: &str,
+        constraint: usize,
         rsc: RscIx,
         ticket: usize,
         role: Option<&str>,
@@ -115,7 +124,7 @@ impl Constrained {
         } else {
             LossPolicy::Stop
         };
-        let own = RscTicket { ticket, role, policy };
+        let own = RscTicket { ticket, constraint, role, policy };
         self.constraints_mut(rsc).tickets.push(own);
         self.without_ticket(rsc, own);
     }
@@ -134,7 +143,8 @@ impl Constrained {
             return;
         }
         let role_fits = own.role == Role::Unknown || own.role == self[rsc].orig_role;
-        let ban = |this: &mut Self| this.resource_location(rsc, None, -INFINITY, Reason::Ticket);
+        let why = Reason::Ticket { ticket: own.ticket, constraint: own.constraint };
+        let ban = |this: &mut Self| this.resource_location(rsc, None, -INFINITY, why.clone());
         if granted || self[rsc].active.is_empty() {
             if own.role != Role::Promoted || own.policy == LossPolicy::Stop {
                 ban(self);
@@ -155,6 +165,7 @@ impl Constrained {
             LossPolicy::Freeze if role_fits => {
                 self[rsc].clear(RscFlags::MANAGED);
                 self[rsc].set(RscFlags::BLOCKED);
+                self.note_veto(rsc, &why);
             }
             _ => {}
         }

@@ -4,8 +4,7 @@ use cib_model::INFINITY;
 use crm_graph::{NODE_UNFENCED, UNFENCING_FAILED};
 
 use super::Constrained;
-use crate::base::{NodeIx, RscFlags, RscIx};
-use crate::reasons::Reason;
+use crate::base::{NodeIx, Reason, RscFlags, RscIx};
 
 impl Constrained {
     /// Keeps resources off such nodes, so that they run elsewhere, and tries the unfencing again.

@@ -7,8 +7,7 @@ use cib_model::{INFINITY, Role, Str, parse_score};
 use crm_graph::FENCE_RECALLED;
 
 use super::{Coloc, Constrained};
-use crate::base::{NodeIx, RscFlags, RscIx};
-use crate::reasons::Reason;
+use crate::base::{NodeIx, Reason, RscFlags, RscIx};
 use cib_model::reachability::{PREFIX, Unreachable};
 
 /// Node reports about a resource: the node, whether the report is confirmed, and the reason.

@@ -2,7 +2,7 @@
 
 use cib_model::Role;
 
-use super::{ActionReason, facts, is_needed};
+use super::{ActionReason, is_needed, nodes};
 use crate::actions::NO_NODE;
 use crate::base::{ActionFlags, ActionIx, RscFlags, RscIx, task};
 use crate::ordering::Ordered;
@@ -62,7 +62,7 @@ fn why(plan: &Ordered, action: ActionIx, possible: bool) -> String {
     }
     match (&a.reason, a.rsc, a.node) {
         (Some(reason), Some(rsc), Some(node)) if **reason == *NO_NODE => {
-            return facts::without_node(plan, rsc, node);
+            return nodes::without_node(plan, rsc, node);
         }
         (Some(reason), ..) => return reason.to_string(),
         (None, ..) => {}

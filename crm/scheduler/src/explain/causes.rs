@@ -1,341 +1,232 @@
-//! Node-independent causes that prevent a resource from running, being promoted or being managed.
+//! Follows facts from resource to resource, until they end at something that the user can change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::{Constraint, INFINITY, NoQuorumPolicy, Role, Str, readable_score};
+use cib_model::Constraint;
 
 use super::change::Change;
-use super::facts::{self, Fact};
-use super::{bans, subject};
-use crate::base::{ActionIx, OrderFlags, RscFlags, RscIx, task};
-use crate::constraints::Coloc;
+use super::fact::{Fact, Lead, Origin};
+use super::parts::{configured, leaf, left_behind};
+use super::subject::{promotable, promoted_on, runs_on};
+use super::{hindrances, nodes, places, primitives, promotion, waits};
+use crate::base::{NodeIx, RscIx};
 use crate::ordering::Ordered;
-use crate::status::Where;
 
-/// Maximum depth when following a chain of dependencies.
-const DEPTH_MAX: usize = 16;
+/// Limits the recursion along a chain of dependencies.
+const DEPTH_MAX: usize = 200;
+/// Limits the work for one explanation.
+const LEADS_MAX: usize = 2000;
 
-fn cause(text: String, change: Option<Change>) -> Fact {
-    Fact { node: None, score: None, text, change }
+/// Whose facts are collected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Whose {
+    /// Those of the explained resource. Its scores are listed by node, so only those that lead on are causes.
+    Own,
+    /// Those of a resource that it depends on, or that depends on it.
+    Other,
 }
 
-/// The causes that prevent `rsc` from running or being managed.
-pub(super) fn of(plan: &Ordered, rsc: RscIx) -> Vec<Fact> {
-    of_all(plan, &[rsc])
-}
-
-/// The causes for several instances of a resource.
-pub(super) fn of_all(plan: &Ordered, instances: &[RscIx]) -> Vec<Fact> {
-    let mut found = Vec::new();
-    let mut causes = Causes { plan, seen: BTreeSet::new(), found: &mut found };
-    instances.iter().for_each(|rsc| causes.collect(*rsc, 0));
-    found
-}
-
-struct Causes<'a> {
+/// Collects causes, each followed by its own causes.
+pub(super) struct Causes<'a> {
     plan: &'a Ordered,
-    seen: BTreeSet<RscIx>,
-    found: &'a mut Vec<Fact>,
+    found: Vec<Fact>,
+    known: BTreeSet<Fact>,
+    followed: BTreeSet<Lead>,
+    /// For each primitive that has been examined, whether it has a hindrance.
+    is_hindered: BTreeMap<RscIx, bool>,
+    depth: usize,
 }
 
-impl Causes<'_> {
-    fn add(&mut self, text: String, change: Option<Change>) {
-        if !self.found.iter().any(|f| f.text == text) {
-            self.found.push(cause(text, change));
-        }
-    }
-
-    fn collect(&mut self, rsc: RscIx, depth: usize) {
-        if depth > DEPTH_MAX || !self.seen.insert(rsc) {
-            return;
-        }
-        self.options(rsc);
-        for part in super::primitives(self.plan, rsc) {
-            self.own(part);
-            self.waits(part, depth);
-            self.lacks_promoted(part);
-        }
-    }
-
-    /// Reports a colocation with the promoted role of a clone that has no promoted instance.
-    fn lacks_promoted(&mut self, rsc: RscIx) {
-        let plan = self.plan;
-        let is_unmet = |coloc: &&Coloc| {
-            bans::role(plan, coloc) == Some(Role::Promoted) && bans::hosts(plan, coloc).is_empty()
-        };
-        for coloc in bans::with_clones(plan, rsc).filter(is_unmet) {
-            let (id, primary) = (facts::configured(plan, coloc.dependent), &plan[coloc.primary].id);
-            let text = format!(
-                "{id} must run where {primary} is promoted (colocation {}), and no instance can be promoted",
-                coloc.id
-            );
-            self.add(text, None);
-            // Omit the remedies: lifting a ban on promotion may promote stale data.
-            for fact in of_promotion(plan, coloc.primary).into_iter().skip(1) {
-                self.add(format!("{primary}, {}", fact.to_sentence(plan)), None);
+impl<'a> Causes<'a> {
+    /// The `explained` resources are not followed again if a chain leads back to them.
+    pub(super) fn new(plan: &'a Ordered, explained: &[RscIx]) -> Causes<'a> {
+        let mut followed = BTreeSet::new();
+        for &rsc in explained {
+            followed.extend([Lead::Stopped(rsc), Lead::Unpromoted(rsc, None)]);
+            for &node in plan.node_order.iter() {
+                followed
+                    .extend([Lead::Absent(rsc, node), Lead::Absent(leaf(plan, rsc, node), node)]);
             }
         }
+        let (known, is_hindered) = (BTreeSet::new(), BTreeMap::new());
+        Causes { plan, found: Vec::new(), known, followed, is_hindered, depth: 0 }
     }
 
-    /// Cluster options and quorum.
-    fn options(&mut self, rsc: RscIx) {
-        let c = &self.plan.config;
-        if c.in_maintenance {
-            let change = Change::Option { name: "maintenance-mode", value: "false" };
-            let text = "the cluster is in maintenance mode and manages no resources";
-            self.add(text.to_owned(), Some(change));
-        }
-        if c.stop_all {
-            let change = Change::Option { name: "stop-all-resources", value: "false" };
-            self.add("stop-all-resources is set".to_owned(), Some(change));
-        }
-        if c.fencing_enabled
-            && !c.have_fencing
-            && !facts::flagged(self.plan, rsc, RscFlags::FENCE_DEVICE)
-        {
-            let text = "fencing is enabled but no fence device is configured, so no resources are \
-                        started (create one with 'systole stonith create', or set \
-                        fencing-enabled=false)";
-            let change = Change::Option { name: "fencing-enabled", value: "false" };
-            self.add(text.to_owned(), Some(change));
-        }
-        if !c.symmetric {
-            let text = "symmetric-cluster is false: resources run only where a location constraint \
-                        allows them";
-            self.add(text.to_owned(), None);
-        }
-        if !c.quorate {
-            let does = match c.no_quorum {
-                NoQuorumPolicy::Stop => "all resources are stopped",
-                NoQuorumPolicy::Freeze => "running resources continue, none are started",
-                NoQuorumPolicy::Demote => "promoted instances are demoted, all others are stopped",
-                NoQuorumPolicy::Fence => "all nodes of this partition are fenced",
-                NoQuorumPolicy::Ignore => return,
-            };
-            let text = format!("this partition has no quorum: {does} (no-quorum-policy)");
-            self.add(text, Some(Change::Quorum));
-        }
+    pub(super) fn into_facts(self) -> Vec<Fact> {
+        self.found
     }
 
-    fn own(&mut self, rsc: RscIx) {
-        let plan = self.plan;
-        let r = &plan[rsc];
-        if r.is(RscFlags::REMOVED) && r.parent.is_none() {
-            self.add(format!("{} is no longer configured", r.id), None);
+    pub(super) fn add(&mut self, facts: Vec<Fact>) {
+        let leads: Vec<Lead> = facts.iter().filter_map(|fact| fact.lead).collect();
+        for fact in facts {
+            if self.known.insert(fact.clone()) {
+                self.found.push(fact);
+            }
         }
-        if facts::blocked(plan, rsc) {
-            self.blocked(rsc);
-        } else if let Some((owner, name)) = switched_off(plan, rsc) {
-            let text = format!("{owner} is not managed ({name})");
-            self.add(text, Some(Change::Manage(owner)));
-        }
-        if plan.is_being_deleted(rsc) {
-            self.add(format!("{} is being deleted", plan[plan.outermost(rsc)].id), None);
-        } else if let Some(role) = plan[rsc].meta.get("target-role").and_then(Role::parse)
-            && (role == Role::Stopped || (role == Role::Unpromoted && plan.is_promotable(rsc)))
-        {
-            let owner = owner_of(plan, rsc, "target-role");
-            let text = format!("{owner} has target-role={}", role.text());
-            self.add(text, Some(Change::Enable(owner)));
-        }
+        leads.into_iter().for_each(|lead| self.follow(lead));
     }
 
-    /// A failure that needs an operator.
-    fn blocked(&mut self, rsc: RscIx) {
-        let plan = self.plan;
-        let id = facts::configured(plan, rsc);
-        let found = plan.failed.iter().rev().find(|f| facts::configured(plan, f.rsc) == id);
-        let Some(found) = found else {
-            return self.add(format!("{id} is blocked by a failure"), None);
-        };
-        let op = plan.op(found.op);
-        let what = op.operation().unwrap_or("an operation");
-        let (node, code) = (plan[found.node].name.clone(), op.rc.unwrap_or(-1));
-        let mut text = format!("{id} is blocked: {what} on {node} failed with {code}");
-        if let Some(reason) = op.exit_reason().filter(|r| !r.is_empty()) {
-            text.push_str(&format!(", '{reason}'"));
-        }
-        if what == "stop" && !plan.config.fencing_enabled {
-            text.push_str("; because fencing is disabled, an operator must stop it");
-        }
-        let cleanup = Change::Cleanup { rsc: id, node };
-        if let Some(line) = cleanup.command() {
-            text.push_str(&format!(" (once that is fixed: {})", line.bare()));
-        }
-        self.add(text, Some(cleanup));
-    }
-
-    /// Follows the dependencies of an unrunnable start.
-    fn waits(&mut self, rsc: RscIx, depth: usize) {
-        let plan = self.plan;
-        let Some(start) = plan.first_action(rsc, task::START, None) else { return };
-        if plan[start].is(crate::base::ActionFlags::RUNNABLE) {
+    fn follow(&mut self, lead: Lead) {
+        if self.followed.contains(&lead) {
             return;
         }
-        for (first, name) in blockers(plan, start) {
-            let (id, then) = (facts::configured(plan, first), facts::configured(plan, rsc));
-            let by = match order_between(plan, first, rsc) {
-                Some(order) => format!(" ({order})"),
-                None => String::new(),
-            };
-            let text = format!("{then} depends on the {name} of {id}, which is not possible{by}");
-            let change = order_between(plan, first, rsc).map(Change::RemoveConstraint);
-            self.add(text, change);
-            self.collect(top_by_config(plan, first), depth + 1);
-            self.nowhere(first);
+        if self.depth >= DEPTH_MAX || self.followed.len() >= LEADS_MAX {
+            let text = "the chain of causes is longer; explain the last resource for the rest";
+            return self.add(vec![Fact::new(Origin::Context, text)]);
         }
-        if let Some(reason) = &plan[start].reason
-            && plan[start].is(crate::base::ActionFlags::BLOCKED_BY_COLOCATION)
-        {
-            let text = format!("{} cannot start: {reason}", facts::configured(plan, rsc));
-            self.add(text, None);
-        }
-    }
+        self.followed.insert(lead);
 
-    /// A resource that the explained one depends on may have no node: adds the reasons for that.
-    fn nowhere(&mut self, rsc: RscIx) {
-        let plan = self.plan;
-        if !super::places(plan, rsc).is_empty() {
-            return;
-        }
-        for node in plan.node_order.iter().rev() {
-            for fact in facts::of_node(plan, rsc, *node) {
-                if fact.score.is_none_or(|s| s <= -INFINITY) && fact.change.is_some() {
-                    let text =
-                        format!("{}, {}", facts::configured(plan, rsc), fact.to_sentence(plan));
-                    self.add(text, fact.change);
+        self.depth += 1;
+        match lead {
+            Lead::Stopped(rsc) => self.stopped(rsc),
+            Lead::Absent(rsc, node) => {
+                self.absent(&[(rsc, node)], Whose::Other);
+                self.incomplete(rsc);
+            }
+            Lead::Unpromoted(rsc, node) => {
+                self.unpromoted(rsc, node, Whose::Other);
+                match node {
+                    Some(node) => self.follow(Lead::Absent(rsc, node)),
+                    None => self.follow(Lead::Stopped(rsc)),
                 }
             }
+            Lead::Impossible(action) => {
+                let plan = self.plan;
+                let parts = plan[action].rsc.map(|rsc| primitives(plan, rsc)).unwrap_or_default();
+                for part in parts {
+                    self.add(hindrances::management(plan, part));
+                    let own = plan.first_action(part, plan[action].task.uncompleted(), None);
+                    self.add(own.map(|own| waits::on_absent_node(plan, own)).unwrap_or_default());
+                }
+                self.add(waits::of_action(plan, action));
+            }
+        }
+        self.depth -= 1;
+    }
+
+    /// Adds the hindrances of all parts of a resource. Returns whether there is any.
+    pub(super) fn hindrances(&mut self, rsc: RscIx) -> bool {
+        let mut parts = primitives(self.plan, rsc);
+        if parts.is_empty() {
+            parts.push(rsc);
+        }
+
+        let mut is_any_hindered = false;
+        for part in parts {
+            if !self.is_hindered.contains_key(&part) {
+                let facts = hindrances::of(self.plan, part);
+                self.is_hindered.insert(part, facts.iter().any(Fact::is_cause));
+                self.add(facts);
+            }
+            is_any_hindered |= self.is_hindered[&part];
+        }
+        is_any_hindered
+    }
+
+    fn stopped(&mut self, rsc: RscIx) {
+        let plan = self.plan;
+        let is_single = plan.is_primitive(rsc) || plan.is_group(rsc);
+
+        // Other nodes do not matter for a resource that has one.
+        let mut nodes = places(plan, rsc);
+        if nodes.is_empty() || !is_single {
+            nodes.clone_from(&plan.node_order);
+        }
+        let questions: Vec<_> = nodes.into_iter().map(|node| (rsc, node)).collect();
+        self.absent(&questions, Whose::Other);
+        self.incomplete(rsc);
+    }
+
+    /// Adds why parts of a running resource do not run.
+    pub(super) fn incomplete(&mut self, rsc: RscIx) {
+        for part in left_behind(self.plan, rsc) {
+            self.follow(Lead::Stopped(part));
         }
     }
-}
 
-/// The reasons why no instance of a promotable clone will be promoted; empty if one will be.
-pub(super) fn of_promotion(plan: &Ordered, rsc: RscIx) -> Vec<Fact> {
-    let Some(clone) = subject::promotable(plan, rsc) else { return Vec::new() };
-    let parts = super::primitives(plan, clone);
-    if parts.iter().any(|p| plan[*p].next_role == Role::Promoted) {
-        return Vec::new();
-    }
-    let mut facts =
-        vec![cause(format!("no instance of {} can be promoted", plan[clone].def.id), None)];
-    for part in parts {
-        let Some(node) = plan.location(part, Where::Assigned) else { continue };
-        let set = facts::promotion_score(plan, part, node);
-        let instance = instance_of(plan, part, clone);
-        let score = plan[instance].promotion_priority;
-        let text = match set {
-            None => "the agent has not set a promotion score".to_owned(),
-            Some((_, own)) if score < 0 => format!(
-                "the agent's promotion score is {own}, with constraints {}",
-                readable_score(score)
-            ),
-            Some((_, own)) => format!("the promotion score is {own}"),
-        };
-        facts.push(Fact {
-            node: None,
-            score: None,
-            text: format!("{}: {text}", plan[node].name),
-            change: None,
-        });
-        facts.extend(facts::on_promoted_role(plan, clone, node));
-    }
-    facts
-}
-
-/// The meta-attribute that makes a resource unmanaged, and the resource that sets it.
-fn switched_off(plan: &Ordered, rsc: RscIx) -> Option<(Str, &'static str)> {
-    let off = |name: &str, value: bool| {
-        plan[rsc].meta.get(name).and_then(cib_model::parse_bool) == Some(value)
-    };
-    if off("is-managed", false) {
-        return Some((owner_of(plan, rsc, "is-managed"), "is-managed=false"));
-    }
-    off("maintenance", true).then(|| (owner_of(plan, rsc, "maintenance"), "maintenance=true"))
-}
-
-/// The innermost resource around `rsc` whose own definition sets a meta-attribute.
-fn owner_of(plan: &Ordered, rsc: RscIx, name: &str) -> Str {
-    let mut at = Some(rsc);
-    while let Some(r) = at {
-        let def = &plan[r].def;
-        let set = |p: &cib_model::Nvpair| &*p.name == name;
-        let meta = def.meta.0.iter().any(|b| b.pairs.iter().any(set));
-        if meta || def.attrs.iter().any(|(n, _)| &**n == name) {
-            return def.id.clone();
-        }
-        at = plan[r].parent;
-    }
-    facts::configured(plan, rsc)
-}
-
-/// The unrunnable actions that `action` depends on, with their resources.
-fn blockers(plan: &Ordered, action: ActionIx) -> Vec<(RscIx, String)> {
-    let mut found: Vec<(RscIx, String)> = Vec::new();
-    let mut open = vec![action];
-    let mut seen: BTreeSet<ActionIx> = BTreeSet::new();
-    let own = plan[action].rsc;
-    while let Some(at) = open.pop() {
-        if !seen.insert(at) {
-            continue;
-        }
-        for rel in &plan[at].before {
-            let first = &plan[rel.action];
-            let blocks = rel
-                .flags
-                .intersects(OrderFlags::UNRUNNABLE_FIRST_BLOCKS | OrderFlags::MIN_RUNNABLE);
-            if !blocks || first.is(crate::base::ActionFlags::RUNNABLE) {
+    /// Adds why each resource does not run on its node, unless it does.
+    pub(super) fn absent(&mut self, questions: &[(RscIx, NodeIx)], whose: Whose) {
+        let plan = self.plan;
+        let mut facts = Vec::new();
+        for &(rsc, node) in questions {
+            if runs_on(plan, rsc).contains(&node) {
                 continue;
             }
-            match first.rsc {
-                Some(rsc) if Some(rsc) != own && plan.is_primitive(rsc) => {
-                    let name = plan.names.text(first.task).to_string();
-                    if !found.iter().any(|(r, n)| *r == rsc && *n == name) {
-                        found.push((rsc, name));
-                    }
+            let leaf = leaf(plan, rsc, node);
+            let is_hindered = self.hindrances(leaf);
+            // The scores of a disabled resource are beside the point.
+            if nodes::is_disabled(plan, leaf) {
+                continue;
+            }
+
+            let mut against = nodes::against(plan, rsc, node);
+            if !is_hindered && !against.iter().any(Fact::is_cause) {
+                against.push(Fact::unknown().on(node));
+            }
+
+            match whose {
+                Whose::Own => {
+                    let listed = nodes::facts(plan, rsc, node);
+                    let leads_on =
+                        |fact: &Fact| fact.lead.is_some_and(|to| !self.followed.contains(&to));
+                    against.retain(|fact| leads_on(fact) || !listed.contains(fact));
                 }
-                _ => open.push(rel.action),
+                Whose::Other => against = self.of_other(leaf, node, against),
+            }
+            facts.extend(against);
+        }
+        self.add(facts);
+    }
+
+    /// Selects the facts that matter about another resource on a node, and names it in them.
+    fn of_other(&self, rsc: RscIx, node: NodeIx, mut facts: Vec<Fact>) -> Vec<Fact> {
+        let plan = self.plan;
+        if facts.iter().any(|fact| fact.origin == Origin::Design) {
+            return Vec::new();
+        }
+        // The state of a node is the same for all resources.
+        let state = nodes::state(plan, node);
+        if !state.is_empty() {
+            return state;
+        }
+
+        for fact in &mut facts {
+            fact.owner = Some(configured(plan, rsc));
+        }
+        facts
+    }
+
+    /// Adds why the instances of a promotable clone are not promoted: all, or those on a node.
+    pub(super) fn unpromoted(&mut self, rsc: RscIx, node: Option<NodeIx>, whose: Whose) {
+        let plan = self.plan;
+        let Some(clone) = promotable(plan, rsc) else { return };
+
+        let mut facts = Vec::new();
+        for instance in promotion::instances(plan, clone, node) {
+            if !promoted_on(plan, instance).is_empty() {
+                continue;
+            }
+            let is_hindered = self.hindrances(instance);
+            let against = promotion::against(plan, instance);
+            if !is_hindered && !against.iter().any(Fact::is_cause) {
+                facts.push(Fact { node: places(plan, instance).pop(), ..Fact::unknown() });
+            }
+            facts.extend(against);
+        }
+
+        if whose == Whose::Other {
+            for fact in &mut facts {
+                fact.owner = fact.node.map(|_| configured(plan, rsc));
+                // Lifting a ban on promotion for the sake of another resource may promote stale data.
+                fact.change.take_if(|change| removes_location(plan, change));
             }
         }
-    }
-    found
-}
-
-/// The resource as a constraint names it: a primitive's clone or bundle, or itself.
-fn top_by_config(plan: &Ordered, rsc: RscIx) -> RscIx {
-    match plan[rsc].parent {
-        Some(parent) if !plan.is_group(parent) => parent,
-        _ => rsc,
+        self.add(facts);
     }
 }
 
-/// The id of a configured ordering between two resources or their ancestors.
-fn order_between(plan: &Ordered, first: RscIx, then: RscIx) -> Option<Str> {
-    let family = |rsc: RscIx| {
-        let mut ids = vec![facts::configured(plan, rsc)];
-        let mut at = plan[rsc].parent;
-        while let Some(parent) = at {
-            ids.push(facts::configured(plan, parent));
-            at = plan[parent].parent;
-        }
-        ids
-    };
-    let (firsts, thens) = (family(first), family(then));
-    let names = |id: &Option<Str>, ids: &[Str]| id.as_ref().is_some_and(|i| ids.contains(i));
-    plan.model.constraints.iter().find_map(|c| {
-        let Constraint::Order(order) = c else { return None };
-        let pair = names(&order.first, &firsts) && names(&order.then, &thens);
-        let member =
-            |ids: &[Str]| order.sets.iter().any(|s| s.members.iter().any(|m| ids.contains(m)));
-        (pair || (member(&firsts) && member(&thens))).then(|| order.id.clone())
-    })
-}
-
-/// The instance of `clone` that a part belongs to.
-fn instance_of(plan: &Ordered, part: RscIx, clone: RscIx) -> RscIx {
-    let mut at = part;
-    while let Some(parent) = plan[at].parent.filter(|p| *p != clone) {
-        at = parent;
-    }
-    at
+fn removes_location(plan: &Ordered, change: &Change) -> bool {
+    let Change::RemoveConstraint(id) = change else { return false };
+    let mut constraints = plan.model.constraints.iter();
+    constraints.any(|one| matches!(one, Constraint::Location(_)) && one.element_id() == id)
 }

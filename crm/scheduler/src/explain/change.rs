@@ -4,13 +4,16 @@ use std::sync::Arc;
 
 use cib_model::{
     Attrs, Block, Blocks, Constraint, Location, LocationTarget, Model, NodeState, Nvpair, Options,
-    ResourceDef, Str,
+    ResourceDef, Str, moves,
 };
 use common_text::{CommandLine, command};
 
+use crate::base::NodeIx;
+use crate::ordering::Ordered;
+
 /// A change. Variants are ordered from smallest to largest, which is the order in which they are proposed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Change {
+pub enum Change {
     /// Clear the failures of a resource on a node.
     Cleanup { rsc: Str, node: Str },
     /// Remove the constraints left by moves and bans of a resource.
@@ -23,6 +26,10 @@ pub(super) enum Change {
     Unstandby(Str),
     /// A node leaves maintenance.
     Unmaintenance(Str),
+    /// A transient attribute of a node is removed.
+    RemoveTransient { node: Str, name: &'static str },
+    /// A meta-attribute of a resource is set.
+    Meta { rsc: Str, name: &'static str, value: Str },
     /// A cluster option is set.
     Option { name: &'static str, value: &'static str },
     /// A granted ticket leaves standby.
@@ -39,11 +46,32 @@ pub(super) enum Change {
     NoStickiness(Str),
     /// A constraint is removed.
     RemoveConstraint(Str),
-    /// A resource is moved to a node.
-    Prefer { rsc: Str, node: Str },
+    /// A node gets these capacities.
+    Capacity { node: Str, amounts: Vec<(Str, i32)> },
+    /// A resource, or its promoted role, is moved to a node.
+    Prefer { rsc: Str, node: Str, is_promoted: bool },
 }
 
 impl Change {
+    /// Ends the standby or maintenance of a node. The usual command removes only a `permanent` attribute.
+    pub(super) fn ending(
+        plan: &Ordered,
+        node: NodeIx,
+        name: &'static str,
+        permanent: fn(Str) -> Change,
+    ) -> Change {
+        let node = plan[node].name.clone();
+        let states =
+            plan.model.node_states.iter().filter(|state| state.name.as_ref() == Some(&node));
+        let blocks = states.flat_map(|state| &state.transient).flat_map(|blocks| &blocks.0);
+        let mut pairs = blocks.flat_map(|block| &block.pairs);
+
+        if pairs.any(|pair| &*pair.name == name && cib_model::is_true(Some(&pair.value))) {
+            return Change::RemoveTransient { node, name };
+        }
+        permanent(node)
+    }
+
     /// A description that starts with a verb.
     pub(super) fn text(&self) -> String {
         match self {
@@ -57,6 +85,9 @@ impl Change {
             Change::Manage(rsc) => format!("resume managing {rsc}"),
             Change::Unstandby(node) => format!("take {node} out of standby"),
             Change::Unmaintenance(node) => format!("take {node} out of maintenance"),
+            Change::RemoveTransient { node, name } => format!("take {node} out of {name}"),
+            Change::Meta { rsc, name, value } => format!("set {name} of {rsc} to {value}"),
+            Change::Capacity { node, .. } => format!("add capacity to {node}, and declare it"),
             Change::Option { name, value } => format!("set the option {name} to {value}"),
             Change::Activate(ticket) => format!("take the ticket {ticket} out of standby"),
             Change::Grant { ticket, .. } => format!("grant the ticket {ticket} to this site"),
@@ -67,7 +98,10 @@ impl Change {
             Change::Quorum => "bring nodes back online until the partition has quorum".to_owned(),
             Change::NoStickiness(rsc) => format!("set resource-stickiness of {rsc} to 0"),
             Change::RemoveConstraint(id) => format!("remove the constraint {id}"),
-            Change::Prefer { rsc, node } => format!("move {rsc} to {node}"),
+            Change::Prefer { rsc, node, is_promoted: false } => format!("move {rsc} to {node}"),
+            Change::Prefer { rsc, node, is_promoted: true } => {
+                format!("move the promoted role of {rsc} to {node}")
+            }
         }
     }
 
@@ -82,6 +116,16 @@ impl Change {
             Change::Manage(rsc) => command!("systole resource manage {}", rsc),
             Change::Unstandby(node) => command!("systole node unstandby {}", node),
             Change::Unmaintenance(node) => command!("systole node unmaintenance {}", node),
+            Change::RemoveTransient { node, name } => {
+                command!("systole node transient {} {}=", node, name)
+            }
+            Change::Meta { rsc, name, value } => {
+                command!("systole resource meta {} {}={}", rsc, name, value)
+            }
+            Change::Capacity { node, amounts } => {
+                let pairs = amounts.iter().map(|(name, amount)| format!("{name}={amount}"));
+                command!("systole node utilization {}", node).with(pairs)
+            }
             Change::Option { name, value } => command!("systole property set {}={}", name, value),
             Change::Activate(ticket) => command!("systole ticket activate {}", ticket),
             Change::Grant { ticket, is_standby: false } => {
@@ -96,24 +140,39 @@ impl Change {
                 command!("systole resource meta {} resource-stickiness=0", rsc)
             }
             Change::RemoveConstraint(id) => command!("systole constraint delete {}", id),
-            Change::Prefer { rsc, node } => command!("systole resource move {} {}", rsc, node),
+            Change::Prefer { rsc, node, is_promoted: false } => {
+                command!("systole resource move {} {}", rsc, node)
+            }
+            Change::Prefer { rsc, node, is_promoted: true } => {
+                command!("systole resource move {} {} --promoted", rsc, node)
+            }
         })
     }
 
-    /// Applies the change to a model.
+    /// Changes a model as the command changes the CIB.
     pub(super) fn apply(&self, model: &mut Model) {
         match self {
             Change::Cleanup { rsc, node } => forget_failures(model, rsc, node),
-            Change::Clear { id, .. } | Change::RemoveConstraint(id) => {
-                model.constraints.retain(|c| !is_of(c, id));
+            Change::Clear { rsc, .. } => model.constraints.retain(|one| !is_left_by_move(one, rsc)),
+            Change::RemoveConstraint(id) => model.constraints.retain(|one| one.element_id() != id),
+            Change::Enable(rsc) => set_meta(model, rsc, "target-role", None),
+            Change::Manage(rsc) => set_meta(model, rsc, "is-managed", None),
+            Change::Meta { rsc, name, value } => set_meta(model, rsc, name, Some(value)),
+            Change::Unstandby(node) => remove_node_attr(model, node, "standby"),
+            Change::Unmaintenance(node) => remove_node_attr(model, node, "maintenance"),
+            Change::RemoveTransient { node, name } => {
+                let states = model.node_states.iter_mut().filter(|s| s.name.as_ref() == Some(node));
+                for blocks in states.flat_map(|state| &mut state.transient) {
+                    set_pair(blocks, name, None);
+                }
             }
-            Change::Enable(rsc) => set_meta(model, rsc, "target-role", "Started"),
-            Change::Manage(rsc) => {
-                set_meta(model, rsc, "is-managed", "true");
-                set_meta(model, rsc, "maintenance", "false");
+            Change::Capacity { node, amounts } => {
+                for def in model.nodes.iter_mut().filter(|def| def.name == *node) {
+                    for (name, amount) in amounts {
+                        set_pair(&mut def.utilization, name, Some(&amount.to_string()));
+                    }
+                }
             }
-            Change::Unstandby(node) => set_node_attr(model, node, "standby", "off"),
-            Change::Unmaintenance(node) => set_node_attr(model, node, "maintenance", "off"),
             Change::Option { name, value } => set_option(model, name, value),
             Change::Activate(ticket) | Change::Grant { ticket, .. } => {
                 for state in model.tickets.iter_mut().filter(|t| t.id == *ticket) {
@@ -138,77 +197,71 @@ impl Change {
                 }
             }
             Change::Quorum => model.have_quorum = true,
-            Change::NoStickiness(rsc) => set_meta(model, rsc, "resource-stickiness", "0"),
-            Change::Prefer { rsc, node } => model.constraints.push(prefer(rsc, node)),
+            Change::NoStickiness(rsc) => set_meta(model, rsc, "resource-stickiness", Some("0")),
+            Change::Prefer { rsc, node, is_promoted } => prefer(model, rsc, node, *is_promoted),
         }
     }
 }
 
-/// The constraint created by a move.
-fn prefer(rsc: &Str, node: &Str) -> Constraint {
-    Constraint::Location(Location {
-        id: cib_model::moves::prefer_id(rsc).into(),
+/// A move replaces an earlier one, and the ban from its destination.
+fn prefer(model: &mut Model, rsc: &Str, node: &Str, is_promoted: bool) {
+    let id: Str = moves::prefer_id(rsc).into();
+    let ban = moves::ban_id(rsc, node);
+    model.constraints.retain(|one| *one.element_id() != id && **one.element_id() != *ban);
+
+    model.constraints.push(Constraint::Location(Location {
+        id: id.clone(),
+        element_id: id,
         target: LocationTarget::Resource(rsc.clone()),
         node: Some(node.clone()),
         score: Some("INFINITY".into()),
-        role: None,
+        role: is_promoted.then(|| "Promoted".into()),
         discovery: None,
         rule: None,
         sets: Vec::new(),
-    })
+    }));
 }
 
-/// Whether a constraint has this id, was expanded from a constraint with this id, or has a set with this id.
-pub(super) fn is_of(constraint: &Constraint, id: &str) -> bool {
-    let (own, sets) = match constraint {
-        Constraint::Location(c) => (&c.id, &c.sets),
-        Constraint::Colocation(c) => (&c.id, &c.sets),
-        Constraint::Order(c) => (&c.id, &c.sets),
-        Constraint::Ticket(c) => (&c.id, &c.sets),
-    };
-    let numbered = own.strip_prefix(id).and_then(|rest| rest.strip_prefix('-'));
-    let one_rule = matches!(constraint, Constraint::Location(_))
-        && numbered.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()));
-    &**own == id || one_rule || sets.iter().any(|s| s.id.as_deref() == Some(id))
+fn is_left_by_move(constraint: &Constraint, rsc: &Str) -> bool {
+    let Constraint::Location(location) = constraint else { return false };
+    let is_own = matches!(&location.target, LocationTarget::Resource(target) if target == rsc);
+    is_own && [moves::BAN_PREFIX, moves::PREFER_PREFIX].iter().any(|p| location.id.starts_with(p))
 }
 
-/// An attribute block that takes precedence over all others.
-fn first_block(pairs: Vec<Nvpair>) -> Block {
-    Block { id: "".into(), score: cib_model::INFINITY, rule: None, pairs }
-}
+/// Sets or removes a pair. Like the commands, this leaves the blocks alone that have a rule.
+fn set_pair(blocks: &mut Blocks, name: &str, value: Option<&str>) {
+    for block in blocks.0.iter_mut().filter(|block| block.rule.is_none()) {
+        block.pairs.retain(|pair| &*pair.name != name);
+    }
+    let Some(value) = value else { return };
 
-fn override_pair(blocks: &mut Blocks, name: &str, value: &str) {
     let pair = Nvpair { name: name.into(), value: value.into() };
-    blocks.0.insert(0, first_block(vec![pair]));
+    match blocks.0.iter_mut().find(|block| block.rule.is_none()) {
+        Some(block) => block.pairs.push(pair),
+        None => {
+            // A new block has no score, and comes first among such blocks.
+            let at = blocks.0.partition_point(|block| block.score > 0);
+            blocks.0.insert(at, Block { id: "".into(), score: 0, rule: None, pairs: vec![pair] });
+        }
+    }
 }
 
-fn set_meta(model: &mut Model, id: &str, name: &str, value: &str) {
-    fn walk(defs: &mut [Arc<ResourceDef>], id: &str, name: &str, value: &str) {
+fn set_meta(model: &mut Model, id: &str, name: &str, value: Option<&str>) {
+    fn walk(defs: &mut [Arc<ResourceDef>], id: &str, name: &str, value: Option<&str>) {
         for def in defs {
-            let found = *def.id == *id;
-            if found || !def.children.is_empty() {
-                let def = Arc::make_mut(def);
-                if found {
-                    // Remove the element's own attribute, which would take precedence.
-                    def.attrs.retain(|(n, _)| &**n != name);
-                    override_pair(&mut def.meta, name, value);
-                }
-                walk(&mut def.children, id, name, value);
+            if *def.id == *id {
+                set_pair(&mut Arc::make_mut(def).meta, name, value);
+            } else if !def.children.is_empty() {
+                walk(&mut Arc::make_mut(def).children, id, name, value);
             }
         }
     }
     walk(&mut model.resources, id, name, value);
 }
 
-fn set_node_attr(model: &mut Model, node: &Str, name: &str, value: &str) {
-    for def in model.nodes.iter_mut().filter(|n| n.name == *node) {
-        override_pair(&mut def.attrs, name, value);
-    }
-    // A transient attribute of this name would override the permanent one.
-    for state in model.node_states.iter_mut().filter(|s| s.name.as_ref() == Some(node)) {
-        for block in state.transient.iter_mut().flat_map(|t| &mut t.0) {
-            block.pairs.retain(|p| &*p.name != name);
-        }
+fn remove_node_attr(model: &mut Model, node: &Str, name: &str) {
+    for def in model.nodes.iter_mut().filter(|def| def.name == *node) {
+        set_pair(&mut def.attrs, name, None);
     }
 }
 
@@ -250,7 +303,7 @@ fn set_state(model: &mut Model, node: &Str, [in_ccm, crmd, join, expected]: [&st
 fn forget_failures(model: &mut Model, rsc: &str, node: &Str) {
     let counts = |name: &str| {
         let rest = name.strip_prefix("fail-count-").or(name.strip_prefix("last-failure-"));
-        let of = rest.and_then(|r| r.rsplit_once('#')).map(|(of, _)| of);
+        let of = rest.map(|rest| rest.rsplit_once('#').map_or(rest, |(of, _)| of));
         of.is_some_and(|of| of == rsc || cib_model::base_name(of) == rsc)
     };
     for state in model.node_states.iter_mut().filter(|s| s.name.as_ref() == Some(node)) {

@@ -1,54 +1,29 @@
 //! Finds changes that alter the answer, by applying each to a copy of the model and planning again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
 use std::sync::Arc;
 
-use cib_model::{Model, Role, Str, Time};
+use cib_model::{Role, Str};
 
 use super::change::Change;
+use super::parts::{collective, configured};
+use super::question::{Findings, Goal};
 use super::subject::{Subject, runs_on};
-use super::{Remedy, Step, names, planned, same};
+use super::{Remedy, Step, names, planned, promotion};
 use crate::base::{NodeIx, RscIx, Variant};
 use crate::ordering::Ordered;
 
-/// Maximum number of plans made for one explanation.
-const TRIES_MAX: usize = 64;
+/// Maximum number of changes that are tried alone.
+const SINGLES_MAX: usize = 32;
+/// How many of those may be of one kind, so that many offline nodes do not crowd out a constraint.
+const OF_A_KIND_MAX: usize = 8;
+/// How often the changes are extended by the obstacles that appear once the known ones are gone.
+const ROUNDS_MAX: usize = 6;
+/// Maximum number of plans made to drop needless changes.
+const REDUCTIONS_MAX: usize = 48;
 /// Maximum number of remedies reported.
 const REMEDIES_MAX: usize = 4;
-
-/// The outcome that counts as a different answer.
-#[derive(Clone, Debug)]
-pub(super) enum Goal {
-    /// The resource runs on any node.
-    Somewhere,
-    /// The resource runs on this node.
-    On(NodeIx),
-    /// The resource does not run on this node.
-    NotOn(NodeIx),
-    /// The resource runs on a different set of nodes.
-    Otherwise(Vec<NodeIx>),
-    /// An instance is promoted.
-    Promoted,
-}
-
-impl Goal {
-    /// Whether a plan meets the goal. Node indices are the same in all plans of one configuration.
-    fn is_met(&self, subject: &Subject<'_>) -> bool {
-        let runs = subject.runs_on();
-        match self {
-            Goal::Somewhere => !runs.is_empty(),
-            Goal::On(node) => runs.contains(node),
-            Goal::NotOn(node) => !runs.contains(node),
-            Goal::Otherwise(nodes) => !same(&subject.places(), nodes),
-            Goal::Promoted => !subject.promoted().is_empty(),
-        }
-    }
-
-    /// Whether to report remedies. A resource that runs as intended needs none.
-    fn needs_remedy(&self) -> bool {
-        !matches!(self, Goal::NotOn(_) | Goal::Otherwise(_))
-    }
-}
 
 /// The search result.
 #[derive(Debug, Default)]
@@ -59,63 +34,155 @@ pub(super) struct Found {
     pub(super) remedies: Vec<Remedy>,
 }
 
-/// Tries the changes one by one; if none is sufficient, all at once, then drops those not needed.
-pub(super) fn search(
-    subject: &Subject<'_>,
-    model: &Arc<Model>,
-    now: Time,
-    goal: &Goal,
-    changes: &BTreeSet<Change>,
-) -> Found {
-    let (before, id, rsc) = (subject.plan, &subject.name, subject.parts[0]);
-    let mut found = Found::default();
-    let mut candidates: Vec<Change> = changes.iter().cloned().collect();
-    let prefer = |node: NodeIx| {
-        let rsc = super::facts::configured(before, rsc);
-        Change::Prefer { rsc, node: before[node].name.clone() }
-    };
-    match goal {
-        Goal::On(node) => candidates.push(prefer(*node)),
-        Goal::Somewhere if !before.config.symmetric => {
-            candidates.extend(before.node_order.iter().rev().map(|n| prefer(*n)));
+pub(super) struct Search<'a> {
+    pub(super) subject: &'a Subject<'a>,
+    pub(super) goal: &'a Goal,
+}
+
+impl Search<'_> {
+    /// Tries the changes one by one; if none is sufficient, all at once, then drops those not needed.
+    pub(super) fn run(&self, findings: &Findings) -> Found {
+        let (before, id) = (self.subject.plan, &self.subject.name);
+        let mut found = Found::default();
+
+        for change in self.singles(findings) {
+            let changes = [change.clone()];
+            let plan = self.plan_with(&changes);
+            if !self.is_met(&plan) {
+                continue;
+            }
+            if self.goal.needs_remedy() && found.remedies.len() < REMEDIES_MAX {
+                found.remedies.push(remedy(before, &plan, id, &changes));
+            }
+            found.single.insert(change);
         }
-        _ => {}
+
+        if found.single.is_empty()
+            && self.goal.needs_remedy()
+            && let Some(needed) = self.sufficient(findings).and_then(|all| self.reduced(all))
+        {
+            found.remedies.push(remedy(before, &self.plan_with(&needed), id, &needed));
+        }
+        found
     }
-    let attempt = |set: &[Change]| {
-        let mut changed = (**model).clone();
-        set.iter().for_each(|c| c.apply(&mut changed));
-        let plan = planned(Arc::new(changed), now);
-        let met = Subject::find(&plan, id).is_some_and(|subject| goal.is_met(&subject));
-        met.then_some(plan)
-    };
-    candidates.truncate(TRIES_MAX / 2);
-    for change in &candidates {
-        if let Some(plan) = attempt(std::slice::from_ref(change)) {
-            found.single.insert(change.clone());
-            if goal.needs_remedy() && found.remedies.len() < REMEDIES_MAX {
-                found.remedies.push(remedy(before, &plan, id, std::slice::from_ref(change)));
+
+    fn plan_with(&self, changes: &[Change]) -> Ordered {
+        let before = self.subject.plan;
+        let mut model = (*before.model).clone();
+        changes.iter().for_each(|change| change.apply(&mut model));
+        planned(Arc::new(model), before.config.now)
+    }
+
+    fn is_met(&self, plan: &Ordered) -> bool {
+        Subject::find(plan, &self.subject.name).is_some_and(|subject| self.goal.is_met(&subject))
+    }
+
+    /// The changes to try alone, smallest first.
+    fn singles(&self, findings: &Findings) -> Vec<Change> {
+        let against = findings.against(self.goal.node());
+        let changes = against.chain(findings.all()).filter_map(|fact| fact.change.clone());
+
+        let mut chosen: Vec<Change> = Vec::new();
+        for change in changes.chain(self.moves(self.subject)) {
+            let of_a_kind = chosen.iter().filter(|one| discriminant(*one) == discriminant(&change));
+            if of_a_kind.count() < OF_A_KIND_MAX && !chosen.contains(&change) {
+                chosen.push(change);
+            }
+        }
+        // Moves keep the order of their nodes in the output.
+        let first_move = chosen.partition_point(|change| !matches!(change, Change::Prefer { .. }));
+        chosen[..first_move].sort();
+        chosen.truncate(SINGLES_MAX);
+        chosen
+    }
+
+    /// The moves that might reach the goal.
+    fn moves(&self, subject: &Subject<'_>) -> Vec<Change> {
+        let (plan, part) = (subject.plan, subject.parts[0]);
+        // An instance cannot be moved by itself.
+        let moved = if collective(plan, part).is_some() { plan.top_of(part, true) } else { part };
+        let prefer = |node: NodeIx, is_promoted: bool| Change::Prefer {
+            rsc: configured(plan, moved),
+            node: plan[node].name.clone(),
+            is_promoted,
+        };
+
+        match *self.goal {
+            Goal::On(node) => vec![prefer(node, false)],
+            // A move would also promote an instance whose agent has not offered that, perhaps with stale data.
+            Goal::PromotedOn(node) => {
+                let instances = promotion::instances(plan, part, Some(node));
+                let is_eligible = instances.iter().any(|one| promotion::is_eligible(plan, *one));
+                is_eligible.then(|| prefer(node, true)).into_iter().collect()
+            }
+            Goal::Somewhere if !plan.config.symmetric => {
+                let nodes = plan.node_order.iter().rev().copied();
+                let possible =
+                    nodes.filter(|node| plan.available(*node) && !plan.is_bundle_node(*node));
+                possible.map(|node| prefer(node, false)).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Changes that reach the goal together. One obstacle can hide another, so each round also removes those of
+    /// the previous round's plan. A move is the last resort.
+    fn sufficient(&self, findings: &Findings) -> Option<Vec<Change>> {
+        let obstacles = |findings: &Findings| -> Vec<Change> {
+            findings.against(self.goal.node()).filter_map(|fact| fact.change.clone()).collect()
+        };
+
+        let mut changes = BTreeSet::from_iter(obstacles(findings));
+        for _ in 0..ROUNDS_MAX {
+            let list: Vec<Change> = changes.iter().cloned().collect();
+            let plan = self.plan_with(&list);
+            let subject = Subject::find(&plan, &self.subject.name)?;
+            if self.goal.is_met(&subject) {
+                return Some(list);
+            }
+
+            changes.extend(obstacles(&Findings::new(&subject, self.goal.node())));
+            if changes.len() == list.len() {
+                changes.extend(self.moves(&subject).into_iter().next());
+            }
+            if changes.len() == list.len() {
+                break;
+            }
+        }
+        None
+    }
+
+    /// Drops the changes that are not needed, the largest first. `None` if that takes too many plans.
+    fn reduced(&self, mut needed: Vec<Change>) -> Option<Vec<Change>> {
+        let mut plans = 0;
+        loop {
+            // Most of a long list is needless, so it is tried without several changes at once.
+            let step = (needed.len() / OF_A_KIND_MAX).max(1);
+            for start in (0..needed.len()).step_by(step).rev() {
+                plans += 1;
+                if plans > REDUCTIONS_MAX {
+                    return None;
+                }
+
+                let mut fewer = needed.clone();
+                fewer.drain(start..(start + step).min(needed.len()));
+                if self.is_met(&self.plan_with(&fewer)) {
+                    needed = fewer;
+                }
+            }
+            if step == 1 {
+                return Some(needed);
             }
         }
     }
-    if found.single.is_empty() && goal.needs_remedy() && attempt(&candidates).is_some() {
-        let mut needed = candidates;
-        // Drop the largest changes first.
-        for at in (0..needed.len()).rev() {
-            let mut fewer = needed.clone();
-            fewer.remove(at);
-            if attempt(&fewer).is_some() {
-                needed = fewer;
-            }
-        }
-        if let Some(plan) = attempt(&needed) {
-            found.remedies.push(remedy(before, &plan, id, &needed));
-        }
-    }
-    found
 }
 
 fn remedy(before: &Ordered, after: &Ordered, id: &str, changes: &[Change]) -> Remedy {
-    let step = |c: &Change| Step { text: c.text(), command: c.command().map(|line| line.bare()) };
+    let step = |c: &Change| Step {
+        text: c.text(),
+        command: c.command().map(|line| line.bare()),
+        change: c.clone(),
+    };
     let there = Subject::find(after, id).map(|subject| (subject.runs_on(), subject.promoted()));
     let result = match there {
         Some((runs, promoted)) if !promoted.is_empty() => {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cib_model::{Role, Str};
 
-use super::{active, by_name, collect, facts, names, places, primitives, same};
+use super::{active, by_name, collect, names, parts, places, primitives, same};
 use crate::base::{ActionFlags, ActionIx, NodeIx, RscFlags, RscIx, task};
 use crate::ordering::Ordered;
 
@@ -38,7 +38,7 @@ impl<'a> Subject<'a> {
 
     /// The part that represents the resource on a node.
     pub(super) fn on(&self, node: NodeIx) -> RscIx {
-        facts::instance(self.plan, &self.parts, node).unwrap_or(self.parts[0])
+        parts::instance(self.plan, &self.parts, node).unwrap_or(self.parts[0])
     }
 
     fn nodes(&self, of: fn(&Ordered, RscIx) -> Vec<NodeIx>) -> Vec<NodeIx> {
@@ -148,25 +148,28 @@ fn will(plan: &Ordered, rsc: RscIx, node: NodeIx, is_meant: impl Fn(ActionIx) ->
     plan[rsc].actions.iter().any(|action| {
         let a = &plan[*action];
         let happens = a.is(ActionFlags::RUNNABLE) && !a.is(ActionFlags::OPTIONAL);
-        happens && a.node == Some(node) && is_meant(*action) && !awaits_fence(plan, *action)
+        happens
+            && a.node == Some(node)
+            && is_meant(*action)
+            && unfenceable_before(plan, *action).is_none()
     })
 }
 
-/// Whether an action is in the graph, but waits there for a lost node that cannot be fenced.
-fn awaits_fence(plan: &Ordered, action: ActionIx) -> bool {
+/// The lost node that cannot be fenced, and for which an action in the graph waits.
+pub(super) fn unfenceable_before(plan: &Ordered, action: ActionIx) -> Option<NodeIx> {
     let is_unfenceable = |node: NodeIx| plan[node].unclean && !plan.can_fence(node);
     if !plan.config.fencing_enabled || !plan.node_order.iter().copied().any(is_unfenceable) {
-        return false;
+        return None;
     }
     let (mut open, mut seen) = (vec![action], BTreeSet::new());
     while let Some(at) = open.pop() {
         if plan[at].node.is_some_and(is_unfenceable) && !plan[at].is(ActionFlags::ADDED_TO_GRAPH) {
-            return true;
+            return plan[at].node;
         }
         let inputs = plan[at].before.iter().filter(|relation| relation.graphed);
         open.extend(inputs.map(|relation| relation.action).filter(|input| seen.insert(*input)));
     }
-    false
+    None
 }
 
 fn stays(plan: &Ordered, rsc: RscIx, node: NodeIx) -> bool {
@@ -210,9 +213,21 @@ fn is_promoted_afterwards(plan: &Ordered, rsc: RscIx, node: NodeIx) -> bool {
         || is_promoted(plan, rsc, node) && !does(task::DEMOTE) && stays(plan, rsc, node)
 }
 
+/// The nodes where a resource or its parts are promoted after the plan.
+pub(super) fn promoted_on(plan: &Ordered, rsc: RscIx) -> Vec<NodeIx> {
+    nodes_where(plan, rsc, is_promoted_afterwards)
+}
+
 fn promoted(plan: &Ordered, rsc: RscIx, holds: fn(&Ordered, RscIx, NodeIx) -> bool) -> Vec<NodeIx> {
-    let Some(clone) = promotable(plan, rsc) else { return Vec::new() };
-    collect(plan, clone, |p| {
+    promotable(plan, rsc).map_or_else(Vec::new, |clone| nodes_where(plan, clone, holds))
+}
+
+fn nodes_where(
+    plan: &Ordered,
+    rsc: RscIx,
+    holds: fn(&Ordered, RscIx, NodeIx) -> bool,
+) -> Vec<NodeIx> {
+    collect(plan, rsc, |p| {
         let nodes = plan[p].active.iter().copied().chain(plan[p].assigned_node());
         nodes.filter(|node| holds(plan, p, *node)).collect()
     })

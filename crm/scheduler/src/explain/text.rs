@@ -9,36 +9,11 @@ impl fmt::Display for Explanation {
         writeln!(f, "{}", self.verdict)?;
         section(f, "Reasons", self.causes.clone())?;
         section(f, "Nodes and their scores", self.nodes.iter().flat_map(node_lines))?;
-        section(f, "Decisive", self.merged_decisive())?;
+        section(f, "Decisive", self.decisive.clone())?;
         let title = "Possible fixes, smallest first (each was simulated)";
         section(f, title, self.remedies.iter().flat_map(remedy_lines))?;
         let actions = action_lines(&self.actions);
         section(f, "Planned actions", actions.lines().map(str::to_owned))
-    }
-}
-
-impl Explanation {
-    /// The decisive facts, with one line for all nodes that have the same fact.
-    fn merged_decisive(&self) -> Vec<String> {
-        let is_node = |name: &str| self.nodes.iter().any(|node| node.name == name);
-        let mut merged: Vec<(Vec<&str>, &str)> = Vec::new();
-        for sentence in &self.decisive {
-            let Some((node, fact)) = sentence.split_once(": ").filter(|(name, _)| is_node(name))
-            else {
-                merged.push((Vec::new(), sentence));
-                continue;
-            };
-            match merged.iter_mut().find(|(nodes, known)| !nodes.is_empty() && *known == fact) {
-                Some((nodes, _)) => nodes.push(node),
-                None => merged.push((vec![node], fact)),
-            }
-        }
-
-        let line = |(nodes, fact): (Vec<&str>, &str)| match nodes[..] {
-            [] => fact.to_owned(),
-            _ => format!("{}: {fact}", nodes.join(", ")),
-        };
-        merged.into_iter().map(line).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use cib_model::{INFINITY, Role};
 
-use super::Ordered;
+use super::{Blocker, Ordered};
 use crate::base::{ActionFlags, ActionIx, RscIx, Sym, task};
 
 impl Ordered {
@@ -30,26 +30,24 @@ impl Ordered {
             }
             let (dependent, promoted) = (c.dependent, c.dependent_role == Role::Promoted);
             let wanted = if promoted { task::PROMOTE } else { task::START };
-            self.mark_blocked(dependent, wanted, own);
+            self.mark_blocked(dependent, wanted, own, Blocker::Colocation(coloc, name));
         }
     }
 
-    fn mark_blocked(&mut self, rsc: RscIx, name: Sym, cause: RscIx) {
+    fn mark_blocked(&mut self, rsc: RscIx, name: Sym, cause: RscIx, blocker: Blocker) {
         let reason = format!("colocation with {}", self[cause].id);
         for at in (0..self[rsc].actions.len()).rev() {
             let action = self[rsc].actions[at];
             if self[action].is(ActionFlags::RUNNABLE) && self[action].task == name {
                 self[action].clear(ActionFlags::RUNNABLE);
-                if self[action].reason.is_none() {
-                    self.set_reason(action, Some(&reason), false);
-                    self[action].set(ActionFlags::BLOCKED_BY_COLOCATION);
-                }
+                self.set_reason(action, Some(&reason), false);
+                self.note_blocker(action, blocker);
                 self.block_colocation_dependents(action);
                 self.update_for_orderings(action);
             }
         }
         for child in self[rsc].children.clone() {
-            self.mark_blocked(child, name, cause);
+            self.mark_blocked(child, name, cause, blocker);
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use cib_model::Role;
 
-use super::Ordered;
 use super::variants::Changed;
+use super::{Blocker, Ordered};
 use crate::base::{ActionFlags, ActionIx, NodeIx, OrderFlags, RscFlags, task};
 use crate::status::Where;
 
@@ -253,6 +253,7 @@ impl Ordered {
             && self[first].task == task::STOP;
         if flags.intersects(needs) && stuck && self[then].is(ActionFlags::RUNNABLE) {
             self[then].clear(ActionFlags::RUNNABLE);
+            self.note_blocker(then, Blocker::Action(first));
             changed.then = true;
         }
         changed
@@ -312,6 +313,9 @@ impl Ordered {
             return;
         }
         self[action].clear(flag);
+        if flag == ActionFlags::RUNNABLE {
+            self.note_blocker(action, Blocker::Action(cause));
+        }
         if self[action].rsc != self[cause].rsc {
             let change = match flag {
                 ActionFlags::RUNNABLE => "unrunnable",

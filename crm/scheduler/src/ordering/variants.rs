@@ -5,7 +5,9 @@ use smallvec::SmallVec;
 
 use super::Ordered;
 use super::update::Effect;
-use crate::base::{Action, ActionFlags, ActionIx, NodeIx, OrderFlags, RscIx, Sym, Variant, task};
+use crate::base::{
+    Action, ActionFlags, ActionIx, NodeIx, OrderFlags, Reason, RscIx, Sym, Variant, task,
+};
 use crate::status::Places;
 
 /// The actions of a relation that changed.
@@ -83,7 +85,7 @@ impl Ordered {
     }
 
     /// The task of the instances that corresponds to an action of their clone or bundle.
-    pub(super) fn instance_task(&self, action: ActionIx, rsc: RscIx) -> Sym {
+    pub(crate) fn instance_task(&self, action: ActionIx, rsc: RscIx) -> Sym {
         let a = &self[action];
         let Some(instance) = self[rsc].children.first() else { return task::NONE };
         let mut name = a.task;
@@ -301,6 +303,7 @@ impl Ordered {
                     OrderFlags::UNRUNNABLE_FIRST_BLOCKS | OrderFlags::FIRST_IMPLIES_THEN,
                 );
                 if !current && mandatory && self.assign_to(then_instance, None, true, true) {
+                    self.note_veto(then_instance, &Reason::Unpaired { first, then });
                     changed.then = true;
                 }
                 continue;

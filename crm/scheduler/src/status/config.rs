@@ -22,12 +22,19 @@ pub struct PlanFlags {
     /// - No node is unfenced without quorum.
     /// - No instance is promoted until all connected nodes have been probed for a promoted instance.
     pub production_mode: bool,
+    /// Record where each score and each blocked action comes from. This does not change the plan.
+    pub keep_origins: bool,
 }
 
 impl PlanFlags {
     /// Flags for plans that a running cluster executes.
     pub fn for_live_cluster() -> PlanFlags {
         PlanFlags { production_mode: true, ..PlanFlags::default() }
+    }
+
+    /// Flags for the same plans, if they are to be explained.
+    pub fn for_explanation() -> PlanFlags {
+        PlanFlags { keep_origins: true, ..PlanFlags::for_live_cluster() }
     }
 }
 
@@ -67,6 +74,8 @@ pub(crate) struct Config {
     pub(crate) sanitized: bool,
     /// See [`crate::PlanFlags::production_mode`].
     pub(crate) production_mode: bool,
+    /// See [`crate::PlanFlags::keep_origins`].
+    pub(crate) keep_origins: bool,
     /// Whether to record scores as notes.
     pub(crate) show_scores: bool,
     /// Whether to record capacities and utilization as notes.
@@ -120,6 +129,7 @@ pub(super) fn read_config(model: &Model, now: Time, flags: PlanFlags) -> Config 
         have_remote_nodes: false,
         sanitized: flags.sanitized,
         production_mode: flags.production_mode,
+        keep_origins: flags.keep_origins,
         show_scores: flags.show_scores,
         show_utilization: flags.show_utilization,
         no_quorum,

@@ -13,9 +13,9 @@ use super::locations::{Places, Where};
 use super::outcome::History;
 use super::{OpRef, Status};
 use crate::base::{
-    ActionFlags, MultiplyActive, NodeIx, NodeKind, OnFail, RscFlags, RscIx, merge_sort, task,
+    ActionFlags, MultiplyActive, NodeIx, NodeKind, OnFail, Reason, RscFlags, RscIx, merge_sort,
+    task,
 };
-use crate::reasons::Reason;
 
 /// Compares the age of two recorded operations: 1 if the first is newer, -1 if the second is.
 pub(super) fn compare_ops(a: &HistoryOp, b: &HistoryOp) -> i32 {
@@ -474,7 +474,7 @@ impl Status {
             OnFail::Ban => {
                 self.resource_location(rsc, Some(node), -INFINITY, Reason::FailedOperation);
             }
-            OnFail::Stop => self.set_next_role(rsc, Role::Stopped),
+            OnFail::Stop => self.keep_stopped(rsc, &Reason::StoppedByFailure),
             OnFail::Restart => {
                 if known_active {
                     self[rsc].set(RscFlags::FAILED | RscFlags::STOP_IF_FAILED);
@@ -511,7 +511,7 @@ impl Status {
             self.stop_action(rsc, Some(node), false);
         }
         if self[rsc].remote_reconnect_ms > 0 {
-            self.set_next_role(rsc, Role::Stopped);
+            self.keep_stopped(rsc, &Reason::StoppedByFailure);
         }
     }
 
@@ -555,10 +555,11 @@ impl Status {
 
     fn handle_multiple(&mut self, rsc: RscIx, parent: Option<RscIx>) {
         match self[rsc].multiply_active {
-            MultiplyActive::Stop => self[rsc].allowed = self.full_row(-INFINITY),
+            MultiplyActive::Stop => self.ban_from_all(rsc, &Reason::MultiplyActive),
             MultiplyActive::Block => {
                 self[rsc].clear(RscFlags::MANAGED);
                 self[rsc].set(RscFlags::BLOCKED);
+                self.note_veto(rsc, &Reason::MultiplyActive);
                 let together = parent.filter(|p| {
                     (self.is_group(*p) || self.is_bundle(*p))
                         && self[*p].multiply_active == MultiplyActive::Block
@@ -566,6 +567,7 @@ impl Status {
                 for child in together.map(|p| self[p].children.clone()).unwrap_or_default() {
                     self[child].clear(RscFlags::MANAGED);
                     self[child].set(RscFlags::BLOCKED);
+                    self.note_veto(child, &Reason::MultiplyActive);
                 }
             }
             _ => {}
@@ -598,7 +600,7 @@ impl Status {
         if self[rsc].parent.is_some() && self.is_anonymous_clone(Some(top)) {
             rsc = top;
         }
-        self[rsc].allowed = self.full_row(-INFINITY);
+        self.ban_from_all(rsc, &Reason::StoppedByFailure);
     }
 }
 

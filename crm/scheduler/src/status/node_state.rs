@@ -7,7 +7,7 @@ use crm_graph::Ground;
 
 use super::Status;
 use super::nodes::capacity;
-use crate::base::{NodeIx, RscFlags, RscIx};
+use crate::base::{NodeIx, Reason, RscFlags, RscIx};
 
 impl Status {
     pub(super) fn unpack_status(&mut self) {
@@ -36,7 +36,7 @@ impl Status {
                 self.node_mut(node).shutdown = false;
             }
             if let Some(remote) = self[node].remote.filter(|_| self[node].shutdown) {
-                self.set_next_role(remote, Role::Stopped);
+                self.keep_stopped(remote, &Reason::NodeShutdown);
             }
             if !self[node].unpacked {
                 self.remote_online_status(node);

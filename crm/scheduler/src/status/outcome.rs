@@ -3,8 +3,7 @@
 use cib_model::{ExecStatus, INFINITY, Role, Time, ctime_text, exit_status_text};
 
 use super::{FailedOp, OpRef, Status};
-use crate::base::{NodeIx, OnFail, RscFlags, RscIx};
-use crate::reasons::Reason;
+use crate::base::{NodeIx, OnFail, Reason, RscFlags, RscIx};
 
 /// The operations that affect a resource's state.
 const TASKS: [&str; 8] =
@@ -351,7 +350,7 @@ impl Status {
             "demote" => {
                 if strategy == OnFail::Block {
                     self[h.rsc].orig_role = Role::Promoted;
-                    self.set_next_role(h.rsc, Role::Stopped);
+                    self.keep_stopped(h.rsc, &Reason::StoppedByFailure);
                 } else if h.rc == 7 {
                     self[h.rsc].orig_role = Role::Stopped;
                 } else {
@@ -367,6 +366,7 @@ impl Status {
         }
         if fail_role != Role::Started && self[h.rsc].next_role < fail_role {
             self.set_next_role(h.rsc, fail_role);
+            self.note_veto(h.rsc, &Reason::StoppedByFailure);
         }
         if fail_role == Role::Stopped && self.is_on_trial(h.rsc, h.node) {
             let banned = self.banned_with(h.rsc);

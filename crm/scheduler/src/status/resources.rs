@@ -9,8 +9,7 @@ use cib_model::{
 
 use super::nodes::capacity;
 use super::{Problem, Status, Topic};
-use crate::base::{MultiplyActive, Rsc, RscFlags, RscIx, Variant, merge_sort};
-use crate::reasons::Reason;
+use crate::base::{MultiplyActive, Reason, Rsc, RscFlags, RscIx, Variant, merge_sort};
 
 /// Maximum number of instances created for a clone or bundle: more than the nodes can hold, but few enough
 /// that a typo in the configuration cannot exhaust memory.

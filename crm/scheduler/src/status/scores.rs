@@ -1,10 +1,9 @@
 //! The scores of resources on nodes.
 
-use cib_model::INFINITY;
+use cib_model::{INFINITY, Role};
 
 use super::Status;
-use crate::base::{Node, NodeIx, Probe, RscFlags, RscIx, Slot, Table};
-use crate::reasons::Reason;
+use crate::base::{Node, NodeIx, Probe, Reason, RscFlags, RscIx, Slot, Table};
 
 impl Status {
     /// Adds to the scores of a resource and its parts, on one node or on all.
@@ -40,8 +39,33 @@ impl Status {
         }
         row.add(node, score);
         if score != 0 {
-            self.reasons.score(rsc, node, score, why);
+            self.note_score(rsc, node, score, why);
         }
+    }
+
+    /// Records the origin of a score that has been added, if the plan keeps origins.
+    pub(crate) fn note_score(&mut self, rsc: RscIx, node: NodeIx, score: i32, why: &Reason) {
+        if self.config.keep_origins {
+            self[rsc].allowed.note(node, score, why.clone());
+        }
+    }
+
+    /// Records why a resource and its parts are stopped or blocked regardless of their scores, if the plan keeps
+    /// origins.
+    pub(crate) fn note_veto(&mut self, rsc: RscIx, why: &Reason) {
+        if !self.config.keep_origins {
+            return;
+        }
+        self[rsc].vetoes.push(why.clone());
+        for child in self[rsc].children.clone() {
+            self.note_veto(child, why);
+        }
+    }
+
+    /// Makes a resource stop, whatever its scores are.
+    pub(super) fn keep_stopped(&mut self, rsc: RscIx, why: &Reason) {
+        self.set_next_role(rsc, Role::Stopped);
+        self.note_veto(rsc, why);
     }
 
     /// Allows a resource and its parts on all nodes, except those where it is never probed.
@@ -66,8 +90,12 @@ impl Status {
         self.nodes.iter().map(|node| node.base).collect()
     }
 
-    /// A row of all nodes with the same score.
-    pub(super) fn full_row(&self, score: i32) -> Table {
-        self.nodes.iter().map(|node| Slot { score, ..node.base }).collect()
+    /// Replaces the scores of a resource, but not of its parts, by bans from all nodes.
+    pub(super) fn ban_from_all(&mut self, rsc: RscIx, why: &Reason) {
+        let row = self.nodes.iter().map(|node| Slot { score: -INFINITY, ..node.base }).collect();
+        self[rsc].allowed.overwrite(row);
+        for at in 0..self.node_order.len() {
+            self.note_score(rsc, self.node_order[at], -INFINITY, why);
+        }
     }
 }

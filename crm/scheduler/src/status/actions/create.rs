@@ -265,7 +265,6 @@ impl Status {
     pub(crate) fn set_reason(&mut self, action: ActionIx, reason: Option<&str>, overwrite: bool) {
         if self[action].reason.is_none() || overwrite {
             self[action].reason = reason.map(Into::into);
-            self[action].clear(ActionFlags::BLOCKED_BY_COLOCATION);
         }
     }
 }
