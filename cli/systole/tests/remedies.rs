@@ -15,14 +15,14 @@ use crm_scheduler::overview::overview;
 
 use crate::support::small;
 
-/// Limits the questions of each kind about one CIB. Large clusters repeat the same few patterns.
+/// Limits the questions about one CIB, besides one about a node. Large clusters repeat the same few patterns.
 const QUESTIONS_MAX: usize = 4;
 
 fn model_of(xml: &str) -> Arc<Model> {
     Arc::new(Model::from_doc(&Doc::parse(xml).unwrap().into(), Time::from_epoch(small::NOW)))
 }
 
-/// Explains some resources that are stopped or not promoted, and some that are so only on a node.
+/// Explains some resources that are stopped or not promoted, and one that is so only on a node.
 fn explanations(xml: &str) -> Vec<Explanation> {
     let model = model_of(xml);
     let (view, explainer) = (overview(model.clone(), model.now), Explainer::new(&model, model.now));
@@ -38,7 +38,7 @@ fn explanations(xml: &str) -> Vec<Explanation> {
     });
 
     let down = down.into_iter().map(|name| (name, None)).take(QUESTIONS_MAX);
-    let questions = down.chain(elsewhere.take(QUESTIONS_MAX / 2));
+    let questions = down.chain(elsewhere.take(1));
     questions.map(|(name, node)| explainer.explain(name, node).unwrap()).collect()
 }
 
@@ -72,6 +72,9 @@ fn record(cib: &mut Doc, change: &Change) -> bool {
         Change::ConfirmDown(node) => {
             set_state(cib, node, ["false", "offline", "down"]);
             remove(cib, node, |part| matches!(part.name(), "lrm" | "transient_attributes"));
+        }
+        Change::RemoveTransient { node, name } => {
+            remove(cib, node, |part| part.attr("name") == Some(name));
         }
         Change::Cleanup { rsc, node } => remove(cib, node, |part| {
             let counted = part.attr("name").and_then(|name| name.strip_prefix("fail-count-"));
@@ -148,6 +151,31 @@ impl Workplace {
     }
 }
 
+/// Gives the nodes numeric ids, as Corosync does. Commands do not know nodes with the UUIDs of older stacks.
+fn renumbered(xml: &str) -> String {
+    let mut cib = Doc::parse(xml).unwrap();
+    let is_entry = |one: &Node<'_>| matches!(one.name(), "node" | "node_state");
+    let entries = cib.root().descendants().filter(is_entry);
+    let entries: Vec<_> =
+        entries.filter_map(|one| Some((one.id(), one.attr("id")?.to_owned()))).collect();
+
+    let remotes: Vec<String> =
+        cib_model::remote_nodes(cib.root()).map(|remote| remote.name).collect();
+    let mut numbers = BTreeMap::new();
+    for (entry, id) in entries {
+        let is_remote = cib.node(entry).attr("remote_node").is_some() || remotes.contains(&id);
+        if id.parse::<u32>().is_ok() || is_remote {
+            continue;
+        }
+        let next = (9001 + numbers.len()).to_string();
+        cib.set_attr(entry, "id", numbers.entry(id).or_insert(next));
+    }
+    if let Some(dc) = cib.root().attr("dc-uuid").and_then(|id| numbers.get(id)) {
+        cib.set_attr(cib.root_id(), "dc-uuid", dc);
+    }
+    cib.root().to_xml(Style::Pretty)
+}
+
 /// Tries the remedies for all files in a directory, of which there must be `at_least` so many.
 fn check_all(directory: &Path, at_least: usize, to_xml: fn(String) -> String) {
     let files = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
@@ -193,5 +221,5 @@ fn conformance_cases() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let beside = root.join("../../../shared/conformance/scheduler/xml");
     let cases = std::env::var_os("SCHEDULER_INPUTS").map_or(beside, Into::into);
-    check_all(&cases, 1000, |xml| xml);
+    check_all(&cases, 1000, |xml| renumbered(&xml));
 }

@@ -8,7 +8,7 @@ use cib_model::{INFINITY, Role};
 use super::change::Change;
 use super::fact::{Fact, Lead, Origin};
 use super::parts::{ancestry, collective, configured, flagged};
-use super::{constraints, nodes, places};
+use super::{constraints, nodes, places, primitives};
 use crate::base::{NodeIx, Probe, RscFlags, RscIx};
 use crate::ordering::Ordered;
 
@@ -41,7 +41,11 @@ pub(super) fn by_bundle(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Option<Fact
 pub(super) fn complete(plan: &Ordered, rsc: RscIx, node: NodeIx, facts: &mut Vec<Fact>) {
     let collective = collective(plan, rsc);
     let Some(score) = plan[rsc].allowed.score(node) else {
-        return facts.extend(not_allowed(plan, rsc, node));
+        // A node that is no longer configured is in no row.
+        if !plan.config.symmetric || facts.is_empty() {
+            facts.extend(not_allowed(plan, rsc, node));
+        }
+        return;
     };
 
     if score > -INFINITY {
@@ -79,6 +83,22 @@ pub(super) fn complete(plan: &Ordered, rsc: RscIx, node: NodeIx, facts: &mut Vec
     }
 }
 
+/// The bans without a recorded origin that a resource has before anything is assigned.
+pub(super) fn from_the_start(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Vec<Fact> {
+    let is_opt_in = !plan.config.symmetric && plan[rsc].allowed.get(node).is_none();
+    if is_opt_in || is_excluded_by_discovery(plan, rsc, node) {
+        return not_allowed(plan, rsc, node);
+    }
+    members_only(plan, rsc, node).map(|fact| ban(plan, rsc, node, fact)).into_iter().collect()
+}
+
+fn members_only(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Option<Fact> {
+    let needs_member = plan[rsc].any(RscFlags::REMOTE_CONNECTION | RscFlags::FENCE_DEVICE)
+        || plan.contained_connection(rsc).is_some() && !plan[rsc].is(RscFlags::REPLICA_CONTAINER);
+    let text = "fence devices, guests and connections run only on cluster nodes";
+    (needs_member && plan.is_remote_kind(node)).then(|| Fact::new(Origin::Design, text))
+}
+
 fn is_excluded_by_discovery(plan: &Ordered, rsc: RscIx, node: NodeIx) -> bool {
     let probe = plan[rsc].allowed.get(node).map(|slot| slot.probe);
     flagged(plan, rsc, RscFlags::EXCLUSIVE_PROBES) && probe != Some(Probe::Exclusive)
@@ -112,13 +132,11 @@ fn not_allowed(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Vec<Fact> {
 
 /// A ban that follows from the kinds of the resource and the node, or from the sum of the `known` scores.
 fn by_kind(plan: &Ordered, rsc: RscIx, node: NodeIx, known: &[Fact]) -> Fact {
-    let r = &plan[rsc];
-    let connects = r.is(RscFlags::REMOTE_CONNECTION) || plan.contained_connection(rsc).is_some();
-    if plan.is_remote_kind(node) && (connects || r.is(RscFlags::FENCE_DEVICE)) {
-        let text = "fence devices, guests and connections run only on cluster nodes";
-        return Fact::new(Origin::Design, text);
+    if let Some(fact) = members_only(plan, rsc, node) {
+        return fact;
     }
 
+    let r = &plan[rsc];
     let has_negative_scores = known.iter().any(Fact::is_against);
     if let Some(collective) = collective(plan, rsc) {
         let id = &plan[collective].id;
@@ -140,8 +158,19 @@ fn by_kind(plan: &Ordered, rsc: RscIx, node: NodeIx, known: &[Fact]) -> Fact {
                 return Fact::new(Origin::Context, text);
             }
             Some(_) if places(plan, collective).contains(&node) => {
-                let text = format!("the node already has the maximum number of instances of {id}");
-                return Fact::new(Origin::Design, text);
+                let limit = match plan.is_bundle(collective) {
+                    true => format!("replicas-per-host={}", plan[collective].bundle.per_host),
+                    false => format!("clone-node-max={}", plan[collective].clone.node_max),
+                };
+                let text = format!(
+                    "the node already has the maximum number of instances of {id} ({limit})"
+                );
+                return Fact::new(Origin::Setting, text);
+            }
+            Some(_)
+                if primitives(plan, collective).iter().any(|one| !plan[*one].vetoes.is_empty()) =>
+            {
+                return Fact::new(Origin::Context, "another instance was assigned there first");
             }
             Some(_) => {}
         }

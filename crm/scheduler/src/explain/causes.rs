@@ -90,6 +90,7 @@ impl<'a> Causes<'a> {
                     None => self.follow(Lead::Stopped(rsc)),
                 }
             }
+            Lead::Preferences(rsc, node) => self.add(nodes::preferences(self.plan, rsc, node)),
             Lead::Impossible(action) => {
                 let plan = self.plan;
                 let parts = plan[action].rsc.map(|rsc| primitives(plan, rsc)).unwrap_or_default();
@@ -126,6 +127,9 @@ impl<'a> Causes<'a> {
     fn stopped(&mut self, rsc: RscIx) {
         let plan = self.plan;
         let is_single = plan.is_primitive(rsc) || plan.is_group(rsc);
+
+        // A resource that is still active can be unable to start again.
+        self.hindrances(rsc);
 
         // Other nodes do not matter for a resource that has one.
         let mut nodes = places(plan, rsc);
@@ -171,6 +175,8 @@ impl<'a> Causes<'a> {
                         |fact: &Fact| fact.lead.is_some_and(|to| !self.followed.contains(&to));
                     against.retain(|fact| leads_on(fact) || !listed.contains(fact));
                 }
+                // Among many nodes, those that the resource is not meant for are only noise.
+                Whose::Other if questions.len() > 1 && against.iter().any(is_by_design) => continue,
                 Whose::Other => against = self.of_other(leaf, node, against),
             }
             facts.extend(against);
@@ -181,9 +187,6 @@ impl<'a> Causes<'a> {
     /// Selects the facts that matter about another resource on a node, and names it in them.
     fn of_other(&self, rsc: RscIx, node: NodeIx, mut facts: Vec<Fact>) -> Vec<Fact> {
         let plan = self.plan;
-        if facts.iter().any(|fact| fact.origin == Origin::Design) {
-            return Vec::new();
-        }
         // The state of a node is the same for all resources.
         let state = nodes::state(plan, node);
         if !state.is_empty() {
@@ -214,15 +217,23 @@ impl<'a> Causes<'a> {
             facts.extend(against);
         }
 
-        if whose == Whose::Other {
-            for fact in &mut facts {
-                fact.owner = fact.node.map(|_| configured(plan, rsc));
-                // Lifting a ban on promotion for the sake of another resource may promote stale data.
+        // A ban on promotion may protect from stale data. Lifting it is proposed only as the last resort for the
+        // clone itself.
+        let is_last_resort = whose == Whose::Own && promoted_on(plan, clone).is_empty();
+        for fact in &mut facts {
+            if fact.is_against() && !is_last_resort {
                 fact.change.take_if(|change| removes_location(plan, change));
+            }
+            if whose == Whose::Other {
+                fact.owner = fact.node.map(|_| configured(plan, rsc));
             }
         }
         self.add(facts);
     }
+}
+
+fn is_by_design(fact: &Fact) -> bool {
+    fact.origin == Origin::Design
 }
 
 fn removes_location(plan: &Ordered, change: &Change) -> bool {

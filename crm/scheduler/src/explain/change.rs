@@ -299,7 +299,8 @@ fn set_state(model: &mut Model, node: &Str, [in_ccm, crmd, join, expected]: [&st
     }
 }
 
-/// Removes fail counts and failed operations, as a cleanup does.
+/// Removes fail counts and the history, as a cleanup does. What the probe then finds is not known: an instance
+/// with a promotion score is taken to be running, and anything else to be stopped.
 fn forget_failures(model: &mut Model, rsc: &str, node: &Str) {
     let counts = |name: &str| {
         let rest = name.strip_prefix("fail-count-").or(name.strip_prefix("last-failure-"));
@@ -312,6 +313,12 @@ fn forget_failures(model: &mut Model, rsc: &str, node: &Str) {
         }
         let own =
             |id: Option<&str>| id.is_some_and(|id| id == rsc || cib_model::base_name(id) == rsc);
+        let score = format!("master-{rsc}");
+        let mut pairs = state.transient.iter().flat_map(|t| &t.0).flat_map(|block| &block.pairs);
+        if !pairs.any(|pair| *pair.name == *score) {
+            state.history.iter_mut().for_each(|all| all.retain(|history| !own(history.id())));
+        }
+
         for history in state.history.iter_mut().flatten().filter(|h| own(h.id())) {
             history.ops.retain(|op| {
                 let failed = op.target_rc >= 0 && op.rc.is_some_and(|rc| rc != op.target_rc);

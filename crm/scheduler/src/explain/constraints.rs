@@ -115,15 +115,13 @@ pub(super) fn colocation(plan: &Ordered, at: usize, node: NodeIx) -> Fact {
 }
 
 /// The effect of a colocation's dependent on its primary.
-pub(super) fn dependent(plan: &Ordered, at: usize, node: NodeIx, score: i32) -> Fact {
+pub(super) fn dependent(plan: &Ordered, at: usize, node: NodeIx) -> Fact {
     let coloc = &plan.colocs[at];
     let id = configured(plan, coloc.dependent);
     let relation = if coloc.score < 0 { "avoids" } else { "depends on" };
     let text = format!("{id} {relation} it and has its own placement preferences");
 
-    let is_repelled = coloc.score > 0 && score < 0;
-    let lead = is_repelled.then_some(Lead::Absent(coloc.dependent, node));
-    of_colocation(plan, at, &text).leading_to(lead)
+    of_colocation(plan, at, &text).leading_to(Lead::Preferences(coloc.dependent, node))
 }
 
 /// An address avoids the nodes on which the clone that it follows does not serve.

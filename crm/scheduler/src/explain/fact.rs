@@ -43,6 +43,8 @@ pub(super) enum Lead {
     Absent(RscIx, NodeIx),
     /// Why is no instance promoted, or not that on this node?
     Unpromoted(RscIx, Option<NodeIx>),
+    /// What does the dependent of a colocation have for or against this node?
+    Preferences(RscIx, NodeIx),
     /// Why is the action not possible?
     Impossible(ActionIx),
 }

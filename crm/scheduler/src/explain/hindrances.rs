@@ -16,10 +16,15 @@ pub(super) fn of(plan: &Ordered, rsc: RscIx) -> Vec<Fact> {
     facts.extend(definition(plan, rsc));
     facts.extend(management(plan, rsc));
     facts.extend(target_role(plan, rsc));
-    facts.extend(waits::of_task(plan, rsc, task::START));
+
+    // If a dependency has no instance at all, its lack of one on the same node is no news.
+    let mut dependencies = waits::of_task(plan, rsc, task::START);
+    if dependencies.is_empty() && plan[rsc].assigned.is_none() {
+        dependencies.extend(plan[rsc].vetoes.iter().flat_map(|veto| unpaired(plan, rsc, veto)));
+    }
+    facts.extend(dependencies);
 
     if plan[rsc].assigned.is_none() {
-        facts.extend(plan[rsc].vetoes.iter().flat_map(|veto| unpaired(plan, rsc, veto)));
         for part in plan[rsc].allowed.origins().iter().filter(|part| part.score <= -INFINITY) {
             if let Reason::Colocation(coloc) = part.why {
                 facts.extend(constraints::lacks_promoted(plan, coloc));

@@ -1,5 +1,7 @@
 //! Reasons for and against a node.
 
+use std::collections::BTreeSet;
+
 use cib_model::{INFINITY, Role, readable_score};
 
 use super::change::Change;
@@ -88,6 +90,49 @@ fn outscored(plan: &Ordered, rsc: RscIx, node: NodeIx) -> Vec<Fact> {
     let text = format!("{name} has a higher score ({})", readable_score(best));
     let mut found = vec![Fact::new(Origin::Context, text).on(node)];
     found.extend(facts(plan, rsc, chosen).into_iter().filter(|fact| !fact.is_against()));
+
+    // If it follows another resource there, the question is why that one is not here.
+    for part in row.origins_on(chosen) {
+        let Reason::Colocation(coloc) = part.why else { continue };
+        let fact = of_contribution(plan, rsc, part);
+        if let Some(known) = found.iter_mut().find(|known| **known == fact) {
+            known.lead = constraints::colocation(plan, coloc, node).lead;
+        }
+    }
+    found
+}
+
+/// The scores that a dependent, and its dependents in turn, have passed on to a primary.
+pub(super) fn preferences(plan: &Ordered, dependent: RscIx, node: NodeIx) -> Vec<Fact> {
+    let mut found = Vec::new();
+    let (mut open, mut seen) = (vec![dependent], BTreeSet::from([dependent]));
+    while let Some(at) = open.pop() {
+        let rsc = if plan.is_group(at) { leaf(plan, at, node) } else { at };
+
+        // The other scores are added when the dependent is assigned, which is after its primary.
+        let is_early = |part: &&Contribution| {
+            part.score != 0
+                && !matches!(
+                    part.why,
+                    Reason::Colocation(_)
+                        | Reason::Dependent(_)
+                        | Reason::TargetRole
+                        | Reason::Utilization
+                )
+        };
+        let parts = plan[rsc].allowed.origins_on(node).filter(is_early);
+        let mut own: Vec<Fact> = parts.map(|part| of_contribution(plan, rsc, part)).collect();
+        own.extend(bans::from_the_start(plan, rsc, node));
+        found
+            .extend(own.into_iter().map(|fact| Fact { owner: Some(configured(plan, at)), ..fact }));
+
+        for coloc in plan.with_this(rsc).into_iter().map(|coloc| &plan.colocs[coloc]) {
+            let has_influence = coloc.influence || plan[coloc.primary].active.is_empty();
+            if has_influence && seen.insert(coloc.dependent) {
+                open.push(coloc.dependent);
+            }
+        }
+    }
     found
 }
 
@@ -107,7 +152,7 @@ pub(super) fn lacks_capacity(plan: &Ordered, rsc: RscIx, node: NodeIx) -> bool {
 /// The reason why an unassigned primitive does not stay on its current node.
 pub(super) fn without_node(plan: &Ordered, rsc: RscIx, active: NodeIx) -> String {
     if plan[rsc].meta.get("target-role").and_then(Role::parse) == Some(Role::Stopped) {
-        return of_reason(plan, rsc, active, &Reason::TargetRole, -INFINITY).text;
+        return of_reason(plan, rsc, active, &Reason::TargetRole).text;
     }
     if plan.config.stop_all {
         return "stop-all-resources is set".to_owned();
@@ -159,11 +204,11 @@ fn absence(plan: &Ordered, node: NodeIx) -> Option<Fact> {
 }
 
 pub(super) fn of_contribution(plan: &Ordered, rsc: RscIx, part: &Contribution) -> Fact {
-    of_reason(plan, rsc, part.node, &part.why, part.score).on(part.node).scored(part.score)
+    of_reason(plan, rsc, part.node, &part.why).on(part.node).scored(part.score)
 }
 
 /// Describes the origin of a score. The fact has neither the node nor the score yet.
-fn of_reason(plan: &Ordered, rsc: RscIx, node: NodeIx, why: &Reason, score: i32) -> Fact {
+fn of_reason(plan: &Ordered, rsc: RscIx, node: NodeIx, why: &Reason) -> Fact {
     let name = &plan[node].name;
     let failure = |what: &str| failures::on_node(plan, rsc, node, what);
     match why {
@@ -172,7 +217,7 @@ fn of_reason(plan: &Ordered, rsc: RscIx, node: NodeIx, why: &Reason, score: i32)
         }
         Reason::Location(at) => constraints::location(plan, *at, node),
         Reason::Colocation(at) => constraints::colocation(plan, *at, node),
-        Reason::Dependent(at) => constraints::dependent(plan, *at, node, score),
+        Reason::Dependent(at) => constraints::dependent(plan, *at, node),
         Reason::NotServing(at) => constraints::not_serving(plan, *at, node),
         Reason::Ticket { ticket, constraint } => constraints::ticket(plan, *ticket, *constraint),
         Reason::PromotionTicket { ticket, constraint } => {
@@ -208,7 +253,7 @@ fn of_reason(plan: &Ordered, rsc: RscIx, node: NodeIx, why: &Reason, score: i32)
         }
         Reason::TargetRole => match plan[rsc].vetoes.last() {
             _ if is_disabled(plan, rsc) => Fact::new(Origin::Setting, "target-role is Stopped"),
-            Some(veto) => of_reason(plan, rsc, node, veto, score),
+            Some(veto) => of_reason(plan, rsc, node, veto),
             None => Fact::new(Origin::Context, "it has to stop"),
         },
         Reason::AgentScore | Reason::NoAgentScore => promotion::agent_score(plan, rsc, node, why),

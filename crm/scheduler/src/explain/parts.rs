@@ -26,10 +26,13 @@ pub(super) fn instance(plan: &Ordered, instances: &[RscIx], node: NodeIx) -> Opt
     let goes_there = |r: &&RscIx| super::places(plan, **r).contains(&node);
     let is_at = |r: &&RscIx| super::active(plan, **r).contains(&node);
     let free = |r: &&RscIx| super::places(plan, **r).is_empty();
+    // An instance can lose its node late, after the others were banned from it.
+    let is_allowed = |r: &&RscIx| plan[**r].allowed.score(node).is_some_and(|score| score >= 0);
     instances
         .iter()
         .find(goes_there)
         .or_else(|| instances.iter().find(is_at))
+        .or_else(|| instances.iter().filter(free).find(is_allowed))
         .or_else(|| instances.iter().find(free))
         .or(instances.first())
         .copied()

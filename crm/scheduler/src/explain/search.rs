@@ -13,6 +13,7 @@ use super::subject::{Subject, runs_on};
 use super::{Remedy, Step, names, planned, promotion};
 use crate::base::{NodeIx, RscIx, Variant};
 use crate::ordering::Ordered;
+use crate::status::Topic;
 
 /// Maximum number of changes that are tried alone.
 const SINGLES_MAX: usize = 32;
@@ -61,7 +62,10 @@ impl Search<'_> {
             && self.goal.needs_remedy()
             && let Some(needed) = self.sufficient(findings).and_then(|all| self.reduced(all))
         {
-            found.remedies.push(remedy(before, &self.plan_with(&needed), id, &needed));
+            let plan = self.plan_with(&needed);
+            if self.is_met(&plan) {
+                found.remedies.push(remedy(before, &plan, id, &needed));
+            }
         }
         found
     }
@@ -74,6 +78,17 @@ impl Search<'_> {
     }
 
     fn is_met(&self, plan: &Ordered) -> bool {
+        // Commands refuse a change that makes the configuration invalid.
+        let errors = |plan: &Ordered| {
+            plan.problems
+                .iter()
+                .filter(|one| one.error && one.topic == Topic::Configuration)
+                .count()
+        };
+        if errors(plan) > errors(self.subject.plan) {
+            return false;
+        }
+
         Subject::find(plan, &self.subject.name).is_some_and(|subject| self.goal.is_met(&subject))
     }
 
@@ -101,6 +116,11 @@ impl Search<'_> {
         let (plan, part) = (subject.plan, subject.parts[0]);
         // An instance cannot be moved by itself.
         let moved = if collective(plan, part).is_some() { plan.top_of(part, true) } else { part };
+        // Nor can a guest's connection, which is not in the configuration.
+        let top = &plan[plan.top_of(part, true)].def;
+        if !plan.model.resources.iter().any(|def| def.id == top.id) {
+            return Vec::new();
+        }
         let prefer = |node: NodeIx, is_promoted: bool| Change::Prefer {
             rsc: configured(plan, moved),
             node: plan[node].name.clone(),
@@ -113,7 +133,9 @@ impl Search<'_> {
             Goal::PromotedOn(node) => {
                 let instances = promotion::instances(plan, part, Some(node));
                 let is_eligible = instances.iter().any(|one| promotion::is_eligible(plan, *one));
-                is_eligible.then(|| prefer(node, true)).into_iter().collect()
+                // Commands take only a bundle with `promoted-max` for promotable.
+                let has_role = top.bundle.as_ref().is_none_or(|bundle| bundle.promoted_max > 0);
+                (is_eligible && has_role).then(|| prefer(node, true)).into_iter().collect()
             }
             Goal::Somewhere if !plan.config.symmetric => {
                 let nodes = plan.node_order.iter().rev().copied();
