@@ -85,7 +85,6 @@ fn conformance_cases() {
         wrong.extend(found.into_iter().map(|text| format!("{}: {text}", path.display())));
         shortfalls += count;
     }
-    println!("{shortfalls} answers needed a cause");
     assert!(shortfalls >= 10_000, "only {shortfalls} answers needed a cause");
     assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.join("\n"));
 }
