@@ -54,7 +54,13 @@ fn options(plan: &Ordered, rsc: RscIx) -> Vec<Fact> {
         let text = "fencing is enabled but no fence device is configured, so no resources are \
                     started (create one with 'systole stonith create', or set \
                     fencing-enabled=false)";
-        facts.push(option("fencing-enabled", text));
+        let mut fact = option("fencing-enabled", text);
+        // The command is refused while an operation has on-fail=fence.
+        let mut ops = plan.rscs.iter().flat_map(|rsc| &rsc.def.ops);
+        if ops.any(|op| op.on_fail.as_deref() == Some("fence")) {
+            fact.change = None;
+        }
+        facts.push(fact);
     }
     if !config.symmetric {
         let text = "symmetric-cluster is false: resources run only where a location constraint \

@@ -78,13 +78,19 @@ pub(super) fn collective(plan: &Ordered, rsc: RscIx) -> Option<RscIx> {
     ancestry(plan, rsc).into_iter().find(|at| plan.is_clone(*at) || plan.is_bundle(*at))
 }
 
-/// The id by which a command can address a resource. The parts of a bundle are not in the configuration.
+/// The id by which a command can address a resource. The parts of a bundle, and a guest's connection, are not in
+/// the configuration.
 pub(super) fn addressable(plan: &Ordered, rsc: RscIx) -> Str {
     let is_inner = plan.is_primitive(rsc) && plan[rsc].parent.is_some_and(|at| plan.is_clone(at));
     if plan.is_bundled(rsc) && !is_inner {
         return configured(plan, plan.top_of(rsc, true));
     }
-    configured(plan, rsc)
+    let guest = plan[rsc].launcher.filter(|_| is_guest_connection(plan, rsc));
+    configured(plan, guest.unwrap_or(rsc))
+}
+
+pub(super) fn is_guest_connection(plan: &Ordered, rsc: RscIx) -> bool {
+    plan[rsc].is(RscFlags::REMOTE_CONNECTION) && plan[rsc].launcher.is_some()
 }
 
 /// Whether the resource or one of its ancestors has the flag.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cib_model::{Role, Str};
 
 use super::change::Change;
-use super::parts::{collective, configured};
+use super::parts::{collective, configured, is_guest_connection};
 use super::question::{Findings, Goal};
 use super::subject::{Subject, runs_on};
 use super::{Remedy, Step, names, planned, promotion};
@@ -117,8 +117,7 @@ impl Search<'_> {
         // An instance cannot be moved by itself.
         let moved = if collective(plan, part).is_some() { plan.top_of(part, true) } else { part };
         // Nor can a guest's connection, which is not in the configuration.
-        let top = &plan[plan.top_of(part, true)].def;
-        if !plan.model.resources.iter().any(|def| def.id == top.id) {
+        if is_guest_connection(plan, moved) {
             return Vec::new();
         }
         let prefer = |node: NodeIx, is_promoted: bool| Change::Prefer {
@@ -134,7 +133,8 @@ impl Search<'_> {
                 let instances = promotion::instances(plan, part, Some(node));
                 let is_eligible = instances.iter().any(|one| promotion::is_eligible(plan, *one));
                 // Commands take only a bundle with `promoted-max` for promotable.
-                let has_role = top.bundle.as_ref().is_none_or(|bundle| bundle.promoted_max > 0);
+                let has_role =
+                    plan[moved].def.bundle.as_ref().is_none_or(|bundle| bundle.promoted_max > 0);
                 (is_eligible && has_role).then(|| prefer(node, true)).into_iter().collect()
             }
             Goal::Somewhere if !plan.config.symmetric => {
