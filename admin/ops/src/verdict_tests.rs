@@ -208,7 +208,7 @@ fn a_minority_does_not_call_services_down() {
 }
 
 #[test]
-fn a_node_that_never_heard_its_peers_suspects_the_key() {
+fn a_node_that_never_heard_its_peers_names_only_known_causes() {
     let remedy = |state: &str| {
         let peer = |(id, name): (u32, &str)| crm_api::PeerHealth {
             node: NodeId(id),
@@ -227,7 +227,8 @@ fn a_node_that_never_heard_its_peers_suspects_the_key() {
     };
 
     let unheard = remedy("never heard");
-    assert!(unheard.contains("from n2, n3") && unheard.contains("authkey"), "{unheard}");
+    assert!(unheard.contains("from n2, n3") && !unheard.contains("key"), "{unheard}");
+    assert!(remedy("incompatible").contains("n2 runs, but its release cannot form a cluster"));
     assert_eq!(remedy("lost"), "Restore nodes or network links.");
 }
 

@@ -11,6 +11,13 @@ pub const DUPLICATE: &str = "#duplicate-";
 pub const REJECTED: &str = "#rejected-";
 /// Large packets to a node are lost.
 pub const SMALL_MTU: &str = "#small-mtu-";
+/// One of several links to a member has failed. In this and the next two, the link's number and a hyphen precede the
+/// node's name.
+pub const LINK_DOWN: &str = "#link-down-";
+/// A link to a member keeps losing packets.
+pub const LINK_LOSSY: &str = "#link-lossy-";
+/// A node's address on a link cannot work, as the reporter's host has it.
+pub const BAD_ADDRESS: &str = "#bad-address-";
 /// A write to the reporter's own state disk is overdue, or that disk is full.
 pub const DISK_STALLED: &str = "#disk-stalled-";
 /// The reporter is leaving because of its state disk.
@@ -18,12 +25,15 @@ pub const DISK_FAILED: &str = "#disk-failed-";
 /// A node has left because of its state disk. Its own attributes are gone, so the members repeat the cause.
 pub const LEFT_FOR_DISK: &str = "#left-for-disk-";
 
-pub const ALL: [&str; 8] = [
+pub const ALL: [&str; 11] = [
     EXCLUDED,
     NO_CONTACT,
     DUPLICATE,
     REJECTED,
     SMALL_MTU,
+    LINK_DOWN,
+    LINK_LOSSY,
+    BAD_ADDRESS,
     DISK_STALLED,
     DISK_FAILED,
     LEFT_FOR_DISK,

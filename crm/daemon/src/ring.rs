@@ -1,5 +1,6 @@
 //! The daemon's interface to the ring.
 
+mod addresses;
 mod events;
 mod faults;
 mod send_queue;
@@ -8,7 +9,6 @@ mod status;
 pub(crate) mod voting;
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -28,11 +28,17 @@ pub(crate) use events::RingEvent;
 pub(crate) struct Ring {
     progress: Arc<Progress>,
     device: SharedDevice,
-    transport: Rc<dyn transport::Membership>,
+    config: addresses::SharedConfig,
+    transport: Arc<dyn transport::Membership>,
     pub(crate) queue: SendQueue,
 }
 
 impl Ring {
+    /// Begins to report the faults of the ring's addresses.
+    pub(crate) fn watch_addresses(&self, inputs: crm_runner::Inputs) -> std::io::Result<()> {
+        addresses::watch(Arc::downgrade(&self.transport), Arc::clone(&self.config), inputs)
+    }
+
     /// Leaves the ring, so that the others do not have to wait for a timeout.
     pub(crate) fn leave(&mut self) {
         self.queue.flush();

@@ -115,6 +115,7 @@ codes! {
         FenceDeviceStopped = "fence-device-stopped",
         WitnessDown = "witness-down",
         LinkDown = "link-down",
+        LinkLossy = "link-lossy",
         PlanBlocked = "plan-blocked",
         ConfigurationError = "configuration-error",
         EditReplaced = "edit-replaced",

@@ -27,6 +27,7 @@
 
 mod arena;
 mod digest;
+mod link_watch;
 mod machine;
 mod neighbours;
 mod outbox;
@@ -37,6 +38,7 @@ mod wire;
 
 pub use membership_base::Guarantee;
 
+pub use link_watch::{BadLinks, LinkWatch};
 pub use machine::{
     Configuration, Effect, Fault, Input, KeyChange, LinkStatus, Liveness, PeerStatus, Reason,
     RingView, Status, Totem,

@@ -260,7 +260,7 @@ pub struct PeerStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkStatus {
     pub link: u8,
-    /// Whether we receive from the peer on this link.
+    /// Whether the link works in both directions.
     pub up: bool,
     /// Whether the link carries messages, not just heartbeats.
     pub used: bool,

@@ -101,7 +101,7 @@ pub fn find_local(config: &Config, name: Option<&str>) -> Result<NodeId, Address
     }
 }
 
-fn local_addresses() -> BTreeSet<IpAddr> {
+pub(crate) fn local_addresses() -> BTreeSet<IpAddr> {
     let Ok(all) = nix::ifaddrs::getifaddrs() else { return BTreeSet::new() };
     all.filter_map(|i| {
         let address = i.address?;
@@ -111,7 +111,7 @@ fn local_addresses() -> BTreeSet<IpAddr> {
     .collect()
 }
 
-fn resolve_all(address: &str) -> Vec<IpAddr> {
+pub(crate) fn resolve_all(address: &str) -> Vec<IpAddr> {
     match (address, 0).to_socket_addrs() {
         Ok(found) => found.map(|a| a.ip()).collect(),
         Err(_) => Vec::new(),

@@ -8,6 +8,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
 mod address;
+mod address_faults;
 mod conf_files;
 mod driver;
 mod handle;
@@ -21,6 +22,7 @@ mod socket;
 mod state;
 
 pub use address::{AddressError, find_local};
+pub use address_faults::{AddressFault, address_faults};
 pub use conf_files::saved_edits;
 pub use driver::{detection, rules};
 pub use handle::{Membership, SubmitError, Transport, begin_incarnation};

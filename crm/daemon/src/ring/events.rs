@@ -60,6 +60,7 @@ pub(super) struct Translator {
     pub(super) on_corosync: bool,
     pub(super) names: BTreeMap<NodeId, String>,
     pub(super) started_with: Config,
+    pub(super) config: super::addresses::SharedConfig,
     pub(super) device: SharedDevice,
     pub(super) progress: Arc<Progress>,
 }
@@ -94,6 +95,7 @@ impl Translator {
                     wait_for_restart(&mut config);
                 }
                 self.names = config.names();
+                self.config.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&config);
                 for warning in &config.warnings {
                     warn!(%warning, "corosync.conf");
                 }

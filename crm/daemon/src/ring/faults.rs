@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crm_api::faults::{DUPLICATE, EXCLUDED, NO_CONTACT, REJECTED, SMALL_MTU};
+use crm_api::faults::{
+    DUPLICATE, EXCLUDED, LINK_DOWN, LINK_LOSSY, NO_CONTACT, REJECTED, SMALL_MTU,
+};
 use crm_node::{Input, Observed};
 use membership_base::NodeId;
 use membership_transport::{Fault, Reject};
@@ -10,29 +12,32 @@ use tracing::warn;
 
 pub(super) fn report(faults: &BTreeMap<NodeId, Fault>, names: &BTreeMap<NodeId, String>) -> Input {
     let name = |id: NodeId| names.get(&id).cloned().unwrap_or_else(|| id.to_string());
-    let mut all = [EXCLUDED, NO_CONTACT, DUPLICATE, REJECTED, SMALL_MTU].map(|prefix| Observed {
-        prefix,
-        private: false,
-        values: BTreeMap::new(),
-    });
+    let prefixes = [EXCLUDED, NO_CONTACT, DUPLICATE, REJECTED, SMALL_MTU, LINK_DOWN, LINK_LOSSY];
+    let mut all =
+        prefixes.map(|prefix| Observed { prefix, private: false, values: BTreeMap::new() });
 
     for (id, fault) in faults {
         let node = name(*id);
-        let (prefix, cause) = describe(*fault, name);
-        log(*fault, &node, &cause);
+        for (prefix, subject, cause) in attributes(*fault, &node, name) {
+            log(*fault, &node, &cause);
 
-        if let Some(observed) = all.iter_mut().find(|observed| observed.prefix == prefix) {
-            observed.values.insert(node, cause);
+            if let Some(observed) = all.iter_mut().find(|observed| observed.prefix == prefix) {
+                observed.values.insert(subject, cause);
+            }
         }
     }
     Input::Observed(all.into())
 }
 
-/// The attribute's prefix and value.
-fn describe(fault: Fault, name: impl Fn(NodeId) -> String) -> (&'static str, String) {
+/// Each attribute's prefix, the rest of its name, and its value.
+fn attributes(
+    fault: Fault,
+    node: &str,
+    name: impl Fn(NodeId) -> String,
+) -> Vec<(&'static str, String, String)> {
     let no_contact = |member| format!("it has no two-way contact with {}", name(member));
 
-    match fault {
+    let (prefix, cause) = match fault {
         Fault::Flapping => (EXCLUDED, "it has repeatedly lost contact".to_owned()),
         Fault::Lossy => (EXCLUDED, "most of its packets are lost".to_owned()),
         Fault::Stalling => (EXCLUDED, "its heartbeats pass, but larger packets do not".to_owned()),
@@ -47,7 +52,18 @@ fn describe(fault: Fault, name: impl Fn(NodeId) -> String) -> (&'static str, Str
         Fault::SmallMtu { link, datagram } => {
             (SMALL_MTU, format!("link {link} drops UDP payloads above {datagram} bytes"))
         }
-    }
+        Fault::Links(bad) => {
+            let of_link = |prefix, link, what| {
+                (prefix, format!("{link}-{node}"), format!("link {link} {what}"))
+            };
+            let failed = bad
+                .failed()
+                .map(|link| of_link(LINK_DOWN, link, "is down in at least one direction"));
+            let lossy = bad.lossy().map(|link| of_link(LINK_LOSSY, link, "keeps losing packets"));
+            return failed.chain(lossy).collect();
+        }
+    };
+    vec![(prefix, node.to_owned(), cause)]
 }
 
 fn log(fault: Fault, node: &str, cause: &str) {
@@ -67,6 +83,9 @@ fn log(fault: Fault, node: &str, cause: &str) {
         ),
         Fault::SmallMtu { .. } => {
             warn!("sending smaller packets to node {node}: {cause}; check the MTU along that path");
+        }
+        Fault::Links(_) => {
+            warn!("to node {node}, {cause}; check its cables, switches and firewalls")
         }
     }
 }

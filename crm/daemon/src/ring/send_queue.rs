@@ -1,7 +1,7 @@
 //! Queues outgoing messages while the ring is full.
 
 use std::collections::VecDeque;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use membership_transport::{self as transport, Guarantee, SubmitError};
 use tracing::error;
@@ -13,7 +13,7 @@ const WAITING_MAX: usize = 256 << 20;
 const BUSY_BYTES: usize = 8 << 20;
 
 pub(crate) struct SendQueue {
-    transport: Rc<dyn transport::Membership>,
+    transport: Arc<dyn transport::Membership>,
     /// Messages that the ring has not accepted yet, in order.
     waiting: VecDeque<(Vec<u8>, Guarantee)>,
     waiting_bytes: usize,
@@ -23,7 +23,7 @@ pub(crate) struct SendQueue {
 }
 
 impl SendQueue {
-    pub(super) fn new(transport: Rc<dyn transport::Membership>) -> SendQueue {
+    pub(super) fn new(transport: Arc<dyn transport::Membership>) -> SendQueue {
         let waiting = VecDeque::new();
         SendQueue { transport, waiting, waiting_bytes: 0, is_corked: false, has_overflowed: false }
     }
@@ -135,7 +135,7 @@ mod tests {
     }
 
     fn ring() -> SendQueue {
-        SendQueue::new(Rc::new(Roomy))
+        SendQueue::new(Arc::new(Roomy))
     }
 
     #[test]

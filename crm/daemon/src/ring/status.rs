@@ -7,12 +7,13 @@ use membership_base::NodeId;
 use membership_transport::{self as transport, Liveness};
 
 pub(super) fn membership(status: &transport::Status) -> Membership {
+    // The first link on which the address is known.
     let address = |id: NodeId| {
-        let peers = status.links.first().map(|l| &l.peers[..]).unwrap_or_default();
-        match peers.iter().find(|(peer, ..)| *peer == id) {
-            Some((_, address, _)) => address.clone(),
-            None => status.links.first().map(|l| l.local.clone()).unwrap_or_default(),
-        }
+        let mut all = status.links.iter().map(|link| match id == status.me {
+            true => link.local.as_str(),
+            false => status.address(id, link.link),
+        });
+        all.find(|address| !address.is_empty()).unwrap_or_default().to_owned()
     };
     let votes =
         |id: NodeId| status.quorum.nodes.iter().find(|n| n.node == id).map_or(1, |n| n.votes);

@@ -7,6 +7,7 @@ pub mod causes;
 mod cluster;
 mod configuration;
 mod failures;
+mod links;
 mod nodes;
 mod partial;
 mod replicated;
@@ -27,7 +28,7 @@ pub use crate::names::list;
 pub use crm_service::{
     Code, Command, Group, Problem, Remedy, Severity, StepKind, Subject, grouped, sentence,
 };
-pub use nodes::failed_links;
+pub use links::failed_links;
 
 /// Maximum number of resources with the same problem at the top of the status.
 const HEADLINES_MAX: usize = 10;

@@ -42,7 +42,7 @@ impl Totem {
         self.peers.retain(|id, _| configured.contains(id));
         for node in nodes.iter().filter(|n| n.node != self.me) {
             match self.peers.get_mut(&node.node) {
-                Some(peer) => peer.set_links(&node.links, &link_priority, self.now),
+                Some(peer) => peer.set_links(&node.links, &link_priority),
                 None => _ = self.peers.insert(node.node, Peer::new(node, &link_priority, self.now)),
             }
         }

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
 
-use super::peers::Peer;
+use super::peers::{LOSES_MUCH_PER_MILLE, Peer};
 use super::{Effect, Totem};
+use crate::link_watch::BadLinks;
 use crate::seal::Reject;
 
 /// A fault is reported once two checks in a row have found it, because joining nodes have partial contact.
@@ -31,6 +32,8 @@ pub enum Fault {
     Mismatch(Reject),
     /// It is a member, but this link carries smaller datagrams to it than it did, or than it does to others.
     SmallMtu { link: u8, datagram: usize },
+    /// It is a member, but some links to it have failed or lose packets.
+    Links(BadLinks),
 }
 
 #[derive(Default)]
@@ -83,7 +86,8 @@ impl Totem {
             return Some(Fault::Duplicate);
         }
         if self.ring.contains(peer.id) {
-            return self.small_mtu(peer);
+            let links = peer.links.iter().map(|link| (link.number, &link.watch));
+            return BadLinks::among(links).map(Fault::Links).or_else(|| self.small_mtu(peer));
         }
         if let Some((reject, at)) = peer.mismatch
             && !peer.is_present()
@@ -119,9 +123,15 @@ impl Totem {
     }
 
     fn small_mtu(&self, peer: &Peer) -> Option<Fault> {
-        for link in peer.links.iter().filter(|link| link.up) {
-            let Some(datagram) = link.path.known(self.settings.datagram) else { continue };
-            // If the largest probe was lost by chance, the search ends one byte below it.
+        for link in peer.links.iter().filter(|link| peer.works_on(link.number)) {
+            // The size is to blame only while smaller pings pass.
+            if link.quality.lost_per_mille >= LOSES_MUCH_PER_MILLE {
+                continue;
+            }
+            let Some(datagram) = link.path.confirmed_limit(self.settings.datagram) else {
+                continue;
+            };
+            // A search that lost one probe by chance ends one byte below the limit.
             if datagram + 1 < *self.faults.largest.get(&link.number)? {
                 return Some(Fault::SmallMtu { link: link.number, datagram });
             }

@@ -231,9 +231,8 @@ impl Totem {
 
     pub(crate) fn heard_list(&self) -> Vec<Heard> {
         let present = self.peers.values().filter(|p| p.is_present() && !self.keeps_out(p));
-        let mask = |p: &Peer| {
-            p.links.iter().filter(|l| l.up && l.number < 8).fold(0, |m, l| m | 1u8 << l.number)
-        };
-        present.map(|p| Heard { node: p.id, incarnation: p.incarnation, links: mask(p) }).collect()
+        let heard =
+            |p: &Peer| Heard { node: p.id, incarnation: p.incarnation, links: p.heard_links() };
+        present.map(heard).collect()
     }
 }

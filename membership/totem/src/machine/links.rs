@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use membership_base::{Instant, NodeId};
 
-use super::path::PathSize;
-use super::peers::Peer;
+use super::peers::{Link, Liveness, Peer};
 use super::{Effect, Totem};
 use crate::wire::{Frame, PING_HEADER};
 
@@ -76,13 +75,21 @@ impl Totem {
         let next = usize::try_from(number % count).ok().and_then(|at| all.get(at));
         let Some((node, link)) = next.copied() else { return };
         let (now, most) = (self.now, self.settings.datagram);
-        let Some((quality, path)) = self.measured_link(node, link) else { return };
+        let alive_since = self.alive_since(node);
+        let Some(Link { quality, path, watch, .. }) = self.measured_link(node, link) else {
+            return;
+        };
         if let Some(asked) = quality.asked {
             if now.since(asked) < quality.round_trip() * 2 {
                 return;
             }
             quality.note_loss(true);
             path.doubt(now, most);
+
+            // A peer that was silent on all links may have been paused.
+            if alive_since.is_some_and(|since| since <= asked) {
+                watch.note_ping(now, true);
+            }
         }
 
         quality.asked = Some(now);
@@ -98,7 +105,9 @@ impl Totem {
         let wait = self.settings.timing.suspect / 2;
         let mut pings = Vec::new();
         for peer in self.peers.values_mut().filter(|peer| peer.is_connected()) {
-            for link in peer.links.iter_mut().filter(|link| link.up) {
+            // A link that is dead in one direction loses pings of every size.
+            let working = peer.working_links();
+            for link in peer.links.iter_mut().filter(|link| working >> link.number & 1 != 0) {
                 let wait = wait.max(link.quality.round_trip() / 2);
                 if pings.len() < SIZES_AT_ONCE
                     && let Some((number, size)) = link.path.poll(now, most, wait)
@@ -127,7 +136,9 @@ impl Totem {
         }
 
         let (now, limit) = (self.now, self.settings.timing.token);
-        let Some((quality, path)) = self.measured_link(from, link) else { return };
+        let Some(Link { quality, path, watch, .. }) = self.measured_link(from, link) else {
+            return;
+        };
         path.answered(number);
 
         // The numbers of other pings lie far in the future.
@@ -137,6 +148,7 @@ impl Totem {
         }
         if quality.asked.take_if(|asked| *asked == sent).is_some() {
             quality.note_loss(false);
+            watch.note_ping(now, false);
         }
     }
 
@@ -149,9 +161,13 @@ impl Totem {
         peers.filter(|peer| peer.is_present()).map(Peer::round_trip)
     }
 
-    fn measured_link(&mut self, node: NodeId, link: u8) -> Option<(&mut Quality, &mut PathSize)> {
-        let links = &mut self.peers.get_mut(&node)?.links;
-        links.iter_mut().find(|l| l.number == link).map(|l| (&mut l.quality, &mut l.path))
+    fn measured_link(&mut self, node: NodeId, number: u8) -> Option<&mut Link> {
+        self.peers.get_mut(&node)?.links.iter_mut().find(|link| link.number == number)
+    }
+
+    fn alive_since(&self, node: NodeId) -> Option<Instant> {
+        let peer = self.peers.get(&node)?;
+        (peer.liveness == Liveness::Alive).then_some(peer.since)
     }
 
     /// The largest datagram that reaches every member over any link.

@@ -2,6 +2,7 @@
 //!
 //! Pings of a given size are answered by a short frame, as in RFC 8899. The configured size is tried first;
 //! if it fails, the largest working size is searched for. The minimum size is used until a size is known.
+//! Loss can look like a limit, so the smallest size that has failed is tried again regularly.
 
 use std::time::Duration;
 
@@ -14,8 +15,8 @@ use crate::wire::DATA_HEADER;
 pub(super) const DATAGRAM_MIN: usize = 512 + OVERHEAD + 2 * DATA_HEADER;
 /// Consecutive lost probes before a size counts as too large, since any datagram can be lost.
 const TRIES: u32 = 6;
-/// Interval for retrying sizes that failed.
-const TRY_LARGER: Duration = Duration::from_secs(600);
+/// Interval between single pings of the size just above a limit.
+const TRY_LARGER: Duration = Duration::from_secs(4);
 /// Flag bit that marks the ping numbers of size probes.
 const SIZED: u64 = 1 << 63;
 
@@ -26,6 +27,8 @@ pub(crate) struct PathSize {
     fits: usize,
     /// The smallest failed size, and when it failed.
     fails: Option<(usize, Instant)>,
+    /// That size has failed again, some time after the search.
+    is_confirmed: bool,
     pending_probe: Option<MtuProbe>,
     count: u64,
 }
@@ -34,13 +37,18 @@ struct MtuProbe {
     number: u64,
     size: usize,
     sent: Instant,
-    tries: u32,
+    retries: u32,
 }
 
 impl PathSize {
     /// The largest deliverable datagram, capped at `most`; `None` until known.
     pub(crate) fn known(&self, most: usize) -> Option<usize> {
         self.next(most).is_none().then(|| self.usable(most))
+    }
+
+    /// The largest deliverable datagram, if a larger one was lost on two separate occasions.
+    pub(crate) fn confirmed_limit(&self, most: usize) -> Option<usize> {
+        self.known(most).filter(|_| self.fails.is_some() && self.is_confirmed)
     }
 
     /// The datagram size to use.
@@ -56,7 +64,7 @@ impl PathSize {
     /// Records that a ping of the usable size was not answered.
     pub(crate) fn doubt(&mut self, now: Instant, most: usize) {
         if self.pending_probe.is_none() {
-            self.start_probe(now, self.usable(most));
+            self.start_probe(now, self.usable(most), TRIES);
         }
     }
 
@@ -71,21 +79,26 @@ impl PathSize {
             if now.since(pending_probe.sent) < wait {
                 return None;
             }
-            if pending_probe.tries < TRIES {
-                (pending_probe.sent, pending_probe.tries) = (now, pending_probe.tries + 1);
+            if pending_probe.retries > 0 {
+                (pending_probe.sent, pending_probe.retries) = (now, pending_probe.retries - 1);
                 return Some((pending_probe.number, pending_probe.size));
             }
             let size = pending_probe.size;
             self.pending_probe = None;
+            self.is_confirmed = self.fails.is_some_and(|(failed, _)| failed == size);
             self.fails = Some((size, now));
             if size <= self.fits {
                 // The route has changed.
                 self.fits = 0;
             }
         }
-        self.fails.take_if(|(_, since)| now.since(*since) >= TRY_LARGER);
-        let size = self.next(most)?;
-        Some(self.start_probe(now, size))
+
+        self.fails.take_if(|(size, _)| *size > most);
+        if let Some(size) = self.next(most) {
+            return Some(self.start_probe(now, size, TRIES));
+        }
+        let (size, _) = self.fails.filter(|(_, since)| now.since(*since) >= TRY_LARGER)?;
+        Some(self.start_probe(now, size, 1))
     }
 
     /// Records a ping reply.
@@ -98,10 +111,10 @@ impl PathSize {
         }
     }
 
-    fn start_probe(&mut self, now: Instant, size: usize) -> (u64, usize) {
+    fn start_probe(&mut self, now: Instant, size: usize, tries: u32) -> (u64, usize) {
         self.count += 1;
         let number = SIZED | self.count;
-        self.pending_probe = Some(MtuProbe { number, size, sent: now, tries: 1 });
+        self.pending_probe = Some(MtuProbe { number, size, sent: now, retries: tries - 1 });
         (number, size)
     }
 
@@ -160,6 +173,19 @@ mod tests {
         now = now + TRY_LARGER;
         search(&mut path, &mut now, MOST);
         assert_eq!(path.known(MOST), Some(MOST));
+    }
+
+    #[test]
+    fn a_limit_counts_only_once_it_was_seen_twice() {
+        for (later, expected) in [(1300, Some(1300)), (MOST, None)] {
+            let (mut path, mut now) = (PathSize::default(), Instant(1));
+            search(&mut path, &mut now, 1300);
+            assert_eq!(path.confirmed_limit(MOST), None);
+
+            now = now + TRY_LARGER;
+            assert!(search(&mut path, &mut now, later) <= 2);
+            assert_eq!((path.known(MOST), path.confirmed_limit(MOST)), (Some(later), expected));
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ use super::pieces::Reassembly;
 use super::quarantine::Conduct;
 use super::rivals::Rivals;
 use super::{Effect, LinkStatus, PeerStatus, Reason, Totem};
+use crate::link_watch::LinkWatch;
 use crate::neighbours::NEIGHBOURS;
 use crate::seal::{Opener, Reject};
 use crate::settings::{LinkMode, NodeLinks, Timing};
@@ -31,7 +32,7 @@ pub(crate) const SOON: Duration = Duration::from_millis(2);
 const MISSED: u32 = 4;
 /// A link with this loss rate is avoided if others have less than a quarter of it. A single loss on a healthy
 /// link stays below it.
-const LOSES_MUCH_PER_MILLE: u32 = 200;
+pub(super) const LOSES_MUCH_PER_MILLE: u32 = 200;
 
 /// How long a missed probe counts against a peer in a dispute.
 const PROBE_MEMORY: Duration = Duration::from_secs(2);
@@ -57,21 +58,19 @@ pub(crate) struct Link {
     /// See `Settings::link_priority`.
     priority: u8,
     last_heard: Option<Instant>,
+    /// Whether we receive from the peer on this link. See also [`Peer::works_on`].
     pub(crate) up: bool,
-    /// When the link last went up or down.
-    pub(crate) since: Instant,
-    /// Whether a failure was reported without a subsequent recovery.
-    pub(crate) failed: bool,
+    pub(crate) watch: LinkWatch,
     pub(crate) quality: Quality,
     pub(crate) path: PathSize,
 }
 
 impl Link {
     /// `most` is the maximum datagram size.
-    fn status(&self, most: usize, used: bool) -> LinkStatus {
+    fn status(&self, most: usize, works: bool, used: bool) -> LinkStatus {
         LinkStatus {
             link: self.number,
-            up: self.up,
+            up: works,
             used,
             latency: self.quality.latency,
             lost_per_mille: self.quality.lost_per_mille,
@@ -151,18 +150,9 @@ pub(crate) struct Peer {
 }
 
 impl Link {
-    fn new(number: u8, now: Instant) -> Link {
-        let (quality, path) = Default::default();
-        Link {
-            number,
-            priority: 1,
-            last_heard: None,
-            up: false,
-            since: now,
-            failed: false,
-            quality,
-            path,
-        }
+    fn new(number: u8) -> Link {
+        let (watch, quality, path) = Default::default();
+        Link { number, priority: 1, last_heard: None, up: false, watch, quality, path }
     }
 
     fn is_worse_than(&self, other: &Link) -> bool {
@@ -181,7 +171,7 @@ fn sort_links(links: &mut [Link], priority: &BTreeMap<u8, u8>) {
 
 impl Peer {
     pub(crate) fn new(node: &NodeLinks, priority: &BTreeMap<u8, u8>, now: Instant) -> Peer {
-        let mut links: Vec<Link> = node.links.iter().map(|link| Link::new(*link, now)).collect();
+        let mut links: Vec<Link> = node.links.iter().map(|link| Link::new(*link)).collect();
         sort_links(&mut links, priority);
         Peer {
             id: node.node,
@@ -232,11 +222,11 @@ impl Peer {
     }
 
     /// Keeps the state of the links that remain.
-    pub(crate) fn set_links(&mut self, numbers: &[u8], priority: &BTreeMap<u8, u8>, now: Instant) {
+    pub(crate) fn set_links(&mut self, numbers: &[u8], priority: &BTreeMap<u8, u8>) {
         self.links.retain(|link| numbers.contains(&link.number));
         for number in numbers {
             if self.links.iter().all(|link| link.number != *number) {
-                self.links.push(Link::new(*number, now));
+                self.links.push(Link::new(*number));
             }
         }
         sort_links(&mut self.links, priority);
@@ -258,8 +248,8 @@ impl Peer {
         if self.has_no_working_link() {
             return self.links().collect();
         }
-        let both_ways = self.links.iter().any(|l| l.up && self.hears_on(l.number));
-        let works = |l: &&Link| l.up && (!both_ways || self.hears_on(l.number));
+        let both_ways = self.links.iter().any(|l| self.works_on(l.number));
+        let works = |l: &&Link| if both_ways { self.works_on(l.number) } else { l.up };
         let working = || self.links.iter().filter(works);
         if mode != LinkMode::Passive {
             return working().map(|link| link.number).collect();
@@ -275,8 +265,20 @@ impl Peer {
         self.liveness != Liveness::Alive || self.links.iter().all(|l| !l.up)
     }
 
-    fn hears_on(&self, link: u8) -> bool {
-        self.hears_us && self.hears_us_on >> link & 1 != 0
+    /// Whether this link works in both directions.
+    pub(super) fn works_on(&self, number: u8) -> bool {
+        self.working_links() >> number & 1 != 0
+    }
+
+    /// Bit *n* is set if link *n* works in both directions.
+    pub(super) fn working_links(&self) -> u8 {
+        if self.hears_us { self.heard_links() & self.hears_us_on } else { 0 }
+    }
+
+    /// Bit *n* is set if we receive from the peer on link *n*.
+    pub(super) fn heard_links(&self) -> u8 {
+        let heard = self.links.iter().filter(|link| link.up && link.number < 8);
+        heard.fold(0, |bits, link| bits | 1 << link.number)
     }
 
     /// The links on which this peer reports receiving from `node`; `None` if it does not.
@@ -413,7 +415,10 @@ impl Peer {
 
     pub(crate) fn status(&self, machine: &Totem) -> PeerStatus {
         let (most, used) = (machine.settings.datagram, self.used_links(machine.settings.link_mode));
-        let link = |link: &Link| link.status(most, link.up && used.contains(&link.number));
+        let link = |link: &Link| {
+            let works = self.works_on(link.number);
+            link.status(most, works, works && used.contains(&link.number))
+        };
         PeerStatus {
             node: self.id,
             liveness: self.liveness,
@@ -489,7 +494,7 @@ impl Totem {
                 let since = link.last_heard.map(|at| at.max(peer.expected_since));
                 let silent = since.is_none_or(|at| now.since(at) >= limit);
                 if link.up && silent {
-                    (link.up, link.since) = (false, now);
+                    link.up = false;
                     let (node, link) = (peer.id, link.number);
                     self.effects.push_back(Effect::Link { node, link, up: false });
                 }
@@ -523,6 +528,7 @@ impl Totem {
         peer.last_beat = None;
         peer.phase = Phase::Idle;
         peer.pieces = Reassembly::default();
+        peer.links.iter_mut().for_each(|link| link.watch.forget_losses());
         if peer.conduct.quarantined_for().is_none() {
             peer.loss = LossMeter::default();
         }
@@ -547,7 +553,7 @@ impl Totem {
         if let Some(entry) = peer.links.iter_mut().find(|l| l.number == link) {
             entry.last_heard = Some(now);
             if !entry.up {
-                (entry.up, entry.since) = (true, now);
+                entry.up = true;
                 news = true;
                 self.effects.push_back(Effect::Link { node: from, link, up: true });
             }

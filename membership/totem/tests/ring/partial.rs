@@ -143,7 +143,9 @@ impl Trial {
 
         self.world.run_for(ms(2500));
         self.views();
-        assert!(self.reported().iter().all(|fault| matches!(fault, Fault::SmallMtu { .. })));
+        // The measurements of links take longer to recover.
+        let is_of_link = |fault: &Fault| matches!(fault, Fault::SmallMtu { .. } | Fault::Links(_));
+        assert!(self.reported().iter().all(is_of_link));
         self.world.check();
         self.world.check_own_delivered();
     }
@@ -168,7 +170,7 @@ fn an_mtu_black_hole_evicts_nobody() {
 fn a_smaller_mtu_is_reported() {
     let mut trial = trials().next().unwrap();
     trial.drop_packets((true, true), 972, 1000);
-    trial.work(ms(15_000));
+    trial.work(ms(20_000));
     assert_eq!(trial.reported(), [Fault::SmallMtu { link: 0, datagram: 972 }; 2]);
 }
 

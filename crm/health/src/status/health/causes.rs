@@ -187,6 +187,8 @@ impl<'a> Known<'a> {
             | Code::SettingUnsafe
             | Code::SettingDoubtful
             | Code::NodeInStandby => None,
+            // A link may be why its node is absent.
+            Code::LinkDown => None,
             // Without quorum, nothing is fenced.
             Code::NodeLost if !self.status.quorate && self.stands_for_node(problem) => {
                 self.with_code(Code::NoQuorum)

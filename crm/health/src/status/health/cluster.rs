@@ -2,7 +2,7 @@
 
 use common_text::command;
 
-use super::{Code, Command, Problem, Remedy};
+use super::{Code, Command, Problem, Remedy, links, partial};
 use crate::state::ClusterState;
 use crate::status::{Node, NodeFlag, Status, Witness};
 
@@ -70,12 +70,19 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
             ),
         ));
     } else if !info.quorate {
-        found.push(waiting_for_all(cluster).unwrap_or_else(|| no_quorum(cluster, status)));
+        let mut problem = waiting_for_all(cluster).unwrap_or_else(|| no_quorum(cluster, status));
+        // The other nodes may be serving, so this node must not be told to continue without them.
+        if let Some(remedy) = remedy_for_joining(cluster) {
+            problem.set_remedy(remedy);
+        }
+        found.push(problem);
     }
 
     if let Some(witness) = silent_witness(status) {
         let cause = "The witness gives this partition no vote";
-        let remedy = Remedy::repair(format!("Check the {witness}, and the network to it"));
+        let client =
+            if uses_qdevice(cluster) { "that corosync-qdevice runs on the nodes, " } else { "" };
+        let remedy = Remedy::repair(format!("Check {client}the {witness}, and the network to it"));
         found.push(Problem::new(Code::WitnessDown, cause, remedy));
     }
 
@@ -124,6 +131,34 @@ fn silent_witness(status: &Status) -> Option<&Witness> {
     status.witness.as_ref().filter(|witness| !witness.voting)
 }
 
+/// Whether `corosync-qdevice` connects to the witness, instead of the daemon.
+fn uses_qdevice(cluster: &ClusterState) -> bool {
+    let device = cluster.voting.as_ref().and_then(|voting| voting.rules.device);
+    device.is_some_and(|device| device.may_linger)
+}
+
+/// What to do if the daemon knows why this node and others do not form a cluster.
+fn remedy_for_joining(cluster: &ClusterState) -> Option<Remedy> {
+    // An address explains nothing while another link reaches its node.
+    let ring = cluster.membership.as_ref()?;
+    let unreached = ring.health.peers.iter().filter(|peer| peer.links.iter().all(|link| !link.up));
+    let unreached: Vec<&str> = unreached.map(|peer| peer.name.as_str()).collect();
+    let is_alone = unreached.len() == ring.health.peers.len();
+    let mut obstacles = links::bad_addresses(cluster);
+    obstacles.retain(|problem| is_alone || unreached.iter().any(|node| problem.is_on(node)));
+
+    let outside = [Code::NodeRejected, Code::NodesDisconnected];
+    obstacles.extend(
+        partial::problems(cluster).into_iter().filter(|problem| outside.contains(&problem.code)),
+    );
+
+    let obstacle = obstacles.first()?;
+    Some(Remedy::repair(format!(
+        "Remove what keeps the nodes apart. {}",
+        obstacle.cause.trim_end_matches('.')
+    )))
+}
+
 /// A partition that has enough votes lacks quorum only because it has not seen the other nodes since its start.
 fn waiting_for_all(cluster: &ClusterState) -> Option<Problem> {
     let ring = cluster.membership.as_ref()?;
@@ -146,7 +181,7 @@ fn waiting_for_all(cluster: &ClusterState) -> Option<Problem> {
 }
 
 fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
-    // Corosync does not report which vote-only nodes are online.
+    // A daemon of release 0.4.0 on Corosync lists no peers, and does not know which vote-only nodes are online.
     let mut voters: Vec<&Node> = Vec::new();
     if cluster.membership.as_ref().is_some_and(|ring| !ring.health.peers.is_empty()) {
         voters.extend(status.nodes.iter().filter(|node| node.state.has(NodeFlag::VotesOnly)));
@@ -162,9 +197,20 @@ fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
 
     if silent_witness(status).is_some() {
         let lead = "Restore the witness or the other nodes. If you know that those nodes are off,";
-        let remedy = Remedy::after_repair(lead, Command::ExpectVotes(online)).followed_by(
-            " continues without them; if they are running, both sides then fence each other",
-        );
+        let mut price =
+            " continues without them; if they are running, both sides then fence each other"
+                .to_owned();
+        if uses_qdevice(cluster)
+            && let Some(ring) = &cluster.membership
+            && let Some((_, _, own, _)) = ring.members.iter().find(|(id, ..)| *id == ring.local)
+        {
+            // Corosync keeps expecting the device's votes.
+            let needed = own.saturating_add(ring.quorum.saturating_sub(ring.total_votes));
+            price += &format!(
+                ". On Corosync, run 'corosync-quorumtool -v {needed}' instead, and '-v {own}' once they are back"
+            );
+        }
+        let remedy = Remedy::after_repair(lead, Command::ExpectVotes(online)).followed_by(&price);
         return Problem::new(Code::NoQuorum, cause, remedy);
     }
 
@@ -174,7 +220,6 @@ fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
         format!("nodes, including {} (votes only), or network links", missing.join(", "))
     };
 
-    // Packets with another key or cluster name are rejected, so their senders look like nodes that are off.
     let peers = cluster.membership.iter().flat_map(|ring| &ring.health.peers);
     let unheard = peers.filter(|peer| peer.state == "never heard");
     let unheard: Vec<&str> = unheard.map(|peer| peer.name.as_str()).collect();
@@ -183,9 +228,8 @@ fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
     }
 
     let remedy = format!(
-        "No valid packet has arrived from {} since this node started. If the daemon runs there, compare the \
-         key (/etc/corosync/authkey) and corosync.conf, and search the log for 'datagrams rejected'. \
-         Otherwise, restore {lost}",
+        "Nothing has arrived from {} since this node started. If the cluster runs there, ask 'systole health' \
+         there, open the ring's UDP ports in the firewalls, and compare corosync.conf. Otherwise, restore {lost}",
         unheard.join(", ")
     );
     Problem::new(Code::NoQuorum, cause, Remedy::repair(remedy))

@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::reachability::{self, Unreachable};
 use common_text::command;
-use crm_api::Membership;
 use crm_api::secret::DOUBTFUL_VALUES;
 use crm_fencer::{Ready, Record, State, Verdict, listens_for_dumps};
 use crm_graph::NODE_UNFENCED;
 use crm_history::Absence;
 use crm_scheduler::overview::{NodeSort, NodeView, Overview};
 
-use super::{Code, Command, Problem, Remedy, partial};
+use super::{Code, Command, Problem, Remedy, links, partial};
 use crate::outage::Outage;
 use crate::state::ClusterState;
 use crate::status::{FenceState, Fencing, Node, NodeFlag, Status, last_of_each};
@@ -54,7 +53,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         }
         found.push(problem);
     }
-    found.extend(cluster.membership.iter().flat_map(failed_links));
+    found.extend(links::problems(cluster));
     found
 }
 
@@ -352,35 +351,6 @@ fn unreachable_addresses(node: &NodeView) -> Vec<Problem> {
                       cleanup is needed",
         );
         found.push(Problem::new(Code::AddressUnreachable, cause, remedy).on(&node.name));
-    }
-    found
-}
-
-/// Local links that are down while other links to the same node work.
-pub fn failed_links(ring: &Membership) -> Vec<Problem> {
-    let mut failed: BTreeMap<u8, Vec<(&str, &str)>> = BTreeMap::new();
-    for peer in ring.health.peers.iter().filter(|peer| peer.links.iter().any(|link| link.up)) {
-        for link in peer.links.iter().filter(|link| !link.up) {
-            failed.entry(link.link).or_default().push((&peer.name, &link.address));
-        }
-    }
-
-    let mut found = Vec::new();
-    for (link, peers) in failed {
-        let ends: Vec<String> =
-            peers.iter().map(|(name, address)| format!("{name} ({address})")).collect();
-        let cause = format!(
-            "Link {link} from this node to {} is down. The other links carry all traffic; if they also \
-             fail, the nodes lose contact",
-            ends.join(", ")
-        );
-        let mut problem = Problem::new(
-            Code::LinkDown,
-            cause,
-            Remedy::repair("Check the link's cables, switches and addresses"),
-        );
-        problem.subject.nodes = peers.iter().map(|(name, _)| name.to_string()).collect();
-        found.push(problem);
     }
     found
 }

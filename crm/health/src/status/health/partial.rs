@@ -53,6 +53,14 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
         found.push(Problem::new(Code::NodeRejected, cause, Remedy::repair(remedy)).on(node));
     }
 
+    for node in incompatible(cluster) {
+        let cause =
+            format!("Node {node} runs, but its release cannot form a cluster with this node's");
+        let remedy =
+            "Run the same release, or consecutive ones, on all nodes. The log has the versions";
+        found.push(Problem::new(Code::NodeRejected, cause, Remedy::repair(remedy)).on(node));
+    }
+
     for (node, reports) in by_node(cluster, &[SMALL_MTU]) {
         let senders = reports.reporters.join(", ");
         let cause = format!("Large packets from {senders} to {node} are lost: {}", reports.cause());
@@ -72,7 +80,15 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
 
 /// The nodes that are not members, although their daemons are known to run.
 pub(super) fn running_outside(cluster: &ClusterState) -> BTreeSet<&str> {
-    by_node(cluster, &[EXCLUDED, NO_CONTACT, REJECTED]).into_keys().collect()
+    by_node(cluster, &[EXCLUDED, NO_CONTACT, REJECTED])
+        .into_keys()
+        .chain(incompatible(cluster))
+        .collect()
+}
+
+fn incompatible(cluster: &ClusterState) -> impl Iterator<Item = &str> {
+    let peers = cluster.membership.iter().flat_map(|ring| &ring.health.peers);
+    peers.filter(|peer| peer.state == "incompatible").map(|peer| peer.name.as_str())
 }
 
 /// The reports of online nodes, by faulty node.
