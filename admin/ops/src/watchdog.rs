@@ -24,6 +24,22 @@ const FORMER_TIMEOUT: &str = "stonith-watchdog-timeout";
 /// Exists if the unit uses Corosync for membership.
 pub const ON_COROSYNC: &str = "/usr/lib/systemd/system/systole.service.d/on-corosync.conf";
 
+/// Whether this host's daemon uses Corosync for membership, with the package's unit or with another one.
+pub fn is_on_corosync() -> bool {
+    if Path::new(ON_COROSYNC).exists() {
+        return true;
+    }
+
+    let read = |path: &Path| {
+        common_fs::bounded::read_to_string(path, common_fs::SETTINGS_MAX).unwrap_or_default()
+    };
+    let Ok(pid) = read(&crm_ipc::run_dir().join("systole.lock")).trim().parse::<u32>() else {
+        return false;
+    };
+    let command = read(Path::new(&format!("/proc/{pid}/cmdline")));
+    command.split('\0').any(|word| word == "--on-corosync")
+}
+
 /// A node follows the option within a second, and repeats a failed attempt after five.
 const ARMING_TIME: Duration = Duration::from_secs(20);
 /// Arming usually takes under a second, and the operator is waiting.
@@ -94,7 +110,7 @@ pub fn quorum_obstacle(conf: &Config) -> Option<&'static str> {
 
     let device = quorum.device.as_ref()?;
     let needs_device = 2 * (most + device.votes) >= expected;
-    let may_linger = device.is_external || Path::new(ON_COROSYNC).exists();
+    let may_linger = device.is_external || is_on_corosync();
     (needs_device && may_linger).then_some(
         "a lost node may keep the vote of corosync-qdevice: let Systole connect to the witness, on its own \
          ring and without 'external: yes' in corosync.conf",

@@ -134,7 +134,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
 pub(crate) fn status(session: &mut Session) -> anyhow::Result<i32> {
     let info = session.info()?;
     let ring = session.membership()?;
-    // On Corosync, only members that run the daemon are known.
+    // A daemon of release 0.4.0 on Corosync lists no peers.
     let is_known = |id| ring.local == id || ring.health.peers.iter().any(|peer| peer.node == id);
     let mut nodes: BTreeMap<_, String> =
         info.nodes.into_iter().map(|(id, name, _)| (id, name)).collect();

@@ -64,8 +64,12 @@ fn lines(ring: &Membership) -> Vec<String> {
     for (id, name, ..) in ring.members.iter().filter(|(id, ..)| *id == ring.local) {
         lines.push(format!("  {:>3} {name:<20} member, this node{}", id.0, role(*id)));
     }
+    let hosts = ring.hosts_without_daemon();
     for peer in &ring.health.peers {
         let state = match (member(peer), peer.state.as_str()) {
+            _ if hosts.iter().any(|(host, _)| host.node == peer.node) => {
+                "not a member: only Corosync runs there, and votes".to_owned()
+            }
             (true, "heard") => "member".to_owned(),
             (true, state) => format!("member, {state} for {}", seconds(peer.for_ms)),
             (false, "never heard") => {

@@ -500,6 +500,27 @@ impl Membership {
             && self.total_votes <= votes / 2
     }
 
+    /// The hosts on which only Corosync runs, although they are not vote-only nodes, each with an equal share of
+    /// their votes. Corosync counts those votes. The built-in ring counts only members, and has no such hosts.
+    pub fn hosts_without_daemon(&self) -> Vec<(&PeerHealth, u32)> {
+        let of_device = self.device.iter().filter(|(_, holders)| holders.contains(&self.local));
+        let known = self
+            .members
+            .iter()
+            .map(|(_, _, votes, _)| *votes)
+            .chain(of_device.map(|(votes, _)| *votes));
+        let votes = known.fold(self.total_votes, u32::saturating_sub);
+        if votes == 0 {
+            return Vec::new();
+        }
+
+        let is_member = |peer: &PeerHealth| self.members.iter().any(|(id, ..)| *id == peer.node);
+        let hosts =
+            self.health.peers.iter().filter(|peer| peer.state == "heard" && !is_member(peer));
+        let count = u32::try_from(hosts.clone().count()).unwrap_or(u32::MAX);
+        hosts.map(|host| (host, votes / count)).collect()
+    }
+
     /// Whether the remaining members keep quorum without these. Votes of a witness that is down do not count.
     pub fn has_quorum_without(&self, without: &[impl AsRef<str>]) -> bool {
         prospects::Voting::shown_by(self).has_quorum_without(self, without)
@@ -539,7 +560,7 @@ pub struct LinkHealth {
     pub link: u8,
     /// The peer's address.
     pub address: String,
-    /// Whether packets from the peer arrive on this link.
+    /// Whether the link works in both directions.
     pub up: bool,
     /// Average round-trip time in microseconds.
     pub latency_us: Option<u64>,

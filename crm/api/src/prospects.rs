@@ -55,10 +55,13 @@ impl Voting {
             settings: 0,
             may_linger: false,
         });
+        let members = membership.members.iter().map(|(id, _, votes, _)| (*id, *votes));
+        let hosts =
+            membership.hosts_without_daemon().into_iter().map(|(host, votes)| (host.node, votes));
         let rules = Rules {
             enabled: true,
             me: membership.local,
-            votes: membership.members.iter().map(|(id, _, votes, _)| (*id, *votes)).collect(),
+            votes: members.chain(hosts).collect(),
             votes_only: membership.votes_only.iter().map(|(id, _)| *id).collect(),
             expected_votes: membership.expected_votes,
             two_node: membership.flags.iter().any(|flag| flag == "2Node"),
@@ -75,7 +78,13 @@ impl Voting {
     pub fn has_quorum_without(&self, membership: &Membership, lost: &[impl AsRef<str>]) -> bool {
         let is_left = |name: &str| lost.iter().all(|node| node.as_ref() != name);
         let left = membership.members.iter().filter(|(_, name, ..)| is_left(name));
-        let left: Vec<NodeId> = left.map(|(id, ..)| *id).collect();
+        let mut left: Vec<NodeId> = left.map(|(id, ..)| *id).collect();
+        if left.is_empty() {
+            return false;
+        }
+        let hosts = membership.hosts_without_daemon().into_iter().map(|(host, _)| host);
+        left.extend(hosts.filter(|host| is_left(&host.name)).map(|host| host.node));
+        left.sort();
 
         let gets_vote = self.gets_vote(membership, &left) == Some(true);
         membership.quorate

@@ -214,7 +214,7 @@ impl<'a> Forecast<'a> {
     fn split(&self, failure: &Failure, rest: Side) -> Side {
         let mut others = self.members();
         others.retain(|node| !failure.nodes.contains(*node));
-        let cut_off = self.votes.partition(&others, false, Power::On);
+        let cut_off = self.votes.cut_off(&others);
         if cut_off.members.is_empty()
             || (rest.fences_all(&cut_off.members) && !self.may_fence(&cut_off))
         {

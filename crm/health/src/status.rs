@@ -510,7 +510,7 @@ fn agent(rsc: &RscView) -> String {
 fn voters(ring: &Membership) -> Vec<Node> {
     let voters = ring.votes_only.iter().map(|(id, name)| {
         let is_member = ring.members.iter().any(|member| member.0 == *id);
-        // On Corosync, only members that run the daemon are known.
+        // A daemon of release 0.4.0 on Corosync lists no peers.
         let is_missing = !is_member && ring.health.peers.iter().any(|peer| peer.node == *id);
         let state = match is_missing {
             true => NodeState(vec![NodeFlag::Offline, NodeFlag::VotesOnly]),

@@ -6,6 +6,9 @@
 //! demand, so they are not otherwise a dependency.
 
 mod library;
+mod picture;
+mod reading;
+mod survey;
 
 use std::collections::VecDeque;
 use std::os::fd::AsRawFd;
@@ -18,16 +21,21 @@ use std::time::Duration;
 
 use membership_base::{Guarantee, Instant, NodeId, Versions};
 use membership_conf::Config;
-use membership_quorum::NodeVotes;
 use membership_totem::RingId;
 use membership_transport::{Event, Membership, Pulse, Reload, Status, SubmitError, rules};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-use crate::library::{Connection, SendError};
+use crate::library::{Connection, Inquiry, SendError, Veto};
+use crate::picture::{GroupState, Picture};
+use crate::survey::{READING_MAX, Survey, Verdict};
 use membership_synchrony::{Effect, Group, Input};
+
+pub use membership_synchrony::may_resume;
 
 /// Process group name prefix; the cluster name is appended.
 const GROUP: &str = "systole:";
+/// The process group of Pacemaker's controller, which counts the final NUL as part of the name.
+const PACEMAKER: &[u8] = b"crmd\0";
 /// Send backlog in bytes above which [`Membership::submit`] returns `Busy`.
 const BACKLOG_MAX: usize = 16 << 20;
 const MESSAGE_MAX: usize = 64 << 20;
@@ -44,6 +52,9 @@ const JOIN_PAUSE: Duration = Duration::from_millis(100);
 const JOIN_TRIES: u32 = 100;
 /// How long a leaving node tries to send accepted messages.
 const LEAVE_MAX: Duration = Duration::from_millis(500);
+
+const DEVICE_EXPECTED: &str = "Corosync always expects the votes of its quorum device: give this node the missing \
+    votes with 'corosync-quorumtool -v', and take them back once the other nodes have returned";
 
 pub struct Options {
     /// The configuration shared with Corosync.
@@ -68,6 +79,7 @@ pub struct Corosync {
 enum DriverRequest {
     Submit(Vec<u8>, Guarantee),
     Status(Box<dyn FnOnce(Status) + Send>),
+    ExpectVotes(u32, Verdict),
     Unblock,
     Leave,
 }
@@ -97,6 +109,18 @@ impl Corosync {
     /// # Errors
     /// If Corosync or its libraries are missing, or Corosync has a different id for this node.
     pub fn start(options: Options, sink: Box<dyn FnMut(Event) + Send>) -> Result<Corosync, String> {
+        Corosync::start_as(options, false, sink)
+    }
+
+    /// Like [`Corosync::start`]. With `was_last`, which requires [`may_resume`], the daemon waits for no other.
+    ///
+    /// # Errors
+    /// As [`Corosync::start`].
+    pub fn start_as(
+        options: Options,
+        was_last: bool,
+        sink: Box<dyn FnMut(Event) + Send>,
+    ) -> Result<Corosync, String> {
         let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
         let wake = EventFd::from_value_and_flags(0, flags).map_err(|error| error.to_string())?;
         let shared = Arc::new(Shared {
@@ -119,7 +143,10 @@ impl Corosync {
             };
             // The caller is blocked on this channel.
             let _ = to_starter.send(result);
-            if let Some(driver) = driver {
+            if let Some(mut driver) = driver {
+                if was_last {
+                    driver.group.resume();
+                }
                 driver.run();
             }
         };
@@ -171,8 +198,13 @@ impl Membership for Corosync {
         sent
     }
 
-    fn set_expected_votes(&self, _: u32) -> Result<(), SubmitError> {
-        Err(SubmitError::Elsewhere("quorum is managed by Corosync: use its corosync-quorumtool"))
+    fn set_expected_votes(&self, votes: u32) -> Result<(), SubmitError> {
+        let (answer, answers) = sync_channel(1);
+        self.post(DriverRequest::ExpectVotes(votes, answer))?;
+
+        let silence =
+            "Corosync has not answered: check the expected votes with corosync-quorumtool";
+        answers.recv_timeout(READING_MAX).unwrap_or(Err(silence)).map_err(SubmitError::Elsewhere)
     }
 
     fn cancel_wait_for_all(&self) -> Result<(), SubmitError> {
@@ -210,6 +242,9 @@ impl Membership for Corosync {
 /// State of the thread's event loop.
 struct Driver {
     connection: Connection,
+    veto: Veto,
+    survey: Survey,
+    picture: Picture,
     group: Group,
     config: Config,
     config_file: PathBuf,
@@ -244,20 +279,25 @@ impl Driver {
                 me.node
             ));
         }
-        let mut tries = 0;
-        while !connection.join()? {
-            tries += 1;
-            if tries == JOIN_TRIES {
-                return Err("Corosync is not accepting members: check 'corosync-cfgtool -s' and its log to \
-                    see why it cannot form a ring"
-                    .to_owned());
-            }
-            thread::sleep(JOIN_PAUSE);
-        }
+
+        let veto = Veto::open()?;
+        retry(|| veto.register())?;
+        ensure_no_pacemaker(&connection, &config)?;
+
+        let inquiry = Inquiry::open()?;
+        let picture =
+            Picture::new(Instant::default(), local, inquiry.read(local, &node_ids(&config))?);
+        let bell = Arc::clone(&shared);
+        let survey = Survey::start(inquiry, local, move || bell.ring_bell())?;
+
+        retry(|| connection.join())?;
         let rules = rules(&config, local);
         Ok(Driver {
             group: Group::new(Instant::default(), me, versions, rules),
             connection,
+            veto,
+            survey,
+            picture,
             config,
             config_file,
             local,
@@ -295,7 +335,9 @@ impl Driver {
             while let Ok(mail) = self.inbox.try_recv() {
                 self.take(mail);
             }
+            self.veto.dispatch();
             let now = self.now();
+            self.follow_survey(now);
             if self.group.poll_timeout().is_some_and(|at| at <= now) {
                 self.group.handle_timeout(now);
                 self.drain();
@@ -318,7 +360,8 @@ impl Driver {
         if !self.unsent.is_empty() || self.leaving.is_some() {
             left = left.min(BUSY_PAUSE);
         }
-        let fds = self.connection.fds().into_iter().chain([self.shared.wake.as_raw_fd()]);
+        let fds =
+            self.connection.fds().into_iter().chain([self.veto.fd(), self.shared.wake.as_raw_fd()]);
         let mut fds: Vec<libc::pollfd> =
             fds.map(|fd| libc::pollfd { fd, events: libc::POLLIN, revents: 0 }).collect();
         let timeout = libc::timespec { tv_sec: 0, tv_nsec: left.subsec_nanos().into() };
@@ -339,7 +382,13 @@ impl Driver {
                 // These bytes now count towards the group's backlog.
                 self.shared.waiting.fetch_sub(len, Ordering::AcqRel);
             }
-            DriverRequest::Status(answer) => answer(self.status()),
+            DriverRequest::Status(answer) => self.survey.request(answer),
+            DriverRequest::ExpectVotes(votes, answer) => {
+                match self.picture.votes_to_expect(votes) {
+                    Some(votes) => self.survey.expect_votes(votes, answer),
+                    None => _ = answer.send(Err(DEVICE_EXPECTED)),
+                }
+            }
             DriverRequest::Unblock => {
                 if let Err(reason) = self.connection.unblock() {
                     tracing::error!("{reason}");
@@ -429,46 +478,67 @@ impl Driver {
         }
     }
 
-    fn status(&self) -> Status {
-        let view = self.group.view().clone();
-        let ring = self.group.ring();
-        let expected = self.config.expected_votes();
-        let nodes = self.config.nodes.iter().map(|n| NodeVotes {
-            node: n.id,
-            votes: n.votes,
-            member: view.members.contains(&n.id),
-        });
-        let nodes: Vec<NodeVotes> = nodes.collect();
-        let flags = [(view.quorate, "Quorate"), (self.group.is_waiting(), "WaitForAll")];
-        Status {
-            me: self.local,
-            names: self.config.names(),
-            votes_only: self.config.votes_only(),
-            ring: membership_totem::Status {
-                ring: RingId { seq: ring.seq, rep: NodeId(ring.node) },
-                members: view.members.clone(),
-                backlog: self.backlog,
-                ..membership_totem::Status::default()
-            },
-            quorum: membership_quorum::Status {
-                quorate: view.quorate,
-                expected_votes: expected,
-                highest_expected: expected,
-                total_votes: nodes.iter().filter(|n| n.member).map(|n| n.votes).sum(),
-                quorum: expected / 2 + 1,
-                waiting_for_all: self.group.is_waiting(),
-                flags: flags
-                    .into_iter()
-                    .filter_map(|(is_set, flag)| is_set.then_some(flag))
-                    .collect(),
-                nodes,
-                device: None,
-            },
-            links: Vec::new(),
-            realtime: false,
-            encrypted: self.config.totem.encrypted,
-            cmap: self.config.cmap.clone(),
-            view,
+    /// Takes a new reading of Corosync's state, and answers the requests that have waited for it.
+    fn follow_survey(&mut self, now: Instant) {
+        match self.survey.take_reading() {
+            Some(Ok(reading)) => {
+                self.picture.update(now, reading).into_iter().for_each(&mut self.sink);
+                let members = &self.group.view().members;
+                if self.group.is_waiting() && self.picture.expects_only(&self.config, members) {
+                    self.input(Input::Unblocked);
+                }
+            }
+            // If Corosync has gone, the group's connection reports that.
+            Some(Err(reason)) => tracing::debug!("{reason}"),
+            None => {}
         }
+
+        for answer in self.survey.take_due(now) {
+            answer(self.status(now));
+        }
+        self.survey.advance(now, || node_ids(&self.config));
     }
+
+    fn status(&self, now: Instant) -> Status {
+        let ring = self.group.ring();
+        let group = GroupState {
+            view: self.group.view().clone(),
+            ring: RingId { seq: ring.seq, rep: NodeId(ring.node) },
+            is_waiting: self.group.is_waiting(),
+            backlog: self.backlog,
+        };
+        self.picture.status(now, &self.config, group, self.survey.is_overdue(now))
+    }
+}
+
+fn node_ids(config: &Config) -> Vec<NodeId> {
+    config.nodes.iter().map(|node| node.id).collect()
+}
+
+/// Repeats a request until Corosync, which may be forming a ring, accepts it.
+fn retry(request: impl Fn() -> Result<bool, String>) -> Result<(), String> {
+    for _ in 0..JOIN_TRIES {
+        if request()? {
+            return Ok(());
+        }
+        thread::sleep(JOIN_PAUSE);
+    }
+    Err("Corosync is not accepting members: check 'corosync-cfgtool -s' and its log to see why it cannot form \
+         a ring"
+        .to_owned())
+}
+
+/// Both resource managers would have Corosync's quorum, and would fence the other's nodes.
+fn ensure_no_pacemaker(connection: &Connection, config: &Config) -> Result<(), String> {
+    let nodes = connection.nodes_in(PACEMAKER)?;
+    if nodes.is_empty() {
+        return Ok(());
+    }
+
+    let name = |id: NodeId| config.node_name(id).map_or_else(|| id.to_string(), str::to_owned);
+    Err(format!(
+        "Pacemaker is running on {}, and the two would fence each other's nodes: put the cluster into \
+         maintenance, and stop Pacemaker on all nodes first",
+        Vec::from_iter(nodes.into_iter().map(name)).join(", ")
+    ))
 }

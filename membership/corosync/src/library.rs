@@ -30,12 +30,22 @@ const TRACK_SET: c_int = 4 | 2;
 /// An operator sets this key to 1 to cancel `wait_for_all`; Corosync resets it immediately.
 const UNBLOCK: &CStr = c"quorum.cancel_wait_for_all";
 const NAME_MAX: usize = 128;
+/// `CPG_ITERATION_ALL`.
+const ALL_GROUPS: c_int = 3;
 
 /// `struct cpg_name`.
 #[repr(C)]
 struct Name {
     length: u32,
     value: [u8; NAME_MAX],
+}
+
+/// `struct cpg_iteration_description_t`.
+#[repr(C)]
+struct Membership {
+    group: Name,
+    node: u32,
+    pid: u32,
 }
 
 /// `struct cpg_address`.
@@ -117,8 +127,8 @@ macro_rules! functions {
                 let library = unsafe { libc::dlopen(file.as_ptr(), libc::RTLD_NOW) };
                 if library.is_null() {
                     return Err(format!(
-                        "{} cannot be loaded: install Corosync's libraries (on Debian libcpg4, \
-                         libquorum5 and libcmap4)",
+                        "{} cannot be loaded: install Corosync's libraries (on Debian libcfg7, \
+                         libcmap4, libcpg4, libquorum5 and libvotequorum8)",
                         file.to_string_lossy()
                     ));
                 }
@@ -127,7 +137,11 @@ macro_rules! functions {
                     // SAFETY: the library is open, and the name ends with a NUL.
                     let $name = unsafe { libc::dlsym(library, name.as_ptr().cast()) };
                     if $name.is_null() {
-                        return Err(format!("{} has no symbol {name}", file.to_string_lossy()));
+                        return Err(format!(
+                            "{} has no symbol {}: Corosync 3.1.1 or later is required",
+                            file.to_string_lossy(),
+                            stringify!($name)
+                        ));
                     }
                 )*
                 // SAFETY: these are the functions with those names in Corosync's headers, whose types they
@@ -137,6 +151,13 @@ macro_rules! functions {
         }
     };
 }
+
+// These use the macro.
+mod inquiry;
+mod veto;
+
+pub(crate) use inquiry::Inquiry;
+pub(crate) use veto::Veto;
 
 functions! {
     Cpg, c"libcpg.so.4",
@@ -149,6 +170,9 @@ functions! {
     cpg_leave: unsafe extern "C" fn(Handle, *const Name) -> c_int,
     cpg_local_get: unsafe extern "C" fn(Handle, *mut c_uint) -> c_int,
     cpg_mcast_joined: unsafe extern "C" fn(Handle, c_int, *const libc::iovec, c_uint) -> c_int,
+    cpg_iteration_initialize: unsafe extern "C" fn(Handle, c_int, *const Name, *mut Handle) -> c_int,
+    cpg_iteration_next: unsafe extern "C" fn(Handle, *mut Membership) -> c_int,
+    cpg_iteration_finalize: unsafe extern "C" fn(Handle) -> c_int,
 }
 
 functions! {
@@ -360,6 +384,33 @@ impl Connection {
             (self.cpg.cpg_local_get)(self.handles[0], &raw mut node)
         })?;
         Ok(Process { node: NodeId(node), pid: std::process::id() })
+    }
+
+    /// The nodes on which a process is in another group.
+    pub(crate) fn nodes_in(&self, group: &[u8]) -> Result<BTreeSet<NodeId>, String> {
+        let mut nodes = BTreeSet::new();
+        let mut iteration = 0;
+        let mut entry =
+            Membership { group: Name { length: 0, value: [0; NAME_MAX] }, node: 0, pid: 0 };
+
+        // SAFETY: the handles are open, and the entry has the layout of the header.
+        unsafe {
+            let all = std::ptr::null();
+            let code = (self.cpg.cpg_iteration_initialize)(
+                self.handles[0],
+                ALL_GROUPS,
+                all,
+                &raw mut iteration,
+            );
+            check("the list of process groups", code)?;
+            while (self.cpg.cpg_iteration_next)(iteration, &raw mut entry) == OK {
+                if entry.group.value.get(..entry.group.length as usize) == Some(group) {
+                    nodes.insert(NodeId(entry.node));
+                }
+            }
+            (self.cpg.cpg_iteration_finalize)(iteration);
+        }
+        Ok(nodes)
     }
 
     /// Joins the group. Returns `Ok(false)` if the caller must retry.

@@ -271,6 +271,12 @@ impl Group {
         }
     }
 
+    /// Continues without waiting for others, because the previous daemon was the last one. Call this before the
+    /// process joins, and only if [`may_resume`].
+    pub fn resume(&mut self) {
+        self.is_new = false;
+    }
+
     /// The last view.
     pub fn view(&self) -> &View {
         &self.view
@@ -716,6 +722,13 @@ impl Group {
             self.in_flight.push_back((bytes, safe));
         }
     }
+}
+
+/// Whether a node that was the last one may rely on that after a restart of its daemon. Its Corosync keeps voting
+/// meanwhile, so that holds only if new daemons on all other nodes would still wait for this one.
+pub fn may_resume(rules: &Rules) -> bool {
+    let others = Vec::from_iter(rules.votes.keys().copied().filter(|node| *node != rules.me));
+    rules.wait_for_all || (rules.waits() && !Votequorum::new(rules.clone()).is_exclusive(&others))
 }
 
 /// Whether Corosync's quorum rules out another quorate partition when the daemons lack a majority. True if

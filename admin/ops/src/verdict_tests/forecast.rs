@@ -181,3 +181,34 @@ fn the_table_of_a_new_cluster_is_about_any_service() {
     "#]];
     expected.assert_eq(&table(&pair("")));
 }
+
+/// On Corosync, where n3 has no daemon. Corosync counts this many votes.
+fn without_third_daemon(state: ClusterState, total_votes: u32) -> ClusterState {
+    changed(state, |facts| {
+        let membership = facts.membership.as_mut().unwrap();
+        let (node, name, ..) = membership.members.pop().unwrap();
+        let host = crm_api::PeerHealth {
+            node,
+            name,
+            state: "heard".to_owned(),
+            for_ms: 0,
+            links: Vec::new(),
+        };
+        membership.health.peers = vec![host];
+        membership.total_votes = total_votes;
+    })
+}
+
+#[test]
+fn a_host_with_only_corosync_keeps_quorum_but_records_nothing() {
+    let state = |votes| without_third_daemon(verified(database(""), Ready::Yes, 2), votes);
+    let has_quorum =
+        |votes, lost: &[&str]| Forecast::new(&state(votes), Effort::QUICK).has_quorum_without(lost);
+    assert!(has_quorum(3, &["n1"]));
+    assert!(!has_quorum(3, &["n1", "n3"]) && !has_quorum(2, &["n1"]));
+
+    let (state, failure) = (state(3), Failure::new(Kind::SwitchedOff, ["n1"]));
+    let outcome = Forecast::new(&state, Effort::QUICK).for_any_service(&failure);
+    assert!(matches!(outcome, Outcome::Recovered(_)), "{outcome:?}");
+    assert_eq!(after(&state, Kind::SwitchedOff, &["n1"], "pg"), ("down", Some(Need::Quorum)));
+}

@@ -10,7 +10,7 @@ use std::time::Duration;
 use admin_base::agents::Agent;
 use admin_base::dates::Date;
 use admin_base::rules::{self, Finding, Input, Surroundings, Topic, Unasked};
-use admin_ops::watchdog::ON_COROSYNC;
+use admin_ops::watchdog::is_on_corosync;
 use cib_model::{Model, ResourceDef, WATCHDOG_AGENT};
 use cib_xml::Doc;
 use common_text::command;
@@ -62,7 +62,7 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, depth: Depth, probes: &Pro
         running: info.ok().map(|info| info.version),
         installed: probes.build,
         others: others(),
-        on_corosync: Path::new(ON_COROSYNC).exists(),
+        on_corosync: is_on_corosync(),
         firewall_allows: firewall_allows(),
         watchdog: watchdog(&environment),
         disks: separate_paths(Path::new(SYS), disks),

@@ -88,9 +88,8 @@ impl Daemon {
                 .context("cannot read the boot id of this host")?;
         let last_standing = LastStandingFile::new(&options.run_dir, prepared.incarnation)
             .context("cannot read the boot id of this host")?;
-        // Corosync may have met the other nodes meanwhile, and keeps its quorum anyway.
         let was_last =
-            last_standing.read(prepared.previous_incarnation).filter(|_| !options.on_corosync);
+            last_standing.read(prepared.previous_incarnation).filter(|_| prepared.may_resume());
         super::saved_edits::watch(options.config.clone(), sender.inputs())
             .context("cannot start a thread")?;
         super::own_bmc::watch(sender.inputs()).context("cannot start a thread")?;
@@ -146,6 +145,7 @@ impl Daemon {
                 to_loop.send_message(Incoming::Ring(event));
             },
         )?;
+        ring.watch_addresses(sender.inputs()).context("cannot start a thread")?;
         let mut agents = Agents::new(sender.inputs(), &options.state_dir, log.clone())
             .context("cannot start the file writer thread")?;
         agents.secrets.remember_in(&options.run_dir);

@@ -1,8 +1,7 @@
 //! Reads `corosync.conf`, and starts the ring or joins Corosync.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use anyhow::{Context, bail};
 use crm_api::secret::Place;
@@ -70,6 +69,15 @@ impl Prepared {
         })
     }
 
+    /// Whether the previous daemon's record of having been the last one counts.
+    pub(crate) fn may_resume(&self) -> bool {
+        #[cfg(feature = "corosync")]
+        if self.options.on_corosync {
+            return membership_corosync::may_resume(&transport::rules(&self.config, self.local));
+        }
+        !self.options.on_corosync
+    }
+
     /// Starts the ring's thread.
     pub(crate) fn start(
         self,
@@ -94,11 +102,13 @@ impl Prepared {
         }
         let device = SharedDevice::new(device);
         let progress = Arc::new(Progress::default());
+        let config = Arc::new(Mutex::new(self.config.clone()));
         let mut translator = Translator {
             local,
             on_corosync,
             names: self.nodes.clone(),
             started_with: self.config.clone(),
+            config: Arc::clone(&config),
             device: device.clone(),
             progress: Arc::clone(&progress),
         };
@@ -107,7 +117,7 @@ impl Prepared {
             #[cfg(not(feature = "corosync"))]
             bail!("this program was built without the feature 'corosync'");
             #[cfg(feature = "corosync")]
-            self.join_corosync(pulse, Box::new(report))?
+            self.join_corosync(pulse, was_last, Box::new(report))?
         } else {
             let (run_dir, file) = (&self.options.run_dir, &self.options.config);
             let clients = Clients::start(self.local, run_dir, file, &self.config, orders)
@@ -128,14 +138,21 @@ impl Prepared {
             clients.connect(transport.clone());
             Box::new(transport)
         };
-        let transport: Rc<dyn transport::Membership> = transport.into();
-        Ok(Ring { progress, device, queue: SendQueue::new(Rc::clone(&transport)), transport })
+        let transport: Arc<dyn transport::Membership> = transport.into();
+        Ok(Ring {
+            progress,
+            device,
+            config,
+            queue: SendQueue::new(Arc::clone(&transport)),
+            transport,
+        })
     }
 
     #[cfg(feature = "corosync")]
     fn join_corosync(
         self,
         pulse: Pulse,
+        was_last: bool,
         sink: Box<dyn FnMut(transport::Event) + Send>,
     ) -> anyhow::Result<Box<dyn transport::Membership>> {
         let options = membership_corosync::Options {
@@ -145,7 +162,7 @@ impl Prepared {
             pulse,
             versions: self.options.versions,
         };
-        let corosync = membership_corosync::Corosync::start(options, sink);
+        let corosync = membership_corosync::Corosync::start_as(options, was_last, sink);
         Ok(Box::new(corosync.map_err(anyhow::Error::msg)?))
     }
 }

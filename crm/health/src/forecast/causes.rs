@@ -38,6 +38,11 @@ pub(super) fn unknown_vote() -> Cause {
     Cause::new(Need::Quorum, "quorum depends on the witness, whose state is not known", remedy)
 }
 
+pub(super) fn outnumbered() -> Cause {
+    let reason = "Systole would run on too few of Corosync's nodes to record the change";
+    Cause::new(Need::Quorum, reason, Remedy::repair("Start Systole where only Corosync runs"))
+}
+
 pub(super) fn unverified(node: &str) -> Cause {
     let remedy =
         Remedy::wait("Wait for the verification, or enable it with fencing-verify-interval");

@@ -351,6 +351,7 @@ impl Side {
             _ if !self.partition.standing.is_quorate => {
                 Outcome::StaysDown(causes::no_quorum(forecast, &self.partition))
             }
+            _ if self.partition.is_outnumbered => Outcome::StaysDown(causes::outnumbered()),
             outcome => outcome,
         };
         match effect {

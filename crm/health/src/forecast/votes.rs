@@ -29,12 +29,16 @@ pub(super) struct Partition {
     pub(super) standing: Standing,
     /// Its quorum depends on a witness whose state is not known.
     pub(super) is_vote_unknown: bool,
+    /// See [`membership_base::View::outnumbered`].
+    pub(super) is_outnumbered: bool,
 }
 
 impl Votes {
     pub(super) fn of(cluster: &ClusterState) -> Votes {
         let membership = cluster.membership.clone().unwrap_or_else(|| assumed(cluster));
-        let voting = cluster.voting.clone().unwrap_or_else(|| Voting::shown_by(&membership));
+        let mut voting = cluster.voting.clone().unwrap_or_else(|| Voting::shown_by(&membership));
+        // Corosync lets an operator change a node's votes without changing the file.
+        voting.rules.votes.extend(membership.members.iter().map(|(id, _, votes, _)| (*id, *votes)));
         Votes { membership, voting }
     }
 
@@ -71,26 +75,59 @@ impl Votes {
         self.voting.detection
     }
 
-    /// The members other than `lost`.
+    /// The members other than `lost`. Hosts on which only Corosync runs stay with them.
     pub(super) fn partition(
         &self,
         lost: &BTreeSet<&str>,
         reaches_witness: bool,
         power: Power,
     ) -> Partition {
+        let hosts = self.membership.hosts_without_daemon().into_iter().map(|(host, _)| host);
+        let hosts = hosts.filter(|host| !lost.contains(host.name.as_str()));
+        let hosts: Vec<NodeId> = hosts.map(|host| host.node).collect();
+        self.partition_with(lost, &hosts, reaches_witness, power)
+    }
+
+    /// The members other than `lost`, when they reach no other voter.
+    pub(super) fn cut_off(&self, lost: &BTreeSet<&str>) -> Partition {
+        self.partition_with(lost, &[], false, Power::On)
+    }
+
+    fn partition_with(
+        &self,
+        lost: &BTreeSet<&str>,
+        hosts: &[NodeId],
+        reaches_witness: bool,
+        power: Power,
+    ) -> Partition {
         let left = self.membership.members.iter().filter(|(_, name, ..)| !lost.contains(&**name));
         let (ids, members): (Vec<NodeId>, BTreeSet<String>) =
             left.map(|(id, name, ..)| (*id, name.clone())).unzip();
+        let mut voters = [&ids[..], hosts].concat();
+        voters.sort();
 
         let gets_vote = if !reaches_witness {
             Some(false)
         } else if mutant(Mutant::ForecastDeadWitness) {
             Some(true)
         } else {
-            self.voting.gets_vote(&self.membership, &ids)
+            self.voting.gets_vote(&self.membership, &voters)
         };
         let expected = self.membership.expected_votes;
-        let mut standing = self.voting.rules.foresee(expected, &ids, gets_vote.unwrap_or(true));
+        let foresee = |nodes: &[NodeId]| {
+            self.voting.rules.foresee(expected, nodes, gets_vote.unwrap_or(true))
+        };
+        let mut standing = foresee(&ids);
+
+        // Hosts without a daemon count for quorum, but store no CIB and rule out no other partition.
+        let mut is_outnumbered = false;
+        if !hosts.is_empty() && !ids.is_empty() {
+            let Standing { is_quorate, awaits_device, .. } = foresee(&voters);
+            standing = Standing { is_quorate, awaits_device, ..standing };
+
+            let absent = self.voting.rules.votes.keys().filter(|node| !ids.contains(node));
+            is_outnumbered = foresee(&Vec::from_iter(absent.copied())).is_exclusive;
+        }
 
         // The counter may be waiting for nodes, which losing others does not end.
         standing.is_quorate &= self.membership.quorate;
@@ -103,6 +140,7 @@ impl Votes {
             power,
             standing,
             is_vote_unknown: gets_vote.is_none() && standing.awaits_device,
+            is_outnumbered,
         }
     }
 
@@ -111,10 +149,13 @@ impl Votes {
         let holders = self.membership.device.iter().flat_map(|(_, holders)| holders);
         let lost: Vec<NodeId> = partition.lost.iter().filter_map(|node| self.id_of(node)).collect();
         let has_lease = holders.into_iter().any(|holder| lost.contains(holder));
+        // `corosync-qdevice` does not tell the witness about nodes that are off.
+        let is_told =
+            are_read_as_off && self.voting.rules.device.is_some_and(|device| !device.may_linger);
 
         match self.voting.witness {
             Some(Witness { heartbeat, .. })
-                if partition.standing.awaits_device && has_lease && !are_read_as_off =>
+                if partition.standing.awaits_device && has_lease && !is_told =>
             {
                 // On average, a node's last message is half an echo's interval old.
                 let lease_left = server::lease(heartbeat) - heartbeat / client::ECHOES / 2;

@@ -94,8 +94,12 @@ impl World {
         let group = Name::try_from(b"systole".to_vec()).unwrap_or_default();
         ring.programs.groups.connected(client);
         ring.programs.groups.join(client, group, me.pid, true).expect("the process is new");
+        let mut member_of = Group::new(now, me, host.release.versions(), rules);
+        if daemon.node.was_last_standing() {
+            member_of.resume();
+        }
         daemon.member = Some(Member {
-            group: Group::new(now, me, host.release.versions(), rules),
+            group: member_of,
             client,
             reports: VecDeque::new(),
             seen: Seen::default(),

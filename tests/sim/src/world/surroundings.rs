@@ -346,7 +346,8 @@ impl Driver for Surroundings<'_> {
     }
 
     fn save_last_standing(&mut self, record: Option<crm_node::LastStanding>) {
-        if !self.world.on_corosync {
+        let rules = membership_quorum::Rules { me: self.id, ..self.world.rules.clone() };
+        if !self.world.on_corosync || membership_synchrony::may_resume(&rules) {
             self.world.host(self.id).last_standing = record.map(|record| (record, None));
         }
     }
