@@ -19,6 +19,8 @@ if [ ! -e /inside ]; then
     cp -a "$packages/libisns0/usr/lib" "$packages/libopeniscsiusr/usr/lib" usr
     cp -r "$packages/fence-agents/usr/share/fence" usr/share
     for name in $("$directory/systole" --tool-names | grep -v '^fence_'); do
+        # A test on Corosync keeps its programs.
+        case $name in corosync*) [ ! -e "$directory/start-corosync" ] || continue ;; esac
         ln -sf systole "usr/sbin/$name"
     done
     mkdir -p lib/modules etc/target/pr etc/target/alua etc/corosync srv/data

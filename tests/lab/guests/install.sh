@@ -20,6 +20,8 @@ done
 
 [ -e usr/sbin/systole ] || ln -s "$program" usr/sbin/systole
 for name in $("$program" --tool-names); do
+    # A lab on Corosync keeps its programs.
+    case $name in corosync*) [ -z "${ON_COROSYNC-}" ] || continue ;; esac
     [ -e "usr/sbin/$name" ] || ln -s systole "usr/sbin/$name"
 done
 

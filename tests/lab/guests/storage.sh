@@ -21,6 +21,7 @@ fi
 say "two hosts share two disks"
 
 # The hosts. The disks are sda and sdb to alpha, sdc and sdd (and sde and sdf) to beta.
+[ ! -e "$directory/start-corosync" ] || export starter="$directory/start-corosync"
 cat >/tmp/boot <<'END'
 hostname "$1"
 for place in /run /dev/shared /usr/local/sbin /var/lib/pacemaker /var/lib/corosync /var/log; do
@@ -30,7 +31,8 @@ done
 mknod /dev/shared/first b $2
 mknod /dev/shared/second b $3
 [ -z "$4" ] || cp "$4" /usr/local/sbin
-systole daemon
+[ -z "$starter" ] || . "$starter"
+systole daemon ${starter:+--on-corosync}
 echo "the daemon has ended with $?"
 exec sleep infinity
 END
@@ -100,7 +102,7 @@ pkill -CONT -P "$(cat /tmp/alpha.pid)"
 wait_until "alpha has left" logged alpha "the daemon has ended with 100"
 ip link set alpha master switch
 has_mounted alpha || say "alpha has let go of the disk"
-on alpha systole daemon >>"$directory/alpha.log" 2>&1 &
+on alpha systole daemon ${starter:+--on-corosync} >>"$directory/alpha.log" 2>&1 &
 wait_until "alpha has mounted the disk again" has_mounted alpha
 echo "registered now:" $(cat /tmp/keys-alpha)
 on alpha cat /srv/data/file

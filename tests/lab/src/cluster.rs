@@ -60,7 +60,9 @@ impl LabBuilder {
     /// Adds a quorum device to `corosync.conf`: the witness on the client's host, with these lines in
     /// the section `net`.
     pub fn witness(self, net: &str) -> LabBuilder {
-        self.witness_with("timeout: 5000", net)
+        // `corosync-qdevice` insists on the votes with its default algorithm.
+        let votes = if net.contains("lms") { "" } else { "votes: 1\n        " };
+        self.witness_with(&format!("{votes}timeout: 5000"), net)
     }
 
     /// Like `witness`, with these lines in the section `device`.

@@ -105,13 +105,22 @@ impl Servers {
             .arg(options.program.clone().unwrap_or_else(systole))
             .args(packages.map(|package| Path::new(UNPACKED).join(package)))
             .args(&options.own_package)
+            .envs(lab.is_on_corosync.then_some(("ON_COROSYNC", "yes")))
             .output()?;
         ensure!(installed.status.success(), "the root disk cannot be created: {installed:?}");
 
+        // A server has its own PATH, without the lab's wrapper.
+        let daemon = if lab.is_on_corosync {
+            let start = format!("sh {DIRECTORY}/start-corosync && systole daemon --on-corosync");
+            DAEMON.replace("systole daemon", &start)
+        } else {
+            DAEMON.to_owned()
+        };
         let lab = lab
+            .content(format!("{DIRECTORY}/start-corosync"), crate::START_COROSYNC)
             .content(format!("{DIRECTORY}/server.sh"), include_str!("../guests/server.sh"))
             .content(format!("{DIRECTORY}/ledger.py"), include_str!("../guests/ledger.py"))
-            .content(format!("{DIRECTORY}/daemon"), DAEMON);
+            .content(format!("{DIRECTORY}/daemon"), daemon);
         let [first, second] = DATA_DISKS;
         let arguments = format!(
             "mem=1024M ubd0={DIRECTORY}/root ubd1={DIRECTORY}/{first} ubd2={DIRECTORY}/{second} {}",

@@ -58,9 +58,11 @@ impl Guests {
     /// Like `start`, but leaves the hosts off. Each guest sources `prepare` before it
     /// starts its daemon.
     pub fn build(lab: LabBuilder, prepare: &str, arguments: &str) -> anyhow::Result<Guests> {
+        // Corosync needs over 100 MB.
+        let memory = if lab.is_on_corosync { "mem=512M " } else { "" };
         let lab = lab
             .command(["sh", "-c", BOOT])
-            .env("GUEST_ARGUMENTS", arguments)
+            .env("GUEST_ARGUMENTS", format!("{memory}{arguments}"))
             .persistent(DIRECTORY)
             .content(format!("{DIRECTORY}/init"), GUEST)
             .content(format!("{DIRECTORY}/prepare"), prepare);

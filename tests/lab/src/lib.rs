@@ -19,6 +19,7 @@ mod guests;
 mod ipmi_sim;
 mod libraries;
 mod manual;
+mod on_corosync;
 mod operate;
 mod oracle;
 mod pacemaker;
@@ -52,6 +53,7 @@ pub use guest_servers::{ServerOptions, Servers};
 pub use guests::{Guests, Kernel};
 pub use libraries::{calls_program, client_libraries, group_program, guarded_program};
 pub use manual::{commands, section, without_packages};
+pub use on_corosync::{START_COROSYNC, all_on_corosync};
 pub use operate::{Answers, Cluster, Fencing, HttpWatch, TIME_LIMIT};
 pub use oracle::{Daemons, Recorded};
 pub use peers::{UNPACKED, libraries};
@@ -122,6 +124,7 @@ pub struct LabBuilder {
     links: Vec<(PathBuf, PathBuf)>,
     /// Whether the hosts run systemd as PID 1.
     systemd: bool,
+    is_on_corosync: bool,
 }
 
 impl LabBuilder {
@@ -201,7 +204,7 @@ impl LabBuilder {
     }
 
     /// Creates the lab, with the hosts powered off and the client on.
-    pub fn build(self) -> anyhow::Result<Lab> {
+    pub fn build(mut self) -> anyhow::Result<Lab> {
         ensure!(nix::unistd::geteuid().is_root(), "the lab needs root");
         for program in systemd::PROGRAMS.iter().filter(|_| self.systemd) {
             ensure!(Path::new(program).exists(), "{program} is missing (packages systemd, dbus)");
@@ -209,6 +212,9 @@ impl LabBuilder {
         // No hyphen before the random part: crmsh takes "-S" in the path of a program for an option.
         let directory =
             tempfile::Builder::new().prefix(&format!("lab-{}_", self.name)).tempdir()?;
+        if self.is_on_corosync {
+            self = self.switch_to_corosync(directory.path())?;
+        }
         let tools = directory.path().join("tools");
         std::fs::create_dir(&tools)?;
         for (name, program) in &self.tools {
@@ -332,6 +338,7 @@ impl Lab {
             contents: Vec::new(),
             links: Vec::new(),
             systemd: false,
+            is_on_corosync: all_on_corosync(),
         }
     }
 

@@ -45,8 +45,10 @@ const BOOT: &str = r#"set -e
 own=/run/peers
 mkdir -p $own/usr/sbin $own/usr/share/pacemaker $own/usr/lib/python3 "$HOME"
 mkdir $own/usr/lib/x86_64-linux-gnu
-program=$(readlink -f "$(command -v systole)")
+program=$(readlink -f "${LAB_PROGRAM:-$(command -v systole)}")
 for name in $("$program" --tool-names); do
+    # A lab on Corosync keeps its programs.
+    case ${LAB_PROGRAM:+on-}$name in on-corosync*) continue ;; esac
     ln -s "$program" $own/usr/sbin/$name
 done
 "$program" cib schemas $own/usr/share/pacemaker

@@ -22,7 +22,7 @@ for file in passwd group shadow; do
     mount --bind /run/$file /etc/$file
 done
 mkdir -m 755 /run/tools
-cp "$(readlink -f "$(command -v systole)")" /run/tools/systole
+cp "$(readlink -f "${LAB_PROGRAM:-$(command -v systole)}")" /run/tools/systole
 for name in $(systole --tool-names); do
     ln -sf systole /run/tools/$name
 done

@@ -26,7 +26,7 @@ script "$HA_SBIN_DIR/snmptrap" 'echo "$*" >>/run/traps.log'
 
 /// The mail agent gets the cluster's name from a tool. Its user may not have access to the build directory.
 const TOOL: &str = r#"touch /run/crm_attribute
-mount --bind "$(readlink -f "$HA_SBIN_DIR/systole")" /run/crm_attribute
+mount --bind "$(readlink -f "$HA_SBIN_DIR/crm_mon")" /run/crm_attribute
 ln -sf /run/crm_attribute "$HA_SBIN_DIR/crm_attribute"
 "#;
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tests_lab::{Bmc, Cluster, Lab};
+use tests_lab::{ADD_SECOND_LINK, Bmc, Cluster, Lab, TIME_LIMIT};
 
 const CONF: &str = "/etc/corosync/corosync.conf";
 
@@ -24,6 +24,28 @@ fn cut(cluster: &Cluster, ports: &str) {
          udp dport {ports} drop\n}}\n}}\nEND"
     );
     cluster.nodes().iter().for_each(|node| drop(cluster.sh(node, &rules).unwrap()));
+}
+
+/// Drops those packets that arrive on [`ADD_SECOND_LINK`] and match `filter`, until [`Lab::lose_nothing`].
+pub(crate) fn drop_on_second_link(cluster: &Cluster, node: &str, filter: &str) {
+    let chain = format!(
+        "chain input {{ type filter hook input priority 0;\nudp dport 5406 {filter} drop\n}}"
+    );
+    cluster.sh(node, &format!("nft -f - <<'END'\ntable inet lab {{\n{chain}\n}}\nEND")).unwrap();
+}
+
+/// Waits until health has one problem with this code for each of `texts`, in its cause or remedy, and no other.
+#[track_caller]
+pub(crate) fn wait_problems(cluster: &Cluster, node: &str, code: &str, texts: &[&str]) {
+    cluster.wait(&format!("{node} reports {code} with {texts:?}"), || {
+        let output = cluster.exec(node, &["systole", "health", "--json"], TIME_LIMIT).unwrap();
+        let health: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+        let problems =
+            health["problems"].as_array().unwrap().iter().filter(|one| one["code"] == code);
+        let found: Vec<String> = problems.map(ToString::to_string).collect();
+        found.len() == texts.len()
+            && texts.iter().all(|text| found.iter().any(|one| one.contains(text)))
+    });
 }
 
 fn repair(cluster: &Cluster) {
@@ -71,7 +93,8 @@ fn the_loss_of_one_of_two_links_interrupts_nothing_and_is_shown() {
     repair(&cluster);
     cluster.wait("link 0 works again", || works(0));
     cluster.wait("its return is reported", || told("link 0 works"));
-    assert!(!cluster.must("node1", "status").contains("! Link 0"));
+    // The other nodes withdraw their reports a little later.
+    cluster.wait("the problem ends", || !cluster.must("node1", "status").contains("! Link 0"));
     assert_eq!(ring(&cluster), before);
 }
 
@@ -158,4 +181,68 @@ fn a_healthy_link_replaces_a_slow_lossy_one() {
         cluster.lose_nothing(node).unwrap();
     }
     cluster.wait("the first link is used again", || all_use(0));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_link_that_is_dead_in_one_direction_or_lossy_is_reported_on_every_node() {
+    let cluster = start("one-way", ADD_SECOND_LINK);
+    cluster.wait("both links work", || cluster.link_works("node1", 1));
+    let before = ring(&cluster);
+
+    drop_on_second_link(&cluster, "node3", "");
+    let dead = "Link 1 from this node to node3 (10.77.1.103) and between node2 and node3 is down";
+    wait_problems(&cluster, "node1", "link-down", &[dead]);
+    assert!(cluster.sh("node1", "corosync-cfgtool -s; true").unwrap().contains("disconnected"));
+    cluster.lose_nothing("node3").unwrap();
+    wait_problems(&cluster, "node1", "link-down", &[]);
+
+    drop_on_second_link(&cluster, "node3", "numgen random mod 100 < 40");
+    wait_problems(&cluster, "node1", "link-lossy", &["Link 1 between node3 and node1, node2"]);
+    cluster.lose_nothing("node3").unwrap();
+    wait_problems(&cluster, "node1", "link-lossy", &[]);
+
+    assert!(!cluster.whole_consoles().contains("check the MTU"));
+    assert_eq!(ring(&cluster), before, "nobody was left out");
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_node_that_cannot_join_names_its_address() {
+    let own_hosts = "printf '10.77.0.1 one\\n10.77.0.2 two\\n' >/run/hosts; mount --bind /run/hosts /etc/hosts
+        sed -i 's/addr: 10.77.0.1/addr: one/; s/addr: 10.77.0.2/addr: two/' /etc/corosync/corosync.conf
+        exec sleep infinity";
+    let lab = Lab::cluster("addresses", 2).command(["sh", "-c", own_hosts]).bmc(Bmc::None);
+    let cluster = Cluster::of(lab.build().unwrap());
+    cluster.power_on_nodes().unwrap();
+    let is_prepared = |node: &String| cluster.sh(node, &format!("grep 'addr: two' {CONF}")).is_ok();
+    cluster.wait("the hosts have booted", || cluster.nodes().iter().all(is_prepared));
+
+    let resolve_to = |address: &str| {
+        cluster
+            .sh("node2", &format!("printf '10.77.0.1 one\\n{address} two\\n' >/run/hosts"))
+            .unwrap();
+    };
+    let restart = || {
+        cluster.kill_daemon("node2");
+        cluster.start_daemon("node2");
+    };
+    let names = |cause: &str| {
+        wait_problems(&cluster, "node2", "link-down", &[cause]);
+        wait_problems(&cluster, "node2", "no-quorum", &[cause]);
+    };
+
+    resolve_to("127.0.1.1");
+    cluster.nodes().iter().for_each(|node| cluster.start_daemon(node));
+    names("two resolves to the loopback address 127.0.1.1");
+
+    resolve_to("10.77.0.9");
+    names("two now resolves to 10.77.0.9, but the ring still uses 127.0.1.1");
+    restart();
+    names("no interface has its address 10.77.0.9");
+
+    resolve_to("10.77.0.2");
+    restart();
+    cluster.wait_formed();
+    wait_problems(&cluster, "node1", "link-down", &[]);
 }

@@ -38,6 +38,7 @@ mod lost_state;
 mod messages;
 mod mistakes;
 mod monitor_retries;
+mod on_corosync;
 mod operator;
 mod oracle;
 mod orphans;

@@ -115,19 +115,28 @@ fn a_cluster_is_upgraded_under_load_and_rejects_incompatible_nodes() {
 
     // A release that is two ahead of the others.
     install(&cluster, "node3", PROTOCOL.highest + 2);
-    cluster.wait("both sides say why", || {
-        let said = cluster.consoles();
-        said.contains("this node cannot join the cluster until both run the same release")
-            && said.contains("that node cannot join the cluster until both run the same release")
-    });
-    let seen = cluster.must("node1", "membership");
-    assert!(seen.contains("its release is incompatible with this node's"), "{seen}");
-    let seen = cluster.must("node3", "status");
-    assert!(seen.contains("This node has not joined the cluster"), "{seen}");
+    let says = |who: &str| {
+        let reason = format!("{who} node cannot join the cluster until both run the same release");
+        cluster.wait(&reason, || cluster.consoles().contains(&reason));
+    };
+    says("this");
+    // On Corosync, that daemon exits instead of waiting outside.
+    if !tests_lab::all_on_corosync() {
+        says("that");
+        let seen = cluster.must("node1", "membership");
+        assert!(seen.contains("its release is incompatible with this node's"), "{seen}");
+        let seen = cluster.must("node3", "status");
+        assert!(seen.contains("This node has not joined the cluster"), "{seen}");
+    }
     cluster.must("node1", "property set cluster-recheck-interval=7min");
     cluster.must("node1", "resource move vip node2");
     cluster.wait("the address is on node 2", || cluster.owner(&watch).as_deref() == Some("node2"));
-    install(&cluster, "node3", PROTOCOL.highest + 1);
+    if tests_lab::all_on_corosync() {
+        let lowest = PROTOCOL.highest + 1;
+        cluster.sh("node3", &format!("echo {lowest} {} >{RELEASE}", lowest + 1)).unwrap();
+    } else {
+        install(&cluster, "node3", PROTOCOL.highest + 1);
+    }
     cluster.wait_formed();
     assert!(cluster.fenced(since).is_empty());
 }

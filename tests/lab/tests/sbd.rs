@@ -123,7 +123,9 @@ fn nodes_are_fenced_by_disk_with_the_agents_of_both_and_beside_sbd() {
 
     let mut statistics = String::new();
     cluster.wait("all disks have been read", || {
-        statistics = cluster.sh("node1", "corosync-cmapctl -m stats").unwrap();
+        // On Corosync, the name belongs to its own tool.
+        let own_tool = "bash -c 'exec -a corosync-cmapctl ${LAB_PROGRAM:-systole} -m stats'";
+        statistics = cluster.sh("node1", own_tool).unwrap();
         statistics.matches(".status (str) = healthy\n").count() == names.len()
     });
     for (at, name) in names.iter().enumerate() {

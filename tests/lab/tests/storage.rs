@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use tests_lab::{Guest, UNPACKED};
+use tests_lab::{Guest, START_COROSYNC, UNPACKED, all_on_corosync};
 
 const GUEST: &str =
     concat!(include_str!("../guests/disks.sh"), include_str!("../guests/storage.sh"));
@@ -75,9 +75,14 @@ fn story(arguments: &[&str]) -> String {
     fs::write(path.join("corosync.conf"), CONFIG).unwrap();
     fs::write(path.join("cib.xml"), CIB).unwrap();
     fs::write(path.join("volume"), AGENT).unwrap();
+    let mut memory = "512M";
+    if all_on_corosync() {
+        fs::write(path.join("start-corosync"), START_COROSYNC).unwrap();
+        memory = "1024M";
+    }
     let packages = format!("packages={UNPACKED}");
     let arguments = [&[packages.as_str()], arguments].concat();
-    let mut told = Guest::start(GUEST, path, "512M", &arguments).unwrap().wait().unwrap();
+    let mut told = Guest::start(GUEST, path, memory, &arguments).unwrap().wait().unwrap();
     for host in ["alpha", "beta"] {
         let log = fs::read_to_string(path.join(format!("{host}.log"))).unwrap_or_default();
         told.push_str(&format!("\n{host}:\n{log}"));

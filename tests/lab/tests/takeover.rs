@@ -6,8 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Instant;
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Cluster, Lab, systole};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Cluster, Lab, commands, section, systole};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 const DIRECTORY: &str = "/var/lib/pacemaker/cib";
@@ -146,13 +147,12 @@ fn assert_same_plans(cluster: &Cluster) {
     assert_eq!(files(), before);
 }
 
-#[test]
-#[ignore = "needs root and packages"]
-fn systole_takes_over_from_pacemaker_and_gives_back_without_a_restart() {
-    let agent = Path::new(env!("CARGO_TARGET_TMPDIR")).join("ledger");
+/// Three hosts that are on, with Pacemaker's files and no daemon.
+fn hosts_with_cib(name: &str) -> Cluster {
+    let agent = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("ledger-{name}"));
     std::fs::write(&agent, AGENT).unwrap();
     std::fs::set_permissions(&agent, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let lab = Lab::cluster("takeover", 3).command(["sleep", "infinity"]).bmc(Bmc::IpmiSim);
+    let lab = Lab::cluster(name, 3).command(["sleep", "infinity"]).bmc(Bmc::IpmiSim);
     let lab = lab.pacemaker().unwrap().link("/usr/lib/ocf/resource.d/lab/ledger", &agent);
     let cluster = Cluster::of(lab.persistent("/usr/lib/ocf/resource.d/lab").build().unwrap());
     let cib = cib(&cluster);
@@ -163,6 +163,13 @@ fn systole_takes_over_from_pacemaker_and_gives_back_without_a_restart() {
         let directory = format!("install -d -o hacluster -g haclient -m 750 {DIRECTORY}");
         cluster.sh(node, &format!("{directory} && {install} {file} <<'END'\n{cib}\nEND")).unwrap();
     }
+    cluster
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn systole_takes_over_from_pacemaker_and_gives_back_without_a_restart() {
+    let cluster = hosts_with_cib("takeover");
     let pacemaker = |line: &str| cluster.in_pacemaker("node1", line).unwrap();
     let since = Instant::now();
 
@@ -207,6 +214,50 @@ fn systole_takes_over_from_pacemaker_and_gives_back_without_a_restart() {
     assert_eq!(ledgers(&cluster), before, "nothing was restarted\n{}", cluster.consoles());
     pacemaker("crm_resource -r later --meta -p target-role -v Stopped && crm_resource --wait");
     assert_eq!(count(&ledgers(&cluster), "stop later"), 1);
+    assert_eq!(cluster.owners(&watch), [owner]);
+    assert!(cluster.fenced(since).is_empty());
+}
+
+/// The manual's steps, with signals in place of `systemctl`.
+#[test]
+#[ignore = "needs root and packages"]
+fn systole_replaces_only_pacemaker_without_a_restart() {
+    let page = include_str!("../../../manual/src/on-corosync.md");
+    let step = |number| commands(section(page, "Move a running cluster"), number);
+    let cluster = hosts_with_cib("on-corosync");
+    let since = Instant::now();
+    cluster.start_pacemaker();
+    cluster.wait("Pacemaker has started everything", || {
+        cluster.in_pacemaker("node1", "crm_resource --wait").unwrap();
+        count(&ledgers(&cluster), "promote db") == 1
+    });
+    let watch = cluster.watch(VIP);
+    let owner = cluster.wait_owner(&watch, None);
+    let before = ledgers(&cluster);
+    cluster.in_pacemaker("node1", &step(0)).unwrap();
+
+    // Node by node, the two would fence each other.
+    let stop_pacemaker = |node: &str| {
+        cluster.signal(node, "pacemakerd", Signal::SIGTERM).unwrap();
+        cluster.wait("Pacemaker has ended", || cluster.sh(node, "pgrep ^pacemaker").is_err());
+    };
+    stop_pacemaker("node1");
+    let refused = cluster.must_fail("node1", "daemon --on-corosync");
+    assert!(refused.contains("Pacemaker is running on node2, node3"), "{refused}");
+
+    ["node2", "node3"].into_iter().for_each(stop_pacemaker);
+    for node in cluster.nodes() {
+        let daemon = "exec systole daemon --on-corosync >>/proc/1/fd/1 2>&1";
+        cluster.spawn(node, &["sh", "-c", daemon]).unwrap();
+    }
+    cluster.wait_formed();
+    cluster.follow("node1", &step(3));
+    cluster.settle();
+    assert_eq!(ledgers(&cluster), before, "nothing was restarted\n{}", cluster.consoles());
+
+    cluster.must("node2", "resource create later ocf:lab:ledger op monitor interval=2s");
+    cluster.settle();
+    assert_eq!(count(&ledgers(&cluster), "start later"), 1);
     assert_eq!(cluster.owners(&watch), [owner]);
     assert!(cluster.fenced(since).is_empty());
 }

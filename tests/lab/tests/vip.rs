@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use tests_lab::{ArpWatch, Cluster};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
-const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// Waits until the fenced node has rejoined; the address must stay where it is.
 fn comes_back(cluster: &Cluster, watch: &ArpWatch, owner: &str) {
@@ -16,29 +15,10 @@ fn comes_back(cluster: &Cluster, watch: &ArpWatch, owner: &str) {
     cluster.stays(Duration::from_millis(1500), "the address stays where it is", stays);
 }
 
-/// Starts Corosync and, once that is ready, the cluster manager alone.
-const ON_COROSYNC: &str = "await-recovery
-corosync -f &
-until /usr/sbin/corosync-quorumtool -s >/dev/null 2>&1; [ $? != 1 ]; do sleep 0.1; done
-exec systole daemon --on-corosync";
-
 #[test]
 #[ignore = "needs root and packages"]
 fn the_address_is_on_one_node_at_a_time_whatever_happens() {
-    moves_and_failures(&Cluster::start("vip", 3));
-}
-
-#[test]
-#[ignore = "needs root and packages"]
-fn the_same_holds_with_the_membership_of_corosync() {
-    let lab = Cluster::lab("vip-corosync", 3).command(["sh", "-c", ON_COROSYNC]).build();
-    let cluster = Cluster::start_lab(lab.unwrap());
-    let groups = cluster.exec("node1", &["/usr/sbin/corosync-cpgtool"], TIME_LIMIT).unwrap();
-    assert!(groups.stdout.contains("systole:lab"), "the daemons are a process group: {groups:?}");
-    moves_and_failures(&cluster);
-}
-
-fn moves_and_failures(cluster: &Cluster) {
+    let cluster = &Cluster::start("vip", 3);
     let began = Instant::now();
     cluster.make_fence_devices();
     cluster.make_vip("vip", VIP, "");

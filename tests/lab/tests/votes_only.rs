@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use tests_lab::{Bmc, Cluster, Lab};
+use tests_lab::{Bmc, Cluster, Lab, all_on_corosync};
 
 const CONF: &str = "/etc/corosync/corosync.conf";
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
@@ -52,7 +52,9 @@ fn one_of_two_nodes_keeps_quorum_with_the_vote_of_a_third() {
     cluster.settle_on(&["node1", "node2"]);
 
     // The vote-only node is a member for Corosync's tools, but unknown to the resource manager.
-    for node in ["node1", "node3"] {
+    // On Corosync, it runs no daemon.
+    let with_daemon: &[&str] = if all_on_corosync() { &["node1"] } else { &["node1", "node3"] };
+    for node in with_daemon {
         let votes = cluster.sh(node, "corosync-quorumtool -s").unwrap();
         assert!(votes.contains("Total votes:      3") && votes.contains("node3"), "{votes}");
         let links = cluster.sh(node, "corosync-cfgtool -s").unwrap();
@@ -63,7 +65,7 @@ fn one_of_two_nodes_keeps_quorum_with_the_vote_of_a_third() {
     assert!(status_has(&cluster, "votes only"));
     assert!(!cluster.sh("node1", "cibadmin -Q").unwrap().contains("node3"));
     let refused = cluster.must_fail("node3", "status");
-    assert!(refused.contains("this is a vote-only node"), "{refused}");
+    assert!(all_on_corosync() || refused.contains("this is a vote-only node"), "{refused}");
 
     let since = Instant::now();
     cluster.power_off(&old).unwrap();

@@ -9,7 +9,7 @@ use tests_lab::{CLIENT, Certificates, Cluster, client_libraries, commands};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
-fn start_qnetd(cluster: &tests_lab::Lab, tls: &str) {
+pub(crate) fn start_qnetd(cluster: &tests_lab::Lab, tls: &str) {
     let script = format!(
         "mkdir -p /run/qnetd && exec corosync-qnetd -f -d -s {tls} \
          -S lock_file=/run/qnetd/pid,local_socket_file=/run/qnetd/sock 2>/run/qnetd/log"

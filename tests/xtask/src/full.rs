@@ -12,7 +12,7 @@ use crate::debian::{self, DEBIAN_12, DEBIAN_13};
 use crate::record::Record;
 use crate::steps::{Missing, Steps};
 use crate::{ALL_CASES, RELEASE, built, cargo, in_repository, output, root, run, target};
-use crate::{architectures, conformance, gate, nextest, package, packages, previous};
+use crate::{architectures, conformance, gate, nextest, package, packages, previous, selection};
 
 /// The end-to-end tests that need a system in which Pacemaker is installed.
 const WITH_PACEMAKER: &str = "test(/^debian::/)";
@@ -109,6 +109,7 @@ const GROUPS: &[Group] = &[
         tests: Tests::Modules(&[
             "booth",
             "libraries",
+            "on_corosync",
             "peers",
             "remote_of_pacemaker",
             "takeover",
@@ -116,6 +117,11 @@ const GROUPS: &[Group] = &[
             "witness",
             "witness_server",
         ]),
+    },
+    Group {
+        name: "on-corosync",
+        contents: "the end-to-end tests of the gate again, with the daemons on Corosync",
+        tests: Tests::Installed(on_corosync),
     },
     Group {
         name: "oracle",
@@ -329,6 +335,16 @@ fn listed_modules() -> Vec<&'static str> {
 
 fn in_modules(modules: &[&str]) -> String {
     format!("test(/^({})::/)", modules.join("|"))
+}
+
+fn on_corosync(run: &Run, group: &Group) -> anyhow::Result<()> {
+    let names = selection::for_corosync()?;
+    let filter = Vec::from_iter(names.iter().map(|name| format!("test(={name})"))).join(" | ");
+    run.remaining(&[group], &filter, |filter| {
+        let mut tests = run.end_to_end(filter);
+        tests.envs([selection::ON_COROSYNC]);
+        Ok(tests)
+    })
 }
 
 fn on_debian_12(run: &Run, group: &Group) -> anyhow::Result<()> {

@@ -9,7 +9,7 @@ const RUFF_VERSION: &str = "0.16.9";
 const ACTIONLINT_VERSION: &str = "1.7";
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 16] = [
+const SCRIPTS: [&str; 17] = [
     ".ci/run",
     "cli/systole/package/selinux.sh",
     "tests/fixtures/record.sh",
@@ -22,6 +22,7 @@ const SCRIPTS: [&str; 16] = [
     "tests/lab/guests/pacemaker.sh",
     "tests/lab/guests/server.sh",
     "tests/lab/guests/shop_image.sh",
+    "tests/lab/guests/start_corosync.sh",
     "tests/lab/tests/container/role.sh",
     "tests/oracle/agents/alert",
     "tests/oracle/agents/resource",

@@ -35,6 +35,7 @@ usage: cargo xtask COMMAND
   setup [--full]          installs the Debian packages of 'ci', or of the full run; starts and enables no service
   lint                    rustfmt, clippy, cargo-deny, ruff, shellcheck and actionlint
   end-to-end [NAME]...    the end-to-end tests of 'ci', or all whose names contain a NAME; needs root
+      --on-corosync       before the names: runs the clusters on Corosync, and leaves out .ci/own-ring.txt
   ci [--no-skip]          what CI runs after 'cargo test': lint, simulator seeds, conformance suites, end-to-end tests
   test                    the gate: 'setup', 'cargo test' and 'ci'; reports steps that cannot run here as skipped
   test --no-skip          the same, but fails instead of skipping

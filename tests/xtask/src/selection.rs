@@ -7,11 +7,23 @@ use crate::{PROFILE, built, nextest, packages, root, run};
 /// A test's name on each line that is not a comment.
 const LIST: &str = ".ci/end-to-end.txt";
 
-fn listed() -> anyhow::Result<Vec<String>> {
-    let text = std::fs::read_to_string(root().join(LIST))
-        .with_context(|| format!("cannot read {LIST}"))?;
+/// Those of them that do not run on Corosync.
+const OWN_RING: &str = ".ci/own-ring.txt";
+/// Makes the lab run all clusters on Corosync.
+pub(crate) const ON_COROSYNC: (&str, &str) = ("SYSTOLE_TESTS_ON_COROSYNC", "1");
+
+fn names_in(file: &str) -> anyhow::Result<Vec<String>> {
+    let text = std::fs::read_to_string(root().join(file))
+        .with_context(|| format!("cannot read {file}"))?;
     let names = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     Ok(names.map(str::to_owned).collect())
+}
+
+/// The listed tests that run on Corosync too.
+pub(crate) fn for_corosync() -> anyhow::Result<Vec<String>> {
+    let (mut names, own_ring) = (names_in(LIST)?, names_in(OWN_RING)?);
+    names.retain(|name| !own_ring.contains(name));
+    Ok(names)
 }
 
 /// Runs the listed tests against the test build. With `words`, runs those that nextest selects by them.
@@ -21,10 +33,17 @@ pub(crate) fn command(words: &[&str]) -> anyhow::Result<()> {
         .map_err(|reason| anyhow!(reason))?;
     nextest::prepare()?;
 
+    let is_on_corosync = words.first() == Some(&"--on-corosync");
+    let words = &words[usize::from(is_on_corosync)..];
+    let profile = if words.is_empty() { "ci" } else { "full" };
+    let mut tests = nextest::end_to_end(profile, "all()", &built(PROFILE));
+    tests.envs(is_on_corosync.then_some(ON_COROSYNC));
+
     if !words.is_empty() {
-        return run(nextest::end_to_end("full", "all()", &built(PROFILE)).args(words));
+        return run(tests.args(words));
     }
-    run(nextest::end_to_end("ci", "all()", &built(PROFILE)).args(["--", "--exact"]).args(listed()?))
+    let names = if is_on_corosync { for_corosync()? } else { names_in(LIST)? };
+    run(tests.args(["--", "--exact"]).args(names))
 }
 
 #[cfg(test)]
@@ -36,8 +55,12 @@ mod tests {
     /// nextest accepts the name of an unknown test.
     #[test]
     fn every_listed_test_exists() {
-        for name in listed().unwrap().iter().map(String::as_str).chain(crate::debian::SHARED_TESTS)
-        {
+        let listed = names_in(LIST).unwrap();
+        for name in names_in(OWN_RING).unwrap() {
+            assert!(listed.contains(&name), "{name} is only in {OWN_RING}");
+        }
+
+        for name in listed.iter().map(String::as_str).chain(crate::debian::SHARED_TESTS) {
             let (module, test) = name.rsplit_once("::").unwrap();
             let file = format!("tests/lab/tests/{}.rs", module.replace("::", "/"));
             let source = std::fs::read_to_string(root().join(file)).unwrap();

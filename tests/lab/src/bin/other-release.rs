@@ -3,6 +3,8 @@
 
 #![forbid(unsafe_code)]
 
+use std::process::Command;
+
 use membership_base::Versions;
 
 fn main() -> anyhow::Result<()> {
@@ -11,7 +13,13 @@ fn main() -> anyhow::Result<()> {
     let [lowest, highest] = numbers[..] else { anyhow::bail!("two versions are needed") };
     let versions = Versions::new(lowest, highest);
     let log = crm_daemon::Log::start();
-    let options = crm_daemon::Options { versions, ..crm_daemon::Options::new(workloads_list::ALL) };
+    // Only a lab on Corosync has this command.
+    let on_corosync = Command::new("start-corosync").status().is_ok();
+    let options = crm_daemon::Options {
+        versions,
+        on_corosync,
+        ..crm_daemon::Options::new(workloads_list::ALL)
+    };
     let status = crm_daemon::run(options, &log)?;
     log.finish();
     std::process::exit(status)
