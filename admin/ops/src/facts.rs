@@ -75,6 +75,12 @@ pub(crate) fn with_cib(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts>
     }
     facts.membership = membership;
 
+    // The remedy for a silent witness depends on which program connects to it.
+    let device = facts.membership.as_ref().and_then(|membership| membership.device.as_ref());
+    if device.is_some_and(|(_, holders)| holders.is_empty()) {
+        add_prospects(cluster, &mut facts)?;
+    }
+
     let fences = if_available(cluster.fencing_history())?.unwrap_or_default();
     facts.fences = fences.into_iter().map(|(record, _)| record).collect();
     facts.fence_waits = read_fence_waits(cluster, &facts)?;
