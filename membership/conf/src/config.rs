@@ -45,6 +45,8 @@ pub struct TotemConfig {
     pub link_mode: String,
     /// False only if the file explicitly disables encryption.
     pub encrypted: bool,
+    /// Whether Corosync would encrypt too. Unlike Systole, it does not by default.
+    pub is_encrypted_by_corosync: bool,
     /// `keyfile`; `None` is the default path.
     pub keyfile: Option<String>,
     /// Token timeout, including `token_coefficient` for each node above two.
@@ -291,6 +293,10 @@ fn read_totem(root: &Section, nodes: &[Node], found: &mut Findings<'_>) -> Totem
         ip_version: v.text("ip_version"),
         link_mode: read_link_mode(&v, nodes, found),
         encrypted: is_encrypted(&v, found),
+        is_encrypted_by_corosync: match v.text("crypto_cipher") {
+            Some(cipher) => cipher != "none",
+            None => v.switch("secauth") == Some(true),
+        },
         keyfile: v.text("keyfile"),
         token: Duration::from_millis(token),
         grace_period,

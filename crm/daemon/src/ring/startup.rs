@@ -48,6 +48,12 @@ impl Prepared {
             config.watchdog = Watchdog::default();
         }
         let local = transport::find_local(&config, options.node.as_deref())?;
+        if options.on_corosync && config.totem.encrypted && !config.totem.is_encrypted_by_corosync {
+            tracing::warn!(
+                "Corosync does not encrypt its messages, so the configuration and secrets travel in the clear: \
+                 set crypto_cipher and crypto_hash in corosync.conf"
+            );
+        }
         if options.on_corosync && config.votes_only().contains(&local) {
             bail!(
                 "{path}: {VOTE_ONLY_ERROR}; disable the service here: systemctl disable --now systole"
