@@ -30,7 +30,9 @@ pub(super) struct Sample {
 }
 
 pub(super) fn health(site: &Site) -> anyhow::Result<Sample> {
-    let output = site.exec(site.observer(), &["systole", "health"], HEALTH_TIMEOUT)?;
+    let ask = || site.exec(site.observer(), &["systole", "health"], HEALTH_TIMEOUT);
+    // The observer of a pair may be fenced just now.
+    let output = ask().or_else(|_| ask())?;
     let state = match output.code() {
         Some(0) => State::Ok,
         Some(1) => State::Warning,

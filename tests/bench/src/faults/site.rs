@@ -150,12 +150,18 @@ impl Site {
         self.another(&[&self.active])
     }
 
-    /// A node whose daemon never has a fault.
+    /// A node that knows the state of the services. In a pair, the one without a fault may lose a split.
     pub(super) fn observer(&self) -> &str {
-        if self.nodes().len() == 2 {
-            self.standby()
+        if self.nodes().len() > 2 {
+            return self.another(&[&self.active, self.standby()]);
+        }
+
+        let status = self.json(self.standby(), "cluster status");
+        let has_lost = !status.is_ok_and(|status| status["quorate"] == true);
+        if has_lost && self.is_on(&self.active).unwrap_or(false) {
+            &self.active
         } else {
-            self.another(&[&self.active, self.standby()])
+            self.standby()
         }
     }
 
