@@ -152,16 +152,19 @@ impl Input<'_> {
         let mut seen = BTreeSet::new();
         let mut found = Vec::from_iter(rules.flat_map(|rule| (rule.find)(self)));
         found.retain(|finding| seen.insert(finding.identity()));
-
-        // That a setting is ignored is no news beside a finding that says what was meant.
-        let specific = found.iter().filter(|finding| finding.class != Class::Ignored);
-        let explained = BTreeSet::from_iter(specific.filter_map(|finding| finding.pair.clone()));
-        found.retain(|finding| {
-            finding.class != Class::Ignored
-                || finding.pair.as_ref().is_none_or(|id| !explained.contains(id))
-        });
+        drop_explained(&mut found, &[]);
         found
     }
+}
+
+/// That a setting is ignored is no news beside a finding, in either list, that says what was meant.
+fn drop_explained(found: &mut Vec<Finding>, others: &[Finding]) {
+    let specific = found.iter().chain(others).filter(|finding| finding.class != Class::Ignored);
+    let explained = BTreeSet::from_iter(specific.filter_map(|finding| finding.pair.clone()));
+    found.retain(|finding| {
+        finding.class != Class::Ignored
+            || finding.pair.as_ref().is_none_or(|id| !explained.contains(id))
+    });
 }
 
 /// Kinds of elements that are resources.

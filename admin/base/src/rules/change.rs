@@ -94,6 +94,8 @@ impl Change<'_> {
                 }
             }
         }
+
+        super::drop_explained(&mut review.warnings, &review.refusals);
         review
     }
 
