@@ -32,6 +32,18 @@ fn widen_for_failures(one: &mut Interruption, case: &Case<'_>, services: &Servic
             continue;
         }
 
+        // What a node notices after it was cut off follows from that, and did not begin earlier.
+        let is_cause = |fault: &NodeFault<'_>| {
+            let is_then_absent = fault.back_ms.is_none_or(|ms| *end_ms < ms);
+            fault.node == op.node
+                && fault.loss.is_some()
+                && fault.at_ms <= one.since_ms
+                && is_then_absent
+        };
+        if case.nodes.iter().any(is_cause) {
+            continue;
+        }
+
         let earliest_ms = began_ms(failure).saturating_sub(services.unnoticed_ms(op));
         one.earliest_ms = one.earliest_ms.min(earliest_ms);
 

@@ -185,6 +185,25 @@ fn a_split_without_a_winner_blames_no_node_and_counts_every_service() {
 }
 
 #[test]
+fn a_power_failure_of_all_nodes_leaves_an_earlier_split_alone() {
+    let [split, reset] = incidents(
+        "1000 a quorate acd b; 1001 a missing b; 1002 b minority b a c d; 2000 a plan; 2100 a done; \
+         3000 a quorate abcd; 3001 b quorate abcd; 900000 c boot; 900100 a boot; 900200 a minority ac",
+    )
+    .try_into()
+    .unwrap();
+    assert_eq!([split.nodes.concat(), reset.nodes.concat()], ["b", "ca"]);
+}
+
+#[test]
+fn what_a_node_reports_after_it_was_cut_off_does_not_widen_the_downtime() {
+    let lost = "5000 b quorate bc a; 5001 b missing a";
+    let recovery = "8000 b fence a; 8500 b fenced a; 8900 b promote db b; 9000 b start vip b";
+    let with_report = one(&format!("{lost}; 6000 a serve db a !; {recovery}"));
+    assert_eq!(with_report.downtime().unwrap(), "0.5 s to 5.0 s");
+}
+
+#[test]
 fn a_drill_is_marked() {
     let failover = "1400 b quorate bc a; 1401 b missing a; 1500 b fenced a";
     let incident = one(&format!("1000 b drill a; {failover}"));
