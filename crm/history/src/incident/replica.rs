@@ -1,6 +1,6 @@
 //! One node's copy of the incident log, and the exchange of what members have missed.
 //!
-//! The first member of a view is the author of the events that all members see, and broadcasts them. After a
+//! The first sound member of a view is the author of the events that all members see, and broadcasts them. After a
 //! membership change, every member broadcasts an inventory of its events and recent history entries. The first
 //! holder of an item that any member lacks then sends it.
 
@@ -97,6 +97,8 @@ pub struct Replica {
     /// Events added since the filter was built.
     filter_age: usize,
     watch: Watch,
+    /// The members that have to leave for a partial fault. Their own logs may hang with their disks.
+    unsound: BTreeSet<String>,
     unsent: Vec<Event>,
     /// The inventories of the immediate and the delayed exchange, by sender.
     inventories: [BTreeMap<String, BTreeSet<u64>>; 2],
@@ -119,6 +121,7 @@ impl Replica {
             filter: None,
             filter_age: 0,
             watch: Watch::default(),
+            unsound: BTreeSet::new(),
             unsent: Vec::new(),
             inventories: Default::default(),
             entries: Vec::new(),
@@ -150,6 +153,7 @@ impl Replica {
                         self.effects.push_back(Effect::ReadHistory { delayed: false });
                     }
                 }
+                self.unsound.retain(|node| view.transitional.contains(node));
                 self.view = view;
             }
             Input::Shared(kind) => self.observe(at_ms, kind),
@@ -202,12 +206,21 @@ impl Replica {
             let (resource, since_ms) = (op.resource.clone(), at_ms.saturating_sub(op.ran_ms));
             self.effects.push_back(Effect::ReadOutput { resource, since_ms });
         }
+        if let Kind::Operation(op) = &kind
+            && op.action == HOST
+            && self.view.members.contains(&op.node)
+        {
+            self.unsound.insert(op.node.clone());
+        }
+
         // A node that has just joined does not know which nodes the others have lost.
         let witnesses = match kind {
             Kind::Members { .. } => &self.view.transitional,
             _ => &self.view.members,
         };
-        if witnesses.first().is_none_or(|first| *first == self.local) {
+        let author =
+            witnesses.iter().find(|node| !self.unsound.contains(*node)).or(witnesses.first());
+        if author.is_none_or(|author| *author == self.local) {
             self.record(at_ms, kind);
         }
     }

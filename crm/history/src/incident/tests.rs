@@ -136,3 +136,15 @@ fn crash_loops_and_the_whole_log_are_bounded() {
     cluster.restart(&[0, 1, 2]);
     assert_eq!(cluster.agreed(), EVENTS_MAX);
 }
+
+#[test]
+fn a_member_whose_disk_has_failed_is_no_longer_the_author() {
+    let mut cluster = Cluster::new();
+    let failure = Some(Failure::default());
+    let (node, action) = ("0".to_owned(), HOST.to_owned());
+    cluster.see(&Kind::Operation(Operation { node, action, failure, ..Operation::default() }));
+    cluster.see(&Kind::TransitionBegun { id: "1".to_owned() });
+
+    let authors = Vec::from_iter(cluster.disks[2].iter().map(|event| event.author.as_str()));
+    assert_eq!(authors, ["1", "1"]);
+}
