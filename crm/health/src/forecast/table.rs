@@ -138,10 +138,10 @@ impl Verdict {
 
 impl Line {
     fn is_compatible(&self, other: &Line) -> bool {
+        // There are few sites, and the operator wants to know which of them may be lost.
         let agree = |(one, two): (&Outcome, &Outcome)| {
-            matches!(one, Outcome::StaysUp)
-                || matches!(two, Outcome::StaysUp)
-                || likeness(one) == likeness(two)
+            let is_unaffected = matches!(one, Outcome::StaysUp) || matches!(two, Outcome::StaysUp);
+            likeness(one) == likeness(two) || (is_unaffected && self.sites.is_empty())
         };
         self.kind == other.kind
             && self.sites.is_empty() == other.sites.is_empty()

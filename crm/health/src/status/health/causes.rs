@@ -163,6 +163,11 @@ impl<'a> Known<'a> {
         if running > 1 && !self.lacks_partner(problem) {
             return None;
         }
+        self.host_in_standby(top)
+    }
+
+    /// The standby of any node that the service may run on.
+    fn host_in_standby(&self, top: &Resource) -> Option<usize> {
         unbanned_nodes(self.cluster, &top.id).iter().find_map(|node| self.standby_of(&node.name))
     }
 
@@ -236,7 +241,7 @@ impl<'a> Known<'a> {
                 .or_else(|| self.lack_of_copies(top))
                 .or_else(|| self.maintenance_of(top))
                 .or_else(|| self.lack_of_quorum()),
-            Code::CommitsInOneSite => lacks_instances(),
+            Code::CommitsInOneSite => lacks_instances().or_else(|| self.host_in_standby(top)),
             Code::WritesBlocked if problem.subject.nodes.is_empty() => lacks_partner(),
             Code::AgentProblem if self.lacks_partner(problem) => lacks_partner(),
             Code::VolumeDegraded if problem.subject.nodes.is_empty() => {
