@@ -10,13 +10,14 @@ use std::path::{Path, PathBuf};
 use crm_settings::{all, find};
 
 /// The crates of the running cluster that read settings.
-const PARTS: [&str; 17] = [
+const PARTS: [&str; 18] = [
     "cib/model",
     "cib/store",
     "crm/controller",
     "crm/daemon",
     "crm/executor",
     "crm/fencer",
+    "crm/health",
     "crm/logging",
     "crm/node",
     "crm/runner",

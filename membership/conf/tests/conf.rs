@@ -390,6 +390,9 @@ fn a_quorum_device_has_the_defaults_that_users_are_shown() {
             "quorum.device.net" => device("", &line),
             _ => continue,
         };
+        // A tie-breaker that is written down overrides the preference for the serving side.
+        assert_eq!(given.has_tie_breaker, key.name == "tie_breaker", "{line}");
+        let given = membership_conf::Device { has_tie_breaker: false, ..given };
         assert_eq!(given, device("", ""), "{line}");
     }
 }

@@ -22,10 +22,11 @@ pub(crate) enum Promoted {
 }
 
 impl World {
-    /// Two nodes have quorum alone once the other one is fenced.
+    /// One of two nodes, or one of two sites with their witness, has quorum alone once the other is fenced.
     pub(crate) fn has_quorum(&self) -> bool {
         let members = self.hosts.iter().filter(|host| host.is_member()).count();
-        2 * members > self.hosts.len() || (self.hosts.len() == 2 && members == 1)
+        let may_be_half = self.hosts.len() == 2 || self.second_site.is_some();
+        2 * members > self.hosts.len() || (may_be_half && 2 * members == self.hosts.len())
     }
 
     pub(crate) fn accepts_writes(&self) -> bool {

@@ -98,7 +98,12 @@ fn a_database_survives_the_loss_of_either_room() {
         expect_survivor(&db, other, room, began);
 
         settle_in(&db, room);
-        let expected = forecast(&db, room, "cut-off");
+        // A member that has just returned verifies the devices of the other room within half a minute.
+        let mut expected = Value::Null;
+        db.until("the forecast is known", || {
+            expected = forecast(&db, room, "cut-off");
+            expected["outcome"] != "unknown"
+        });
         assert_eq!(expected["outcome"], "recovered", "{expected}");
         println!("forecast: {}", expected["text"]);
         let began = Instant::now();

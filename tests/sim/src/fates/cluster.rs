@@ -196,6 +196,7 @@ fn configuration(layout: Layout, holder: u32) -> Doc {
     let mut options = "";
     if layout.has_watchdogs {
         options = "<cluster_property_set id='o'><nvpair id='w' name='fencing-watchdog-timeout' value='10s'/>\
+                   <nvpair id='d' name='fencing-watchdog-device' value='auto'/>\
                    <nvpair id='q' name='no-quorum-policy' value='freeze'/></cluster_property_set>";
     }
     let cib = format!(
