@@ -55,23 +55,30 @@ fn info(cib: &Doc) -> Info {
         // Depending on the release, `in_ccm` may hold the join time.
         state.is_some_and(|s| !matches!(s.attr("in_ccm"), None | Some("false" | "0")))
     };
-    let nodes = children(cib, ["configuration", "nodes"], "node").filter_map(|node| {
-        let id = node.attr("id")?;
-        Some((id.parse().ok()?, node.attr("uname")?.to_owned(), is_member(id)))
+    let configured: Vec<(&str, &str)> = children(cib, ["configuration", "nodes"], "node")
+        .filter(|node| node.attr("type") != Some("remote"))
+        .filter_map(|node| Some((node.attr("id")?, node.attr("uname")?)))
+        .collect();
+
+    // A CIB from another cluster stack may have names or UUIDs as ids. Those nodes get unused numbers.
+    let taken: Vec<u32> = configured.iter().filter_map(|(id, _)| id.parse().ok()).collect();
+    let mut unused = (1..=u32::MAX).filter(|number| !taken.contains(number));
+    let nodes = configured.iter().filter_map(|&(id, name)| {
+        let number = id.parse().ok().or_else(|| unused.next())?;
+        Some((NodeId(number), name.to_owned(), is_member(id)))
     });
-    let nodes: Vec<(u32, String, bool)> = nodes.collect();
+
     let root = cib.root();
-    let dc = root.attr("dc-uuid").and_then(|id| id.parse().ok());
-    let dc = nodes.iter().find(|(id, ..)| Some(*id) == dc).map(|(_, name, _)| name.clone());
+    let dc = configured.iter().find(|(id, _)| root.attr("dc-uuid") == Some(id));
     let properties = children(cib, ["configuration", "crm_config"], "cluster_property_set");
     let mut properties = properties.flat_map(|set| set.children_named("nvpair"));
     let name = properties.find(|pair| pair.attr("name") == Some("cluster-name"));
     Info {
         name: admin_base::nvattrs::local_node(),
         cluster: name.and_then(|pair| pair.attr("value")).unwrap_or("in a file").to_owned(),
-        dc,
+        dc: dc.map(|(_, name)| (*name).to_owned()),
         quorate: cib_model::is_true(root.attr("have-quorum")),
-        nodes: nodes.into_iter().map(|(id, name, member)| (NodeId(id), name, member)).collect(),
+        nodes: nodes.collect(),
         ..Info::default()
     }
 }
@@ -89,4 +96,30 @@ fn transient(cib: &Doc) -> Vec<(String, String, String)> {
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_whose_ids_are_not_numbers_are_found() {
+        let cib = Doc::parse(
+            "<cib dc-uuid='0b1c-77'>
+               <configuration><nodes>
+                 <node id='0b1c-77' uname='alpha'/>
+                 <node id='1' uname='beta'/>
+                 <node id='far' uname='far' type='remote'/>
+               </nodes></configuration>
+               <status><node_state id='0b1c-77' in_ccm='true'/></status>
+             </cib>",
+        );
+
+        let info = info(&cib.unwrap());
+
+        let expected =
+            [(NodeId(2), "alpha".to_owned(), true), (NodeId(1), "beta".to_owned(), false)];
+        assert_eq!(info.nodes, expected);
+        assert_eq!(info.dc.as_deref(), Some("alpha"));
+    }
 }
