@@ -8,7 +8,7 @@ use database_replication::{Durability, Outcome, Repair, Request, State};
 use tests_database::{Fault, World};
 
 use crate::routine::wait_until;
-use crate::scenarios::{A, B, C, wait, with};
+use crate::scenarios::{A, B, C, problem, wait, with};
 
 /// The world checks that nothing is promoted once the data has been handed back.
 #[test]
@@ -146,6 +146,21 @@ fn a_site_with_more_log_than_its_new_primary_is_rewound() {
         assert!([A, B, C].iter().all(|node| world.repairs.contains(&(*node, Repair::Rewind))));
 
         world.stop_outside();
+        world.stop_following();
+    });
+}
+
+#[test]
+fn a_former_primary_site_that_does_not_stream_names_a_shared_timeline_as_a_possible_cause() {
+    with(3, |world| {
+        world.resign(0).unwrap();
+        wait_until(world, all_stream);
+
+        world.stop_outside();
+        wait(world, 60);
+        let names_it = |node: &usize| problem(world, *node).contains("began the same timeline");
+        assert!([A, B, C].iter().any(names_it));
+
         world.stop_following();
     });
 }

@@ -92,6 +92,12 @@ impl Member {
                 self.reset_backoff();
                 Next::Steady
             }
+            // Two sites can begin the same timeline at the same position, and no comparison tells those apart.
+            _ if self.policy.resigned_timeline.is_some() => Next::Wait(format!(
+                "it is not streaming from {OUTSIDE}: see its server log. If its login fails, correct follow or the \
+                 secret follow_password. If WAL that it needs is gone, or both sites began the same timeline while \
+                 they were apart, run {rebuild}"
+            )),
             _ => Next::Wait(format!(
                 "it is not streaming from {OUTSIDE}: see its server log. If its login fails, correct follow or the \
                  secret follow_password. If WAL that it needs is gone, run {rebuild}"
