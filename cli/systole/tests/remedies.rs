@@ -47,7 +47,9 @@ fn remove(cib: &mut Doc, node: &str, is_meant: impl Fn(Node<'_>) -> bool) {
     let parts =
         states.filter(|state| state.attr("uname") == Some(node)).flat_map(Node::descendants);
     let found: Vec<_> = parts.filter(|part| is_meant(*part)).map(Node::id).collect();
-    found.into_iter().for_each(|part| cib.detach(part));
+    for part in found {
+        cib.detach(part);
+    }
 }
 
 fn set_state(cib: &mut Doc, node: &str, [in_ccm, crmd, join]: [&str; 3]) {

@@ -292,7 +292,8 @@ impl Explainer {
     /// If the CIB has no such resource or node.
     pub fn explain(&self, resource: &str, node: Option<&str>) -> Result<Explanation, Unknown> {
         let (subject, asked) = self.look_up(resource, node)?;
-        let (goal, findings) = (Goal::of(&subject, asked), Findings::new(&subject, asked));
+        let goal = Goal::of(&subject, asked);
+        let findings = Findings::new(&subject, asked);
         let found = Search { subject: &subject, goal: &goal }.run(&findings);
         Ok(answer(&subject, &goal, &findings, found))
     }
@@ -303,7 +304,8 @@ impl Explainer {
     /// If the CIB has no such resource or node.
     pub fn describe(&self, resource: &str, node: Option<&str>) -> Result<Explanation, Unknown> {
         let (subject, asked) = self.look_up(resource, node)?;
-        let (goal, findings) = (Goal::of(&subject, asked), Findings::new(&subject, asked));
+        let goal = Goal::of(&subject, asked);
+        let findings = Findings::new(&subject, asked);
         Ok(answer(&subject, &goal, &findings, Found::default()))
     }
 
@@ -370,7 +372,8 @@ fn answer(subject: &Subject<'_>, goal: &Goal, findings: &Findings, found: Found)
 }
 
 fn node_explanation(subject: &Subject<'_>, node: NodeIx, facts: &[Fact]) -> NodeExplanation {
-    let (plan, rsc) = (subject.plan, subject.on(node));
+    let plan = subject.plan;
+    let rsc = subject.on(node);
     let score = plan[parts::leaf(plan, rsc, node)].allowed.score(node);
     let mut reasons: Vec<Line> = facts.iter().map(Fact::line).collect();
 

@@ -90,9 +90,10 @@ enum Kind {
     Resource,
 }
 
-/// The faults that are not survived. Missing fence devices have their own warning in [`crate::advice`].
+/// The faults that are not survived. Missing fence devices have their own rule.
 fn outages(baseline: &Baseline<'_>, is_thorough: bool) -> anyhow::Result<Vec<(Kind, Finding)>> {
-    let (view, mut found) = (baseline.view(), Vec::new());
+    let view = baseline.view();
+    let mut found = Vec::new();
     for fault in fault::all(view, &baseline.forecast, false) {
         let kind = match &fault {
             Fault::Lost(_) => Kind::Node,
@@ -116,7 +117,8 @@ fn outages(baseline: &Baseline<'_>, is_thorough: bool) -> anyhow::Result<Vec<(Ki
 
 /// The services that each resource consists of.
 fn members<'a>(baseline: &'a Baseline<'_>) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
-    let (view, mut members) = (baseline.view(), BTreeMap::<_, BTreeSet<_>>::new());
+    let view = baseline.view();
+    let mut members = BTreeMap::<_, BTreeSet<_>>::new();
     for (name, ix) in services::all(view) {
         for above in services::lineage(view, ix) {
             members.entry(&*view.resources[above].def.id).or_default().insert(name);

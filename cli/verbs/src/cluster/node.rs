@@ -22,6 +22,7 @@ use crate::{note, print_done};
 
 /// Timeout for a node to stop its resources before removal.
 const STOP_TIME: Duration = Duration::from_secs(20 * 60);
+/// The daemon normally knows a new node at once. This only bounds the wait on an overloaded host.
 const ADOPTION_TIME: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a node that has left stays in the configuration. A monitor that has just seen it as a member may still

@@ -12,6 +12,7 @@ use crm_runner::Inputs;
 use membership_conf::Config;
 use membership_transport::{AddressFault, Membership, Status, address_faults};
 
+/// An address fault lasts until an operator repairs it, so a report within seconds is soon enough.
 const POLL: Duration = Duration::from_secs(2);
 
 /// The configuration that is in effect.

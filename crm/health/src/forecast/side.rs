@@ -497,5 +497,5 @@ impl<'t> Course<'t> {
 fn fence_target(action: &Action) -> Option<&str> {
     let is_fence = action.kind == ActionKind::Cluster
         && action.fence.as_ref().is_some_and(|fence| fence.action.cuts_off());
-    action.on_node.as_deref().filter(|_| is_fence)
+    if is_fence { action.on_node.as_deref() } else { None }
 }

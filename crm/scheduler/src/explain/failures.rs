@@ -89,7 +89,8 @@ pub(super) fn multiply_active(plan: &Ordered, rsc: RscIx) -> Fact {
     let is_multiple = |part: &RscIx| plan[*part].active.len() > 1;
     let found = std::iter::once(rsc).chain(family).find(is_multiple).unwrap_or(rsc);
 
-    let (id, nodes) = (configured(plan, found), names(plan, &super::active(plan, found)));
+    let id = configured(plan, found);
+    let nodes = names(plan, &super::active(plan, found));
     let text = format!("{id} was found active on {nodes} (multiple-active={policy})");
     let change = Change::Meta {
         rsc: addressable(plan, found),
@@ -139,7 +140,8 @@ pub(super) fn blocked(plan: &Ordered, rsc: RscIx) -> Fact {
     };
     let (id, op) = (configured(plan, found.rsc), plan.op(found.op));
     let what = op.operation().unwrap_or("an operation");
-    let (node, code) = (&plan[found.node].name, op.rc.unwrap_or(-1));
+    let node = &plan[found.node].name;
+    let code = op.rc.unwrap_or(-1);
 
     let mut text = format!("{id} is blocked: {what} on {node} failed with {code}");
     if let Some(reason) = op.exit_reason().filter(|r| !r.is_empty()) {

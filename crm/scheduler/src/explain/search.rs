@@ -113,7 +113,8 @@ impl Search<'_> {
 
     /// The moves that might reach the goal.
     fn moves(&self, subject: &Subject<'_>) -> Vec<Change> {
-        let (plan, part) = (subject.plan, subject.parts[0]);
+        let plan = subject.plan;
+        let part = subject.parts[0];
         // An instance cannot be moved by itself.
         let moved = if collective(plan, part).is_some() { plan.top_of(part, true) } else { part };
         // Nor can a guest's connection, which is not in the configuration.
