@@ -1,4 +1,4 @@
-//! Explores every placement of a bounded number of faults in the fencing of two and three nodes.
+//! Explores every placement of a bounded number of faults in the fencing of two to four nodes.
 //!
 //! The nodes, their vote counters, the witness and the scheduler are the real ones. The ring is ideal, so that a run has few
 //! *moments*: a view, the start of a fence agent, its command, the loss of power, its answer, and the calm afterwards.
@@ -13,6 +13,7 @@
 )]
 
 mod cluster;
+mod copies;
 mod devices;
 mod surroundings;
 mod watchdogs;
@@ -149,6 +150,32 @@ const MESSAGE_IN_FLIGHT: Bounds = Bounds {
     ..AFTER_SPLIT
 };
 
+/// Any fault, once the secondary's copy is known to lag.
+fn after_lag(layout: Layout) -> Bounds {
+    Bounds {
+        layout: Layout { has_copies: true, ..layout },
+        faults: 2,
+        behaviours: &[Behaviour::Prompt],
+        allows: |position, fault| (position == 0) == (fault == Fault::Lag),
+        mutant: None,
+    }
+}
+
+const TWO_SITES: Layout = Layout { has_witness: true, has_sites: true, ..Layout::plain(4) };
+
+#[test]
+fn a_lagging_copy_keeps_the_invariants() {
+    for layout in [Layout::plain(2), WITH_WITNESS] {
+        assert_eq!(find_violation(after_lag(layout)), None);
+    }
+}
+
+#[test]
+fn two_sites_keep_the_invariants() {
+    let allows = |_, fault| matches!(fault, Fault::Lag | Fault::CutLink | Fault::LoseSite(_) | Fault::Heal);
+    assert_eq!(find_violation(Bounds { allows, ..after_lag(TWO_SITES) }), None);
+}
+
 #[test]
 fn a_pair_with_a_witness_keeps_the_invariants() {
     assert_eq!(find_violation(all_faults(WITH_WITNESS)), None);
@@ -198,6 +225,7 @@ fn mutants_of_the_rule_are_found() {
         (Mutant::ShortPromise, by_watchdogs(Layout::plain(3)), &unsafe_start),
         (Mutant::WitnessVotesTwice, by_watchdogs(WITH_WITNESS), &unsafe_start),
         (Mutant::NoYielding, all_faults(WITH_WITNESS), &[Violation::ServingSideFenced]),
+        (Mutant::TrustedCopy, after_lag(Layout::plain(2)), &[Violation::ServingSideFenced]),
         (Mutant::UnheardYielding, MESSAGE_IN_FLIGHT, &[Violation::AllFenced]),
     ] {
         let found = find_violation(Bounds { mutant: Some(mutant), ..bounds });

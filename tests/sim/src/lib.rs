@@ -43,15 +43,15 @@ pub use world::{
     bad_storage, cut_off_migration, deployment, draw, fence_that_does_nothing, forecasts,
     forgetful_node, incompatible_release, late_return, one_stop_fails_everywhere, past, play,
     play_recorded, procedure_pairs, refused_everywhere, remote_life, rolling_update,
-    rolling_upgrade, run, run_with_readiness, short_disturbances, short_outages, slow_start,
-    splits, switch_outage, two_nodes_apart, upgrade_from_previous, verdicts, volumes,
+    rolling_upgrade, run, run_with_readiness, short_disturbances, short_outages, sites, slow_start,
+    splits, switch_outage, two_nodes_apart, upgrade_from_previous, verdicts, volume_splits, volumes,
 };
 
 /// A run with predefined events.
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 21] = [
+pub const SCRIPTS: [(&str, Script); 23] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -73,6 +73,8 @@ pub const SCRIPTS: [(&str, Script); 21] = [
     ("short-disturbances", short_disturbances),
     ("verdicts", verdicts),
     ("volumes", volumes),
+    ("volume-splits", volume_splits),
+    ("sites", sites),
 ];
 
 /// The number of scripts used to detect mutants.

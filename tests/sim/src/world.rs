@@ -37,6 +37,7 @@ mod ring;
 mod scenario;
 mod script;
 mod secrets;
+mod sites;
 mod surroundings;
 mod updates;
 mod volumes;
@@ -75,7 +76,7 @@ pub use fault::{Fault, Kind, Often};
 pub use fault_plan::{Planned, draw};
 pub use forgetting::forgetful_node;
 use host::Host;
-pub use past::{Tally, forecasts, past, splits};
+pub use past::{Tally, forecasts, past, sites, splits};
 pub use procedures::{procedure_pairs, verdicts};
 pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade, upgrade_from_previous};
@@ -88,7 +89,7 @@ pub use script::{
 };
 use surroundings::Surroundings;
 pub use updates::rolling_update;
-pub use volumes::volumes;
+pub use volumes::{volume_splits, volumes};
 
 /// The parameters that fully determine a run.
 #[derive(Clone, Debug)]

@@ -8,24 +8,27 @@ use cib_store::Requester;
 use cib_xml::Doc;
 use crm_api::Request;
 use crm_attributes::Update;
-use crm_executor::{Operation, StartedWith, code};
+use crm_executor::{Operation, Outcome as Ending, StartedWith, code};
 use crm_node::{AgentFailure, Input, LastStanding, Node, Restart, Setup};
 use membership_base::{Delivered, Guarantee, Incarnation, Instant, NodeId, PROTOCOL, View};
 use membership_quorum::{Device, Report, Rules, Views};
 
+use super::copies::{self, Replica};
 use super::devices::{Behaviour, Call};
 use super::surroundings::Surroundings;
 use super::watchdogs::Countdown;
 use super::witness::{Link, Witness};
 use crate::disk::Disk;
 
-const RESOURCE: &str = "service";
+pub(super) const RESOURCE: &str = "service";
 /// By then, the resource runs and the devices are verified.
 const WARM_UP_MS: u64 = 40_000;
 /// The time after a fault within which the resource must run again.
 const RECOVERY_MS: u64 = 150_000;
 /// After a repair, an agent's login is faster than this.
 const MERGE_MS: u64 = 700;
+/// Both nodes of a volume report their copies within this time.
+const REPORT_MS: u64 = 5000;
 /// Devices that stay unreachable repeat the same moments.
 const MOMENTS_MAX: usize = 12;
 /// A standby, its plan and the agreement on the turns take fewer messages than this.
@@ -41,11 +44,15 @@ pub(super) struct Layout {
     pub(super) has_witness: bool,
     /// Whether [`Fault::LoseMessage`] is tried.
     pub(super) loses_messages: bool,
+    /// The resource is the primary of a volume with copies on the first two nodes.
+    pub(super) has_copies: bool,
+    /// The nodes with odd ids share a site, and so do those with even ones.
+    pub(super) has_sites: bool,
 }
 
 impl Layout {
     pub(super) const fn plain(nodes: u32) -> Layout {
-        Layout { nodes, has_watchdogs: false, has_witness: false, loses_messages: false }
+        Layout { nodes, has_watchdogs: false, has_witness: false, loses_messages: false, has_copies: false, has_sites: false }
     }
 }
 
@@ -69,6 +76,12 @@ pub(super) enum Fault {
         standby: u32,
         after: u8,
     },
+    /// Replication ends for the rest of the run, and the primary goes on alone.
+    Lag,
+    /// Only the link between the sites fails.
+    CutLink,
+    /// All nodes in the site of this one are switched off.
+    LoseSite(u32),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -78,9 +91,12 @@ pub(super) enum Violation {
     StartBeforeFence,
     /// A partition has quorum and working devices, but not the resource.
     NotRecovered,
+    /// A copy that lags was promoted.
+    LostWrites,
     /// The nodes have powered each other off.
     AllFenced,
-    /// Only the link between two nodes with a witness has failed, and the one with the resource was fenced.
+    /// Only the link between two halves has failed, and the one with the resource was fenced, although there is a
+    /// witness, or although the other copy lags.
     ServingSideFenced,
 }
 
@@ -153,7 +169,9 @@ pub(super) struct Host {
     pub(super) daemon: Option<Daemon>,
     pub(super) disk: Disk,
     pub(super) started: BTreeMap<String, StartedWith>,
-    active: BTreeSet<String>,
+    /// A volume counts while it is promoted.
+    pub(super) active: BTreeSet<String>,
+    pub(super) copy: Replica,
     /// The other nodes cannot know that it does not run the resource.
     is_suspect: bool,
 }
@@ -167,12 +185,14 @@ pub(super) struct Cluster {
     pub(super) witness: Option<Witness>,
     pub(super) hosts: BTreeMap<u32, Host>,
     pub(super) inputs: VecDeque<(u32, Input)>,
-    layout: Layout,
+    pub(super) layout: Layout,
+    are_sites_apart: bool,
     /// See [`Fault::LoseMessage`].
     messages_left: Option<u8>,
     has_standby: bool,
     /// See [`Violation::ServingSideFenced`].
     favourite: Option<u32>,
+    /// All but [`Fault::Lag`].
     faults: usize,
     /// Numbers the agenda, the views and the incarnations.
     counter: u64,
@@ -183,6 +203,11 @@ pub(super) struct Cluster {
 fn configuration(layout: Layout, holder: u32) -> Doc {
     let mut resources =
         format!("<primitive id='{RESOURCE}' class='ocf' provider='heartbeat' type='Dummy'/>");
+    let mut constraints = format!("<rsc_location id='l' rsc='{RESOURCE}' node='n{holder}' score='100'/>");
+    if layout.has_copies {
+        (resources, constraints) = copies::configuration(layout.nodes, holder);
+    }
+
     for n in 1..=layout.nodes {
         let _ = write!(
             resources,
@@ -201,8 +226,7 @@ fn configuration(layout: Layout, holder: u32) -> Doc {
     }
     let cib = format!(
         "<cib validate-with='none' admin_epoch='0' epoch='1' num_updates='0'><configuration><crm_config>{options}</crm_config><nodes/>\
-         <resources>{resources}</resources><constraints>\
-         <rsc_location id='l' rsc='{RESOURCE}' node='n{holder}' score='100'/></constraints></configuration><status/></cib>"
+         <resources>{resources}</resources><constraints>{constraints}</constraints></configuration><status/></cib>"
     );
     Doc::parse(&cib).unwrap()
 }
@@ -220,6 +244,7 @@ impl Cluster {
             witness: layout.has_witness.then(Witness::new),
             inputs: VecDeque::new(),
             layout,
+            are_sites_apart: false,
             messages_left: None,
             has_standby: false,
             favourite: None,
@@ -365,8 +390,14 @@ impl Cluster {
     fn possible_faults(&self) -> Vec<Fault> {
         let mut faults = Vec::new();
         faults.push(if self.reaches_devices { Fault::SwitchFails } else { Fault::DevicesReturn });
-        if self.hosts.values().any(|host| host.is_isolated) {
+        if self.are_sites_apart || self.hosts.values().any(|host| host.is_isolated) {
             faults.push(Fault::Heal);
+        }
+        if self.layout.has_sites && !self.are_sites_apart {
+            faults.extend([Fault::CutLink, Fault::LoseSite(1), Fault::LoseSite(2)]);
+        }
+        if self.layout.has_copies && self.faults == 0 && !self.has_lagging_copy() {
+            faults.push(Fault::Lag);
         }
 
         let connected = self.hosts.values().filter(|host| !host.is_isolated).count();
@@ -395,11 +426,8 @@ impl Cluster {
 
     fn inject(&mut self, fault: Fault) {
         self.moment(&format!("== {fault:?}"));
-        self.faults += 1;
-        let is_only_a_split = self.faults == 1 && matches!(fault, Fault::Isolate(_));
-        let mut holders = self.hosts.iter().filter(|(_, host)| host.active.contains(RESOURCE));
-        let holder = holders.next().map(|(node, _)| *node);
-        self.favourite = if is_only_a_split && self.layout.has_witness { holder } else { None };
+        self.faults += usize::from(fault != Fault::Lag);
+        self.favourite = self.side_that_must_win(fault);
 
         match fault {
             Fault::Isolate(node) => {
@@ -413,6 +441,7 @@ impl Cluster {
             }
             Fault::Heal => {
                 self.reaches_devices = true;
+                self.are_sites_apart = false;
                 for host in self.hosts.values_mut() {
                     host.is_isolated = false;
                     host.is_cut_from_witness = false;
@@ -440,7 +469,47 @@ impl Cluster {
                 let request = Request::UpdateAttributes(vec![update]);
                 self.inputs.push_back((standby, Input::Client { id: 1, who, request }));
             }
+            Fault::Lag => {
+                self.end_replication();
+                // No rule can use a change that has not been reported.
+                let reported_ms = self.now_ms + REPORT_MS;
+                while self.run_to_moment(reported_ms) {}
+            }
+            Fault::CutLink => {
+                self.are_sites_apart = true;
+                self.form_views();
+            }
+            Fault::LoseSite(first) => {
+                let nodes = Vec::from_iter((first..=self.layout.nodes).step_by(2));
+                // The ring notices no survivor in that site.
+                for node in &nodes {
+                    self.host(*node).has_power = false;
+                    self.end_daemon(*node);
+                }
+                for node in nodes {
+                    self.power_off(node);
+                }
+            }
         }
+    }
+
+    /// By the node on that side which has the resource.
+    fn side_that_must_win(&self, fault: Fault) -> Option<u32> {
+        let is_even_split = match fault {
+            Fault::Isolate(_) => self.layout.nodes == 2,
+            Fault::CutLink => true,
+            _ => false,
+        };
+        let is_preferred = self.layout.has_witness || self.has_lagging_copy();
+        if self.faults != 1 || !is_even_split || !is_preferred {
+            return None;
+        }
+        self.holder()
+    }
+
+    pub(super) fn holder(&self) -> Option<u32> {
+        let mut holders = self.hosts.iter().filter(|(_, host)| host.active.contains(RESOURCE));
+        holders.next().map(|(node, _)| *node)
     }
 
     pub(super) fn power_off(&mut self, node: u32) {
@@ -451,6 +520,7 @@ impl Cluster {
         let host = self.host(node);
         host.watchdog = None;
         host.active.clear();
+        host.copy.is_attached = false;
         host.started.clear();
         host.last_standing = None;
         self.form_views();
@@ -531,9 +601,11 @@ impl Cluster {
     }
 
     fn form_views(&mut self) {
-        let mut partitions: BTreeMap<Option<u32>, Vec<NodeId>> = BTreeMap::new();
+        let mut partitions: BTreeMap<(Option<u32>, bool), Vec<NodeId>> = BTreeMap::new();
         for (&node, host) in self.hosts.iter().filter(|(_, host)| host.daemon.is_some()) {
-            partitions.entry(host.is_isolated.then_some(node)).or_default().push(NodeId(node));
+            let is_beyond_link = self.are_sites_apart && node.is_multiple_of(2);
+            let partition = (host.is_isolated.then_some(node), is_beyond_link);
+            partitions.entry(partition).or_default().push(NodeId(node));
         }
         for members in partitions.into_values() {
             if members.iter().any(|member| self.daemon(*member).members() != members) {
@@ -633,10 +705,11 @@ impl Cluster {
 
     pub(super) fn call_node(&mut self, id: u32, call: impl FnOnce(&mut Node, Instant)) {
         let now = self.now();
+        let side_max = if self.layout.has_sites { 2 } else { 1 };
         let host = self.host(id);
         let Some(daemon) = &mut host.daemon else { return };
         call(&mut daemon.node, now);
-        if daemon.members().len() > 1 {
+        if daemon.members().len() > side_max {
             host.is_suspect = host.active.contains(RESOURCE);
             host.is_fenced = false;
         }
@@ -649,7 +722,13 @@ impl Cluster {
         }
     }
 
-    pub(super) fn run_agent(&mut self, id: u32, operation: &Operation) -> i32 {
+    pub(super) fn run_agent(&mut self, id: u32, operation: &Operation) -> Ending {
+        if operation.action == volume_workload::OBSERVE {
+            return self.observe_copy(id);
+        }
+        if self.layout.has_copies && operation.resource == RESOURCE {
+            return Ending::done(self.run_drbd_agent(id, operation));
+        }
         if operation.resource == RESOURCE && operation.action == "start" {
             self.check_start(id);
         }
@@ -658,13 +737,13 @@ impl Cluster {
         match operation.action.as_str() {
             "start" => _ = active.insert(operation.resource.clone()),
             "stop" => _ = active.remove(&operation.resource),
-            _ if !active.contains(&operation.resource) => return code::NOT_RUNNING,
+            _ if !active.contains(&operation.resource) => return Ending::done(code::NOT_RUNNING),
             _ => {}
         }
-        code::OK
+        Ending::done(code::OK)
     }
 
-    fn check_start(&mut self, id: u32) {
+    pub(super) fn check_start(&mut self, id: u32) {
         let others = || self.hosts.iter().filter(|(node, _)| **node != id).map(|(_, host)| host);
         if others().any(|host| host.active.contains(RESOURCE)) {
             self.violate(Violation::RunsTwice);
@@ -687,14 +766,14 @@ impl Cluster {
         // The node in standby may have won before its standby was known.
         if can_fence
             && !self.has_standby
-            && !quorate.is_empty()
+            && quorate.iter().any(|host| !self.layout.has_copies || host.copy.is_current())
             && !quorate.iter().any(|host| host.active.contains(RESOURCE))
         {
             self.violate(Violation::NotRecovered);
         }
     }
 
-    fn violate(&mut self, violation: Violation) {
+    pub(super) fn violate(&mut self, violation: Violation) {
         self.log(&format!("!! {violation:?}"));
         self.outcome.violation.get_or_insert(violation);
     }

@@ -75,7 +75,7 @@ impl Driver for Surroundings<'_> {
     }
 
     fn run_agent(&mut self, run: crm_executor::RunId, operation: Operation) {
-        let outcome = Outcome::done(self.cluster.run_agent(self.id, &operation));
+        let outcome = self.cluster.run_agent(self.id, &operation);
         self.answer(Input::AgentFinished { run, outcome });
     }
 

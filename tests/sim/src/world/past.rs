@@ -6,6 +6,7 @@
 mod events;
 mod forecasts;
 mod operator;
+mod sites;
 mod splits;
 
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use crm_service::{Code, Severity};
 use membership_base::{NodeId, Rng};
 
 pub use self::forecasts::{Tally, forecasts};
+pub use self::sites::sites;
 pub use self::splits::splits;
 use super::host::TIME_LIMIT;
 use super::resources::{self, Workload};

@@ -7,6 +7,7 @@ mod checks;
 mod drbd;
 mod machine;
 mod operator;
+mod splits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -22,6 +23,7 @@ use self::agents::Handlers;
 pub(super) use self::agents::{Call, is_own};
 use self::drbd::Drbd;
 use self::machine::Machine;
+pub use self::splits::volume_splits;
 use super::randomness::Luck;
 use super::resources::{self, Workload};
 use super::{Report, Scenario, What, World};

@@ -45,7 +45,7 @@ const FENCING: [&[&str]; 7] = [
     &["reservations"],
 ];
 
-const DEGRADATIONS: [Event; 14] = [
+pub(super) const DEGRADATIONS: [Event; 14] = [
     Event::PowerOff,
     Event::Shutdown,
     Event::PowerOn,
@@ -126,7 +126,8 @@ pub fn forecasts(scenario: &Scenario) -> Report {
             past.degrade_by(&DEGRADATIONS);
         }
         if let Some(cluster) = past.settle() {
-            past.compare(&cluster);
+            let (kind, nodes) = past.draw_failure(&cluster);
+            past.compare(&cluster, kind, &nodes);
         }
         if past.has_failed() {
             break;
@@ -360,12 +361,16 @@ impl Past {
                     self.world.strike(&Fault::WitnessCut(*node));
                 }
             }
-            Kind::WitnessLost => self.world.strike(&Fault::WitnessStops),
+            Kind::WitnessLost => {
+                self.world.strike(&Fault::WitnessStops);
+                if !nodes.is_empty() {
+                    self.inject(Kind::LostPower, nodes);
+                }
+            }
         }
     }
 
-    fn compare(&mut self, cluster: &ClusterState) {
-        let (kind, nodes) = self.draw_failure(cluster);
+    pub(super) fn compare(&mut self, cluster: &ClusterState, kind: Kind, nodes: &[NodeId]) {
         let failure = Failure::new(kind, nodes.iter().map(|node| &self.world.names[node]));
         let outlook = Forecast::new(cluster, Effort::UNLIMITED).after(&failure);
         self.world.trace(|| format!("forecast for {failure:?}: {:#?}", outlook.fates));
@@ -387,7 +392,7 @@ impl Past {
             return;
         }
 
-        self.inject(kind, &nodes);
+        self.inject(kind, nodes);
         let observed = self.observe(&Vec::from_iter(expected.keys().copied()), !nodes.is_empty());
         let has_failing_user =
             self.world.workload.has_disks() && !self.world.faults.dead_bmcs.is_empty();

@@ -44,7 +44,7 @@ impl Trial {
         Definition::of(self.cib()?, VOLUME).ok()
     }
 
-    fn holders(&self) -> Vec<NodeId> {
+    pub(super) fn holders(&self) -> Vec<NodeId> {
         let volume = self.definition();
         let holds =
             |name: &String| volume.as_ref().is_none_or(|volume| volume.disk_on(name).is_some());
@@ -71,7 +71,7 @@ impl Trial {
         Backing::Device(path)
     }
 
-    fn is_served(&self) -> bool {
+    pub(super) fn is_served(&self) -> bool {
         self.last_write.is_some_and(|(_, at_ms)| self.now_ms() - at_ms < 1000)
     }
 
@@ -180,7 +180,7 @@ impl Trial {
         self.world.strike(&repair);
     }
 
-    fn await_whole(&mut self) {
+    pub(super) fn await_whole(&mut self) {
         let is_whole = |trial: &mut Trial| {
             trial.are_all_members()
                 && trial.is_served()
