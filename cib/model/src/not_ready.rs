@@ -6,8 +6,7 @@
 
 /// The internal action that succeeds once the host is ready. It does not start the resource.
 pub const CHECK: &str = "check-host";
-/// The parameter with the [`Lack`]. A check has it, and so has the stop after the failed start of a resource
-/// that was known to be stopped.
+/// The parameter of a check that has the [`Lack`].
 pub const PARAMETER: &str = "CRM_meta_not_ready";
 /// With a resource's id, the name of the node attribute that holds the [`Lack`] while the cluster waits.
 pub const ATTRIBUTE: &str = "#not-ready-";

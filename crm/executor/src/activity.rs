@@ -12,8 +12,6 @@
 
 use std::collections::BTreeMap;
 
-use cib_model::not_ready::{self, Lack};
-
 use crate::{Operation, Outcome, Status, code};
 
 /// Resources that may be active, with the prior state if a start is in progress.
@@ -24,8 +22,6 @@ pub(crate) struct Activity(BTreeMap<String, State>);
 enum State {
     /// Known to be stopped before the start that is in progress or whose result is unknown.
     Starting,
-    /// Known to be stopped before a start for which the host was not ready.
-    NotReady(Lack),
     /// Started here, or found running.
     Active,
 }
@@ -49,20 +45,7 @@ impl Activity {
     /// Records the start of an agent call.
     pub(crate) fn begins(&mut self, operation: &Operation) {
         if matches!(operation.action.as_str(), "start" | "migrate_from") {
-            let state = self.0.entry(operation.resource.clone()).or_insert(State::Starting);
-            if matches!(state, State::NotReady(_)) {
-                *state = State::Active;
-            }
-        }
-    }
-
-    /// Tells a stop what the preceding start lacked. Only the agent knows whether that start can have left
-    /// anything behind.
-    pub(crate) fn note_lack(&self, operation: &mut Operation) {
-        if operation.action == "stop"
-            && let Some(State::NotReady(lack)) = self.0.get(&operation.resource)
-        {
-            operation.params.push((not_ready::PARAMETER.to_owned(), lack.name().to_owned()));
+            self.0.entry(operation.resource.clone()).or_insert(State::Starting);
         }
     }
 
@@ -74,10 +57,6 @@ impl Activity {
         match operation.action.as_str() {
             "start" | "migrate_from" if refused => {
                 self.0.retain(|known, state| known != resource || *state == State::Active);
-            }
-            "start" if self.0.get(resource) == Some(&State::Starting) => {
-                let state = outcome.lack().map_or(State::Active, State::NotReady);
-                self.0.insert(resource.clone(), state);
             }
             "start" | "migrate_from" | "promote" => _ = self.found(resource),
             "stop" if refused => return self.refused_stop(operation, outcome),
@@ -214,24 +193,6 @@ mod tests {
         for outcome in [Outcome::done(1), Outcome::broken(Status::Error, 5, "signal 11")] {
             let reported = last(&[("monitor", Outcome::done(7)), ("stop", outcome.clone())]);
             assert_eq!(reported, outcome);
-        }
-    }
-
-    #[test]
-    fn a_stop_learns_of_a_lack_only_if_the_resource_was_stopped_before() {
-        let lacking = Outcome { output: Lack::Engine.line(), ..Outcome::done(code::ERROR) };
-        for (probed, is_told) in
-            [(code::NOT_RUNNING, true), (code::OK, false), (code::ERROR, false)]
-        {
-            let mut activity = Activity::default();
-            activity.ended(&op("monitor"), Outcome::done(probed));
-            activity.begins(&op("start"));
-            activity.ended(&op("start"), lacking.clone());
-
-            let mut stop = op("stop");
-            activity.note_lack(&mut stop);
-            assert_eq!(!stop.params.is_empty(), is_told, "{probed}");
-            assert!(activity.may_be_active("r"));
         }
     }
 }

@@ -447,8 +447,7 @@ impl Executor {
             Some(flaw) => Err(Outcome::broken(Status::NotInstalled, code::NOT_INSTALLED, flaw)),
             None => prepared,
         };
-        let mut operation = job.operation.clone();
-        self.activity.note_lack(&mut operation);
+        let operation = job.operation.clone();
         self.activity.begins(&operation);
         resource_queue.current = Some(Run {
             id: run,

@@ -19,6 +19,7 @@ use crm_readiness::{Check, Results};
 use crm_scheduler::overview::overview;
 
 pub use preview::doubtful_starts;
+pub(crate) use requirements::is_container;
 pub(crate) use survey::recorded;
 pub use survey::{Ban, Candidate, Survey};
 

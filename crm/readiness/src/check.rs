@@ -26,6 +26,10 @@ pub enum Requirement {
     Image { runtime: String, image: String, may_pull: bool },
     /// The agent's `validate-all` succeeds.
     Valid { agent: Agent, resource: String, params: Vec<(String, String)> },
+    /// This container runtime answers.
+    Engine(String),
+    /// This container runtime has room for its images and containers. A failure is only a warning.
+    EngineStore(String),
 }
 
 /// A test of one requirement. Resources with the same requirement share a check.
@@ -60,6 +64,8 @@ impl Check {
             Requirement::Program(path) => add(&["program", path]),
             Requirement::Path(path) => add(&["path", path]),
             Requirement::Interface(name) => add(&["interface", name]),
+            Requirement::Engine(runtime) => add(&["engine", runtime]),
+            Requirement::EngineStore(runtime) => add(&["engine-store", runtime]),
             Requirement::Image { runtime, image, may_pull } => {
                 add(&["image", runtime, image, flag(*may_pull)]);
             }
@@ -73,6 +79,11 @@ impl Check {
 }
 
 impl Requirement {
+    /// These are cheap, and break by themselves, so they are checked more often. A node of 0.4.0 does not check them.
+    pub fn is_of_engine(&self) -> bool {
+        matches!(self, Requirement::Engine(_) | Requirement::EngineStore(_))
+    }
+
     /// The resource whose agent a check calls.
     pub fn resource(&self) -> Option<&str> {
         match self {

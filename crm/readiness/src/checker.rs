@@ -16,7 +16,7 @@ pub const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 const CANCELLED_MAX: usize = 4;
 /// Delay after a change, which lets a recovery go first and combines a burst of changes.
 const SETTLE: Duration = Duration::from_secs(2);
-/// Interval of a failed check, and the minimum interval when the configuration keeps changing.
+/// Interval of a failed check and of an engine's, and the minimum interval when the configuration keeps changing.
 const RETRY: Duration = Duration::from_secs(30);
 /// Results are batched for this time.
 const BATCH: Duration = Duration::from_millis(250);
@@ -288,7 +288,8 @@ impl Checker {
             return;
         };
         let awaits_repair = entry.check.is_conclusive && matches!(verdict, Verdict::Failed(_));
-        entry.due = now + if awaits_repair { interval.min(RETRY) } else { interval };
+        let is_frequent = awaits_repair || entry.check.requirement.is_of_engine();
+        entry.due = now + if is_frequent { interval.min(RETRY) } else { interval };
         let old = entry.last.replace((verdict.clone(), now));
         if std::mem::take(&mut entry.is_requested) || old.is_none_or(|(old, _)| old != verdict) {
             self.publish(now, id, Some(verdict));

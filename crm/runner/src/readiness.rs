@@ -1,5 +1,7 @@
 //! Tests the requirements of resources on this host, without changing anything.
 
+mod engines;
+
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
@@ -12,15 +14,12 @@ use crm_executor::environment::{NATIVE_PROVIDER, ocf_path};
 use crm_executor::{Agent, Operation};
 use crm_readiness::{CHECK_TIMEOUT, Requirement, Verdict};
 use resource_agents_netlink::Netlink;
-use tokio::process::Command;
 use tokio::sync::oneshot;
 
-use crate::process::{self, kill_on};
+use self::engines::Stores;
+use crate::process::kill_on;
 use crate::resource::query;
 use crate::{Agents, systemd};
-
-/// How Podman and Docker report a missing image, in lower case.
-const NO_IMAGE: [&str; 3] = ["image not known", "no such image", "failed to find image"];
 
 /// Whether an agent has `validate-all`, with the modification time of the file that was asked.
 type Validating = BTreeMap<Agent, (Option<SystemTime>, bool)>;
@@ -30,11 +29,12 @@ type Validating = BTreeMap<Agent, (Option<SystemTime>, bool)>;
 pub struct HostChecks {
     agents: Agents,
     validating: Arc<Mutex<Validating>>,
+    stores: Stores,
 }
 
 impl HostChecks {
     pub fn new(agents: Agents) -> HostChecks {
-        HostChecks { agents, validating: Arc::default() }
+        HostChecks { agents, validating: Arc::default(), stores: Stores::default() }
     }
 
     /// Blocks on file system access, so it needs a thread of its own.
@@ -51,8 +51,10 @@ impl HostChecks {
             Requirement::Path(path) => file(Path::new(&path), false),
             Requirement::Interface(name) => interface(&name),
             Requirement::Image { runtime, image, may_pull } => {
-                has_image(&runtime, &image, may_pull, kill).await
+                engines::has_image(&runtime, &image, may_pull, kill).await
             }
+            Requirement::Engine(runtime) => engines::answers(&runtime, kill).await,
+            Requirement::EngineStore(runtime) => self.stores.has_room(&runtime, kill).await,
             Requirement::Valid { agent, resource, params } => {
                 self.validate(Operation { params, ..query(agent, resource, "validate-all") }, kill)
                     .await
@@ -161,43 +163,6 @@ fn interface(name: &str) -> Verdict {
         Some(link) if !link.up => Verdict::Unknown(format!("interface {name} is down")),
         Some(link) if !link.carrier => Verdict::Failed(format!("{name} has no carrier")),
         Some(_) => Verdict::Passed,
-    }
-}
-
-async fn has_image(
-    runtime: &str,
-    image: &str,
-    may_pull: bool,
-    kill: oneshot::Receiver<()>,
-) -> Verdict {
-    let names = match runtime {
-        "auto" => vec!["podman", "docker"],
-        "podman" | "docker" => vec![runtime],
-        path if path.starts_with('/') => vec![path],
-        _ => return Verdict::Failed(format!("runtime={runtime} is not valid")),
-    };
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut programs =
-        names.iter().flat_map(|name| std::env::split_paths(&path).map(move |dir| dir.join(name)));
-    let Some(program) = programs.find(|program| program.is_file()) else {
-        return Verdict::Failed(format!("{} is not installed", names.join(" or ")));
-    };
-    let mut command = Command::new(program);
-    command.args(["image", "inspect", "--", image]).current_dir("/");
-    let error = match process::run(command, Vec::new(), kill).await {
-        Ok(ended) if ended.status.success() => return Verdict::Passed,
-        Ok(ended) => ended.stderr,
-        Err(error) => error.to_string(),
-    };
-    match (NO_IMAGE.iter().any(|text| error.to_ascii_lowercase().contains(text)), may_pull) {
-        (true, true) => Verdict::Unknown(format!("image {image} would have to be pulled first")),
-        (true, false) => {
-            Verdict::Failed(format!("image {image} is missing, and allow_pull is not set"))
-        }
-        (false, _) => {
-            let line = error.trim().lines().last().unwrap_or("no message");
-            Verdict::Unknown(format!("cannot inspect image {image}: {line}"))
-        }
     }
 }
 

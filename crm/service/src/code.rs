@@ -84,6 +84,8 @@ codes! {
         InstancesMissing = "instances-missing",
         OperationFailed = "operation-failed",
         HostNotReady = "host-not-ready",
+        EngineFailing = "engine-failing",
+        EngineStoreFull = "engine-store-full",
         AgentProblem = "agent-problem",
         CommitsInOneSite = "commits-in-one-site",
         CommitsSlow = "commits-slow",

@@ -11,6 +11,8 @@ mod health;
 mod host;
 pub(crate) mod image;
 mod image_volumes;
+mod instance;
+mod kernel;
 mod login;
 mod metadata;
 mod networks;
@@ -18,6 +20,7 @@ mod one_off;
 mod payload;
 mod ports;
 mod propagation;
+mod record;
 mod runtime;
 mod scopes;
 mod secrets;
@@ -36,6 +39,7 @@ use self::addresses::Leases;
 use self::config::{Completion, Config};
 use self::exits::Outcome;
 use self::health::Verdict;
+use self::instance::Instance;
 pub(crate) use self::metadata::METADATA;
 use self::runtime::{Runtime, State};
 use crate::ocf::{self, Context, ExitCode, Failure};
@@ -86,7 +90,8 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
 fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
     // Leave time to report a hanging pull or an unhealthy container, instead of a bare timeout.
     let mut deadline = Deadline::after(context.timeout() - REPORT_TIME.min(context.timeout() / 4));
-    let (runtime, state) = host::ask_engine(&config, Duration::ZERO)?;
+    let state = host::ask_engine(&Instance::to_start(context, &config))?;
+    let runtime = config.runtime(context.timeout())?;
     match state {
         State::Running { .. } if config.completion != Completion::Required => {
             return mark_started(context, &config, "");
@@ -99,18 +104,22 @@ fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
         }
         State::Ended { .. } if config.reuse => {
             provide(context, &mut config)?;
-            runtime.resume(&config.name)?;
+            // The engine would not start a container that it believes to be running.
+            if state == State::gone() {
+                runtime.stop(&config.name, Duration::ZERO)?;
+            }
+            instance::starting(context, &config.name, || runtime.resume(&config.name))?;
         }
         State::Ended { .. } | State::Absent => {
             if state != State::Absent {
                 runtime.remove(&config.name, config.anonymous_volumes())?;
             }
             provide(context, &mut config)?;
-            create(&mut config, &mut deadline)?;
+            create(context, &mut config, &mut deadline)?;
         }
     }
 
-    startup::wait_until_healthy(context, &config, &*runtime, deadline)?;
+    startup::wait_until_healthy(context, &config, deadline)?;
     mark_started(context, &config, "")
 }
 
@@ -170,7 +179,7 @@ fn provide(context: &Context, config: &mut Config) -> Result<(), Failure> {
     Ok(())
 }
 
-fn create(config: &mut Config, deadline: &mut Deadline) -> Result<(), Failure> {
+fn create(context: &Context, config: &mut Config, deadline: &mut Deadline) -> Result<(), Failure> {
     let command = config.command()?;
     command
         .ensure_image(config, deadline.left())
@@ -185,14 +194,15 @@ fn create(config: &mut Config, deadline: &mut Deadline) -> Result<(), Failure> {
 
     let _permit = config.floating_address.and_then(ports::permit_binding);
     let leases = Leases::inherit(&command, config);
-    match command.run(config, &leases) {
+    let run = |leases: &Leases| instance::starting(context, &config.name, || command.run(config, leases));
+    match run(&leases) {
         // Another container may have one of the addresses, or the network may have another range now.
         Err(failure) if !leases.is_empty() => {
             eprintln!("{}; trying again with new addresses", failure.reason.unwrap_or_default());
             if command.state(&config.name)? != State::Absent {
                 command.remove(&config.name, config.anonymous_volumes())?;
             }
-            command.run(config, &Leases::default())?;
+            run(&Leases::default())?;
         }
         result => result?,
     }
@@ -222,6 +232,7 @@ fn clean_up(context: &Context, config: &Config) {
 
 fn has_exited(config: &Config, status: &str, exit_code: i64) -> String {
     match status {
+        runtime::GONE => format!("The processes of container {} have ended", config.name),
         "exited" | "stopped" => {
             format!("Container {} has exited (exit code {exit_code})", config.name)
         }
@@ -261,7 +272,8 @@ fn unsettled(config: &Config, status: &str) -> Failure {
 }
 
 fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
-    let (_, state) = match host::ask_engine(config, host::engine_wait(context)) {
+    let instance = Instance::existing(context, config);
+    let state = match instance.awaited_state(context) {
         Err(failure) if failure.code == ExitCode::NotInstalled && context.is_probe() => {
             return Err(Failure::answer(ExitCode::NotRunning));
         }
@@ -284,9 +296,7 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
                 ports::restore_forwarding(config);
                 note_server(config);
             }
-            check_inside(config)?.map_err(Failure::generic)?;
-            let Some(health) = &config.health else { return Ok(()) };
-            health.count(health.check(config, pid, health.timeout)?).map_err(Failure::generic)
+            check_health(&instance, config, pid)
         }
         State::Absent => Err(Failure::answer(ExitCode::NotRunning)),
         State::Unsettled { status } => Err(unsettled(config, &status)),
@@ -294,6 +304,40 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
             Err(Failure::new(ExitCode::NotRunning, has_exited(config, &status, exit_code)))
         }
     }
+}
+
+fn check_health(instance: &Instance<'_>, config: &Config, pid: Option<i32>) -> Result<(), Failure> {
+    // This has no timeout of its own, after which the engine could be asked.
+    if config.monitor_cmd.is_some() {
+        match instance.engine_fault() {
+            Some(fault) => skip_check(&fault),
+            None => excuse_engine(instance, check_inside(config))?.map_err(Failure::generic)?,
+        }
+    }
+
+    let Some(health) = &config.health else { return Ok(()) };
+    let mut verdict = excuse_engine(instance, health.check_command(config, pid, health.timeout))?;
+    if verdict.is_ok() {
+        verdict = health.check_port(pid, health.timeout)?;
+    }
+    health.count(verdict).map_err(Failure::generic)
+}
+
+/// A check that has failed because of the engine says nothing about the container.
+fn excuse_engine(instance: &Instance<'_>, result: Result<Verdict, Failure>) -> Result<Verdict, Failure> {
+    let fault = match &result {
+        Ok(Ok(())) => None,
+        Err(failure) if failure.lack == Some(Lack::Engine) => failure.reason.clone(),
+        _ => instance.engine_fault(),
+    };
+    let Some(fault) = fault else { return result };
+
+    skip_check(&fault);
+    Ok(Ok(()))
+}
+
+fn skip_check(fault: &str) {
+    eprintln!("the container runs, but its health command cannot: {fault}");
 }
 
 /// Runs `monitor_cmd`, which only the action's timeout limits.

@@ -14,8 +14,8 @@ const ENVIRONMENT_MAX: u64 = 8 << 20;
 /// Fields of `/proc/PID/stat` (proc(5)).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process {
-    pid: i32,
-    parent: i32,
+    pub(crate) pid: i32,
+    pub(crate) parent: i32,
     session: i32,
     /// In clock ticks since the boot. Process ids are reused, so this is part of the identity.
     pub started: u64,
@@ -41,6 +41,11 @@ impl Process {
             // A process whose main thread has exited looks like a zombie.
             is_alive: !matches!(field(3)?, "Z" | "X") || threads > 1,
         })
+    }
+
+    pub(crate) fn is_kernel_thread(&self) -> bool {
+        fs::read(format!("/proc/{}/cmdline", self.pid)).is_ok_and(|line| line.is_empty())
+            && self.session == 0
     }
 
     fn has_mark(&self, value: &Path) -> bool {

@@ -4,7 +4,7 @@ use std::fs;
 
 use cib_model::not_ready::{CHECK, Lack, PARAMETER};
 
-use crate::stopped::Sandbox;
+use crate::stopped::{RESTARTS, Sandbox};
 
 /// A runtime that needs a file for each kind of lack, and whose containers never start.
 const RUNTIME: &str = r#"test -e engine || exit 125
@@ -38,7 +38,7 @@ fn a_container_waits_for_its_engine_image_and_mounts() {
         assert_eq!(lack_at_start(&sandbox, "container", &start), Some(lack));
 
         let later = [&start[..], &[(PARAMETER, lack.name())]].concat();
-        assert_eq!(sandbox.act("container", "stop", &later), 0, "{lack:?}");
+        assert_eq!(sandbox.act("container", "stop", &start), 0, "{lack:?}");
         assert_eq!(sandbox.act("container", CHECK, &later), 1, "{lack:?}");
         fs::write(sandbox.path(lack.name()), "").unwrap();
         assert_eq!(sandbox.act("container", CHECK, &later), 0, "{lack:?}");
@@ -46,23 +46,10 @@ fn a_container_waits_for_its_engine_image_and_mounts() {
 }
 
 #[test]
-fn a_stop_without_an_engine_fails_if_the_start_had_reached_it() {
-    let sandbox = Sandbox::new(RUNTIME);
-    let runtime = sandbox.path("program");
-    let stop = [
-        ("runtime", &*runtime),
-        (PARAMETER, "path"),
-        ("CRM_meta_on_node", "a"),
-        ("CRM_meta_timeout", "200"),
-    ];
-    assert_eq!(sandbox.act("container", "stop", &stop), 1);
-}
-
-#[test]
-fn probes_and_stops_outlast_a_restart_of_the_engine() {
+fn probes_and_stops_that_need_the_engine_outlast_its_restart() {
     for (action, expected) in [("monitor", 7), ("stop", 0)] {
         let sandbox = Sandbox::new(&format!("trap 'touch engine' EXIT\n{RUNTIME}"));
-        let parameters = [("runtime", &*sandbox.path("program")), ("CRM_meta_on_node", "a")];
+        let parameters = [("runtime", &*sandbox.path("program")), ("CRM_meta_on_node", "a"), RESTARTS];
         assert_eq!(sandbox.act("container", action, &parameters), expected);
     }
 }
@@ -87,7 +74,7 @@ fn a_pull_that_hangs_is_given_up() {
         ("runtime", &*runtime),
         ("image", "web:1"),
         ("allow_pull", "true"),
-        ("CRM_meta_timeout", "200"),
+        ("CRM_meta_timeout", "2000"),
     ];
     assert_eq!(lack_at_start(&sandbox, "container", &start), Some(Lack::Image));
 }

@@ -73,12 +73,15 @@ fn is_alive(pid: &str) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
 
+/// With this option, only the engine can tell that a container is stopped.
+pub(crate) const RESTARTS: (&str, &str) = ("run_opts", "--restart=always");
+
 fn failing_with(message: &str) -> [i32; 2] {
-    Sandbox::new(&format!("cat >&2 <<'END'\n{message}\nEND\nexit 125")).container(&[])
+    Sandbox::new(&format!("cat >&2 <<'END'\n{message}\nEND\nexit 125")).container(&[RESTARTS])
 }
 
 #[test]
-fn an_unreachable_engine_is_an_error() {
+fn an_unreachable_engine_that_may_restart_the_container_is_an_error() {
     for message in [
         "Cannot connect to the Docker daemon at unix:///run/docker.sock. Is the docker daemon running?",
         "failed to connect to the docker API at unix:///run/docker.sock; check if the path is correct \
@@ -92,7 +95,34 @@ fn an_unreachable_engine_is_an_error() {
     ] {
         assert_eq!(failing_with(message), [1, 1], "{message}");
     }
-    assert_eq!(Sandbox::new("echo").container(&[]), [1, 1], "success without a state");
+    assert_eq!(Sandbox::new("echo").container(&[RESTARTS]), [1, 1], "success without a state");
+}
+
+#[test]
+fn a_container_that_was_never_started_is_stopped_without_its_engine() {
+    for engine in ["exit 125", "exec sleep 600"] {
+        assert_eq!(Sandbox::new(engine).container(&[("CRM_meta_timeout", "400")]), [7, 0], "{engine}");
+    }
+}
+
+#[test]
+fn a_container_whose_processes_cannot_be_seen_needs_its_engine() {
+    let sandbox = Sandbox::new("test -e down && exit 125; echo true running 0 0");
+    assert_eq!(sandbox.act("container", "monitor", &[("runtime", &sandbox.path("program"))]), 0);
+
+    fs::write(sandbox.path("down"), "").unwrap();
+    assert_eq!(sandbox.container(&[]), [1, 1]);
+}
+
+#[test]
+fn a_start_that_the_engine_has_not_answered_may_still_happen() {
+    let sandbox = Sandbox::new(
+        "test -e down && exit 125
+         case $1 in container) echo no such container web >&2; exit 125;; run) touch down; kill -9 $PPID;; esac",
+    );
+    let start = [("runtime", &*sandbox.path("program")), ("image", "web:1")];
+    assert_eq!(sandbox.output("container", "start", &start).status.code(), None);
+    assert_eq!(sandbox.container(&[]), [1, 1]);
 }
 
 #[test]
@@ -111,7 +141,7 @@ fn an_absent_container_is_stopped() {
 #[test]
 fn a_missing_socket_or_a_foreign_404_is_an_error() {
     let sandbox = Sandbox::new("");
-    assert_eq!(sandbox.container(&[("socket", &sandbox.path("none"))]), [1, 1]);
+    assert_eq!(sandbox.container(&[RESTARTS, ("socket", &sandbox.path("none"))]), [1, 1]);
     for (name, body, expected) in [
         ("proxy", "404 page not found", [1, 1]),
         ("docker", r#"{"message":"No such container: web"}"#, [7, 0]),
@@ -123,7 +153,7 @@ fn a_missing_socket_or_a_foreign_404_is_an_error() {
                 write!(stream, "HTTP/1.0 404 Not Found\r\n\r\n{body}").unwrap();
             }
         });
-        assert_eq!(sandbox.container(&[("socket", &sandbox.path(name))]), expected, "{name}");
+        assert_eq!(sandbox.container(&[RESTARTS, ("socket", &sandbox.path(name))]), expected, "{name}");
     }
 }
 

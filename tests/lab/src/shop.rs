@@ -233,6 +233,12 @@ const fn address(last: u8, port: u16) -> SocketAddr {
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(10, 77, 0, last)), port)
 }
 
+/// Does what udev does. Otherwise a bridge changes its MAC address whenever its first container is removed, and a
+/// response that is under way goes to the old one.
+const FIX_BRIDGES: &str = "ip -o monitor link | grep --line-buffered -oE '^[0-9]+: podman[0-9]+' | while read -r index name; do
+    [ -e /run/bridge.$index ] || { : >/run/bridge.$index; ip link set $name address 02:00:00:00:01:0${name#podman}; }
+done &";
+
 /// The daemon does not start while `/srv/hold` exists. The host `far` is a remote node.
 fn boot(runtime: Runtime) -> String {
     let docker = format!(
@@ -243,6 +249,7 @@ fn boot(runtime: Runtime) -> String {
     );
     format!(
         "await-recovery; mkdir -p /run/home /run/web
+        {FIX_BRIDGES}
         {}
         [ $(hostname) != far ] || exec systole remote
         systole-web --state-dir /run/web $WEB_OPTIONS >/run/web.log 2>&1 &

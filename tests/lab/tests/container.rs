@@ -5,6 +5,7 @@ mod applications;
 mod compose;
 mod daily_work;
 mod differential;
+mod engines;
 mod logs;
 mod neighbours;
 mod recovery;

@@ -28,9 +28,13 @@ exec "$@"
 "#;
 
 /// The end-to-end tests of other groups that also run on Debian 13, for pcs, crmsh, Podman and systemd.
-pub(crate) const SHARED_TESTS: [&str; 6] = [
+pub(crate) const SHARED_TESTS: [&str; 10] = [
     "container::a_bundle_has_health_checks_and_secrets",
     "container::a_container_is_failed_over_with_its_address",
+    "container::engines::a_container_that_podman_believes_to_run_is_restarted",
+    "container::engines::podman_hangs",
+    "container::engines::podman_is_dead_at_boot",
+    "container::engines::podman_runs_full",
     "demo::an_ordinary_user_can_try_it",
     "peers::crm_works",
     "peers::pcs_works",

@@ -115,6 +115,8 @@ pub(crate) fn may_provide(
     let ix = service.placed[0];
     match (known_agents::of(&view.resources[ix].def).kind, requirement) {
         _ if is_there => false,
+        // Its daemon may be a resource.
+        (_, Requirement::Engine(_)) => view.resources[ix].def.provider.is_none(),
         (_, Requirement::Agent(_)) | (AgentKind::Inert, _) => false,
         // A validation may connect to a service, or bind to an address. The built-in agents do neither.
         (AgentKind::Address(_) | AgentKind::Server, _) => {

@@ -5,7 +5,7 @@ use cib_model::{Attrs, is_true};
 use crm_executor::Agent;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_readiness::Requirement;
-use crm_scheduler::overview::{Overview, RscView};
+use crm_scheduler::overview::{NodeSort, Overview, RscView};
 
 use crate::services::{lineage, parameters};
 
@@ -41,6 +41,10 @@ fn agent_name(rsc: &RscView) -> (&str, &str) {
     (rsc.def.provider.as_deref().unwrap_or_default(), rsc.def.agent.as_deref().unwrap_or_default())
 }
 
+pub(crate) fn is_container(rsc: &RscView) -> bool {
+    matches!(known_agents::of(&rsc.def).kind, AgentKind::Container(_))
+}
+
 /// The requirements of a primitive on a node, most basic first, and whether they cover its parameters.
 pub(crate) fn of(view: &Overview, ix: usize, node: usize) -> (Vec<Requirement>, bool) {
     let (rsc, params) = (&view.resources[ix], params(view, ix, node));
@@ -57,7 +61,16 @@ pub(crate) fn of(view: &Overview, ix: usize, node: usize) -> (Vec<Requirement>, 
     let named = named_in(known, provider, &params);
     let is_covered =
         matches!(known.kind, AgentKind::Mount | AgentKind::Container(Some(_))) && !named.is_empty();
-    let mut all = [vec![Requirement::Agent(agent.clone())], named].concat();
+    let mut all = vec![Requirement::Agent(agent.clone())];
+    for requirement in named {
+        // A remote node of 0.4.0 would not understand the question.
+        if let Requirement::Image { runtime, .. } = &requirement
+            && view.nodes[node].sort == NodeSort::Cluster
+        {
+            all.push(Requirement::Engine(runtime.clone()));
+        }
+        all.push(requirement);
+    }
     if agent.class != "ocf" {
         return (all, true);
     }

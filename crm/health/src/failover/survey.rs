@@ -1,7 +1,7 @@
 //! Whether one node could run one service, regardless of the other services' placement.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::reachability::{self, Unreachable};
 use cib_model::{INFINITY, ResourceKind, Role, exit_status_text};
@@ -150,7 +150,42 @@ impl<'a> Survey<'a> {
             !self.services[*at].nodes.contains(&node) && self.exclusion(*at, node).is_none()
         };
         let steps = self.watched().filter(is_wanted).flat_map(|at| self.steps(at, node).0);
-        steps.map(|(check, _)| check).collect()
+        let engines = self.engines_on(node).into_iter().flat_map(checks_of_engine);
+        engines.chain(steps.map(|(check, _)| check)).collect()
+    }
+
+    /// The runtimes of the containers that run on a node, or may have to.
+    fn engines_on(&self, node: usize) -> BTreeSet<String> {
+        let mut runtimes = BTreeSet::new();
+        for at in self.watched() {
+            let primitive = &self.view.resources[self.services[at].placed[0]];
+            if !requirements::is_container(primitive) || self.exclusion(at, node).is_some() {
+                continue;
+            }
+
+            for (check, _) in self.steps(at, node).0 {
+                if let Check { requirement: Requirement::Engine(runtime), is_conclusive: true } = check {
+                    runtimes.insert(runtime);
+                }
+            }
+        }
+        runtimes
+    }
+
+    /// The failed checks of container engines, each with its node and its reason.
+    pub(crate) fn engine_faults(&self) -> Vec<(&'a str, Requirement, &'a str)> {
+        let mut found = Vec::new();
+        for node in self.nodes() {
+            let name = &*self.view.nodes[node].name;
+            let Some(results) = self.results.get(name) else { continue };
+
+            for check in self.engines_on(node).into_iter().flat_map(checks_of_engine) {
+                if let Some(Verdict::Failed(reason)) = results.verdicts.get(&check.id()) {
+                    found.push((name, check.requirement, reason.as_str()));
+                }
+            }
+        }
+        found
     }
 
     /// The members that have not yet reported a current result for each of their checks.
@@ -158,8 +193,11 @@ impl<'a> Survey<'a> {
         let name = |node: usize| &*self.view.nodes[node].name;
         let is_pending = |node: &usize| {
             self.results.get(name(*node)).is_some_and(|own| {
-                let mut ids = self.checks(*node).into_iter().map(|check| check.id());
-                ids.any(|id| !own.verdicts.contains_key(&id) || own.stale.contains(&id))
+                self.checks(*node).into_iter().any(|check| {
+                    let id = check.id();
+                    let is_missing = !own.verdicts.contains_key(&id) && !check.requirement.is_of_engine();
+                    is_missing || own.stale.contains(&id)
+                })
             })
         };
         self.nodes().filter(is_pending).map(|node| name(node).to_owned()).collect()
@@ -321,6 +359,8 @@ impl<'a> Survey<'a> {
         for (check, provider) in steps {
             let reason = match (results.verdicts.get(&check.id()), provider) {
                 (Some(Verdict::Passed), _) => continue,
+                // The check of the image passes only if the engine answers.
+                (None, _) if check.requirement.is_of_engine() => continue,
                 (Some(Verdict::Failed(reason)), None) => {
                     let remedy = remedy(&check.requirement, self.services[at].name);
                     return Candidate::NotReady { reason: reason.clone(), remedy };
@@ -338,6 +378,11 @@ impl<'a> Survey<'a> {
     }
 }
 
+fn checks_of_engine(runtime: String) -> [Check; 2] {
+    let requirements = [Requirement::Engine(runtime.clone()), Requirement::EngineStore(runtime)];
+    requirements.map(|requirement| Check { requirement, is_conclusive: true })
+}
+
 fn remedy(requirement: &Requirement, service: &str) -> String {
     match requirement {
         Requirement::Remote { requirement, .. } => remedy(requirement, service),
@@ -347,6 +392,8 @@ fn remedy(requirement: &Requirement, service: &str) -> String {
         Requirement::Interface(name) => {
             format!("check the settings, cable and switch port of {name}")
         }
+        Requirement::Engine(_) => "start or repair the container engine there".to_owned(),
+        Requirement::EngineStore(_) => "free some space there".to_owned(),
         Requirement::Image { image, .. } => {
             format!("provide the container runtime and {image} there")
         }

@@ -6,6 +6,7 @@
 pub mod causes;
 mod cluster;
 mod configuration;
+mod engines;
 mod failures;
 mod links;
 mod nodes;
@@ -78,6 +79,7 @@ impl Health {
         } else {
             problems.extend(cluster::problems(cluster, status));
             problems.extend(nodes::problems(cluster, status));
+            problems.extend(engines::problems(cluster));
 
             // Otherwise the services may be running in another partition, or under Pacemaker.
             if status.quorate && status.dc.is_some() && !cluster.is_in_takeover() {

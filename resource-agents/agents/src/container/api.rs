@@ -5,18 +5,18 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use super::runtime::{
-    AnonymousVolumes, Runtime, State, is_ambiguous, is_another, is_not_found, lacks_storage,
+    AnonymousVolumes, Inspection, Runtime, State, is_ambiguous, is_another, is_not_found, is_restart_policy, lacks_storage, signal_number,
 };
 use crate::ocf::Failure;
 
 /// Longer responses are truncated.
 const RESPONSE_BYTES_MAX: u64 = 4 * 1024 * 1024;
-/// Response timeout, in addition to the duration of the request itself.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The runtime's socket.
 pub(super) struct Socket {
     path: String,
+    /// For each request.
+    timeout: Duration,
 }
 
 struct HttpResponse {
@@ -25,12 +25,12 @@ struct HttpResponse {
 }
 
 impl Socket {
-    pub(super) fn new(path: &str) -> Self {
-        Self { path: path.to_owned() }
+    pub(super) fn new(path: &str, timeout: Duration) -> Self {
+        Self { path: path.to_owned(), timeout: timeout.max(Duration::from_millis(1)) }
     }
 
-    fn call(&self, method: &str, target: &str, wait: Duration) -> Result<HttpResponse, Failure> {
-        self.exchange(method, target, wait).map_err(|error| {
+    fn call(&self, method: &str, target: &str) -> Result<HttpResponse, Failure> {
+        self.exchange(method, target).map_err(|error| {
             Failure::generic(format!("{method} {target} through {} failed: {error}", self.path))
         })
     }
@@ -39,11 +39,10 @@ impl Socket {
         &self,
         method: &str,
         target: &str,
-        wait: Duration,
     ) -> std::io::Result<HttpResponse> {
         let mut stream = UnixStream::connect(&self.path)?;
-        stream.set_read_timeout(Some(wait + RESPONSE_TIMEOUT))?;
-        stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
+        stream.set_read_timeout(Some(self.timeout))?;
+        stream.set_write_timeout(Some(self.timeout))?;
         // HTTP/1.0: the response ends with the connection and is never chunked.
         write!(
             stream,
@@ -60,10 +59,9 @@ impl Socket {
         &self,
         method: &str,
         target: &str,
-        wait: Duration,
         gone_is_fine: bool,
     ) -> Result<(), Failure> {
-        let answer = self.call(method, target, wait)?;
+        let answer = self.call(method, target)?;
         match answer.status {
             200..=299 | 304 => Ok(()),
             404 if gone_is_fine => Ok(()),
@@ -88,20 +86,20 @@ pub(super) fn status_of(head: &[u8]) -> Option<u16> {
 }
 
 impl Runtime for Socket {
-    fn state(&self, name: &str) -> Result<State, Failure> {
-        let answer = self.call("GET", &format!("/containers/{name}/json"), Duration::ZERO)?;
+    fn inspection(&self, name: &str) -> Result<Inspection, Failure> {
+        let answer = self.call("GET", &format!("/containers/{name}/json"))?;
         let json: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         // A proxy, or another server at this socket, answers 404 as well.
         let message = json["message"].as_str().unwrap_or_default();
         if answer.status == 404 && is_not_found(message, name) {
-            return Ok(State::Absent);
+            return Ok(State::Absent.into());
         }
         if lacks_storage(message) {
-            return Ok(State::Unsettled { status: "without storage".to_owned() });
+            return Ok(State::Unsettled { status: "without storage".to_owned() }.into());
         }
         let text = |field: &str| json[field].as_str().unwrap_or_default();
         if is_ambiguous(message, name) || is_another(name, text("Id"), text("Name")) {
-            return Ok(State::Absent);
+            return Ok(State::Absent.into());
         }
 
         let state = &json["State"];
@@ -112,21 +110,26 @@ impl Runtime for Socket {
             );
             return Err(Failure::generic(reason));
         };
-        Ok(if running {
+        let state = if running {
             State::Running { pid: state["Pid"].as_i64().and_then(|pid| i32::try_from(pid).ok()) }
         } else {
             let status = state["Status"].as_str().unwrap_or("unknown");
             State::not_running(status, state["ExitCode"].as_i64().unwrap_or(0))
-        })
+        };
+
+        let signal = &json["Config"]["StopSignal"];
+        let signal = signal.as_u64().map_or_else(|| signal.as_str().unwrap_or_default().to_owned(), |number| number.to_string());
+        let policy = json["HostConfig"]["RestartPolicy"]["Name"].as_str().unwrap_or_default();
+        Ok(Inspection { state, stop_signal: signal_number(&signal), restarts: is_restart_policy(policy) })
     }
 
     fn stop(&self, name: &str, grace_period: Duration) -> Result<(), Failure> {
         let target = format!("/containers/{name}/stop?t={}", grace_period.as_secs());
-        self.change("POST", &target, grace_period, true)
+        self.change("POST", &target, true)
     }
 
     fn kill(&self, name: &str) -> Result<(), Failure> {
-        self.change("POST", &format!("/containers/{name}/kill"), Duration::ZERO, true)
+        self.change("POST", &format!("/containers/{name}/kill"), true)
     }
 
     fn remove(&self, name: &str, volumes: AnonymousVolumes) -> Result<(), Failure> {
@@ -134,17 +137,16 @@ impl Runtime for Socket {
         self.change(
             "DELETE",
             &format!("/containers/{name}?force=true&v={deletes_volumes}"),
-            Duration::ZERO,
             true,
         )
     }
 
     fn resume(&self, name: &str) -> Result<(), Failure> {
-        self.change("POST", &format!("/containers/{name}/start"), Duration::ZERO, false)
+        self.change("POST", &format!("/containers/{name}/start"), false)
     }
 
     fn unpause(&self, name: &str) -> Result<(), Failure> {
-        self.change("POST", &format!("/containers/{name}/unpause"), Duration::ZERO, true)
+        self.change("POST", &format!("/containers/{name}/unpause"), true)
     }
 }
 

@@ -17,8 +17,8 @@ use super::host::missing_sources;
 use super::networks::join_options;
 use super::propagation;
 use super::runtime::{
-    AnonymousVolumes, Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found,
-    lacks_storage,
+    AnonymousVolumes, Inspection, Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found,
+    is_restart_policy, lacks_space, lacks_storage, signal_number,
 };
 use crate::ocf::{ExitCode, Failure};
 use crate::overload;
@@ -29,6 +29,8 @@ const LINE_MAX: usize = 300;
 /// The runtime's command, known to exist.
 pub(super) struct Command {
     path: PathBuf,
+    /// For each call that has no timeout of its own.
+    timeout: Option<Duration>,
 }
 
 /// Splits at blanks, like a shell: quotes keep words together, a backslash escapes the next
@@ -46,7 +48,7 @@ impl Command {
             path if path.starts_with('/') => {
                 let path = PathBuf::from(path);
                 return if path.is_file() {
-                    Ok(Self { path })
+                    Ok(Self { path, timeout: None })
                 } else {
                     Err(missing(&path.display().to_string()))
                 };
@@ -64,10 +66,15 @@ impl Command {
                 .map(|directory| directory.join(name))
                 .find(|path| path.is_file());
             if let Some(path) = found {
-                return Ok(Self { path });
+                return Ok(Self { path, timeout: None });
             }
         }
         Err(missing(&wanted.join(" nor ")))
+    }
+
+    /// Gives up on each call that takes longer.
+    pub(super) fn within(self, timeout: Duration) -> Command {
+        Command { timeout: Some(timeout), ..self }
     }
 
     pub(super) fn process(&self) -> Process {
@@ -78,13 +85,47 @@ impl Command {
         self.name() == "podman"
     }
 
+    pub(super) fn is_known_engine(&self) -> bool {
+        self.is_podman() || self.name() == "docker"
+    }
+
     fn call(&self, arguments: &[&str]) -> Result<Output, Failure> {
         self.output(self.process().args(arguments))
     }
 
     fn output(&self, process: &mut Process) -> Result<Output, Failure> {
-        common_fs::bounded::output(process)
-            .map_err(|error| Failure::generic(format!("Cannot run {}: {error}", self.name())))
+        let Some(timeout) = self.timeout else {
+            return common_fs::bounded::output(process).map_err(|error| self.cannot_run(&error));
+        };
+
+        let output = self.output_within(timeout, process, None, common_fs::bounded::wait_with_output)?;
+        output.ok_or_else(|| Failure::generic(format!("{} did not answer within {timeout:.1?}", self.name())))
+    }
+
+    /// `None` if it was killed at its timeout, which leaves out the time in which `server` is held up.
+    fn output_within(
+        &self,
+        timeout: Duration,
+        process: &mut Process,
+        server: Option<i32>,
+        collect: fn(Child) -> io::Result<Output>,
+    ) -> Result<Option<Output>, Failure> {
+        process.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let child = process.spawn().map_err(|error| self.cannot_run(&error))?;
+        let pid = Pid::from_raw(child.id().cast_signed());
+
+        let (sender, receiver) = mpsc::channel();
+        std::thread::spawn(move || sender.send(collect(child)).is_ok());
+        let Some(output) = overload::receive(&receiver, timeout, server) else {
+            // It may have just exited.
+            let _ = kill(pid, Signal::SIGKILL);
+            return Ok(None);
+        };
+        output.map(Some).map_err(|error| self.cannot_run(&error))
+    }
+
+    fn cannot_run(&self, error: &io::Error) -> Failure {
+        Failure::generic(format!("Cannot run {}: {error}", self.name()))
     }
 
     pub(super) fn call_successfully(&self, arguments: &[&str]) -> Result<String, Failure> {
@@ -291,7 +332,13 @@ impl Command {
         if verdict.is_err() && began.elapsed() >= timeout {
             kill_marked(&mark);
         }
-        Ok(verdict)
+
+        match verdict {
+            Err(reason) if lacks_space(&reason) => {
+                Err(Failure::generic(format!("{} exec {reason}", self.name())).for_lack_of(Lack::Engine))
+            }
+            verdict => Ok(verdict),
+        }
     }
 
     fn call_within(
@@ -300,19 +347,9 @@ impl Command {
         mut process: Process,
         server: Option<i32>,
     ) -> Result<Verdict, Failure> {
-        let broken = |error| Failure::generic(format!("Cannot run {}: {error}", self.name()));
-        process.stdin(Stdio::null()).stdout(Stdio::piped());
-        let child = process.stderr(Stdio::piped()).spawn().map_err(broken)?;
-        let pid = Pid::from_raw(child.id().cast_signed());
-
-        let (sender, receiver) = mpsc::channel();
-        std::thread::spawn(move || sender.send(wait_with_tail(child)).is_ok());
-        let Some(output) = overload::receive(&receiver, timeout, server) else {
-            // It may have just exited.
-            let _ = kill(pid, Signal::SIGKILL);
+        let Some(output) = self.output_within(timeout, &mut process, server, wait_with_tail)? else {
             return Ok(Err(format!("did not finish within {timeout:.1?}")));
         };
-        let output = output.map_err(broken)?;
         if output.status.success() {
             return Ok(Ok(()));
         }
@@ -402,36 +439,41 @@ fn error_line(output: &Output) -> String {
 }
 
 impl Runtime for Command {
-    fn state(&self, name: &str) -> Result<State, Failure> {
-        const FORMAT: &str =
-            "{{.State.Running}} {{.State.Status}} {{.State.ExitCode}} {{.State.Pid}}";
+    fn inspection(&self, name: &str) -> Result<Inspection, Failure> {
+        const STATE: &str = "{{.State.Running}} {{.State.Status}} {{.State.ExitCode}} {{.State.Pid}}";
+        const SETTINGS: &str = "{{.Config.StopSignal}},{{.HostConfig.RestartPolicy.Name}}";
         let identity = if could_be_id(name) { " {{.Id}} {{.Name}}" } else { "" };
-        let format = format!("{FORMAT}{identity}");
+        let format = format!("{STATE}{identity};{SETTINGS}");
+
         let output = self.call(&["container", "inspect", "--format", &format, name])?;
         if !output.status.success() {
             let error = error_line(&output);
             if is_not_found(&error, name) || is_ambiguous(&error, name) {
-                return Ok(State::Absent);
+                return Ok(State::Absent.into());
             }
             if lacks_storage(&error) {
-                return self.listed_state(name);
+                return Ok(self.listed_state(name)?.into());
             }
-            let reason = format!("{} inspect failed: {error}", self.name());
-            return Err(Failure::generic(reason));
+            return Err(Failure::generic(format!("{} inspect failed: {error}", self.name())));
         }
+
         let text = String::from_utf8_lossy(&output.stdout);
-        match text.split_whitespace().collect::<Vec<_>>()[..] {
-            [_, _, _, _, id, found] if is_another(name, id, found) => Ok(State::Absent),
-            ["true", _, _, pid, ..] => Ok(State::Running { pid: pid.parse().ok() }),
-            ["false", status, code, _, ..] => {
-                Ok(State::not_running(status, code.parse().unwrap_or(0)))
+        let (state, settings) = text.trim_end().split_once(';').unwrap_or((&text, ""));
+        let state = match state.split_whitespace().collect::<Vec<_>>()[..] {
+            [_, _, _, _, id, found] if is_another(name, id, found) => return Ok(State::Absent.into()),
+            ["true", _, _, pid, ..] => State::Running { pid: pid.parse().ok() },
+            ["false", status, code, _, ..] => State::not_running(status, code.parse().unwrap_or(0)),
+            _ => {
+                return Err(Failure::generic(format!(
+                    "{} inspect did not report the state of {name}: {}",
+                    self.name(),
+                    error_line(&output)
+                )));
             }
-            _ => Err(Failure::generic(format!(
-                "{} inspect did not report the state of {name}: {}",
-                self.name(),
-                error_line(&output)
-            ))),
-        }
+        };
+
+        let (signal, policy) = settings.split_once(',').unwrap_or_default();
+        Ok(Inspection { state, stop_signal: signal_number(signal), restarts: is_restart_policy(policy) })
     }
 
     fn stop(&self, name: &str, grace_period: Duration) -> Result<(), Failure> {

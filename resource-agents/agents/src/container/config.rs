@@ -223,7 +223,8 @@ impl Config {
         Command::find(&self.runtime)
     }
 
-    pub(super) fn runtime(&self) -> Result<Box<dyn Runtime>, Failure> {
+    /// Each request to it may take `timeout`.
+    pub(super) fn runtime(&self, timeout: Duration) -> Result<Box<dyn Runtime>, Failure> {
         match &self.socket {
             Some(path) if !Path::new(path).exists() => {
                 // Containers can outlive their engine, so they can only be ruled out if none is installed.
@@ -232,8 +233,8 @@ impl Config {
                 let reason = format!("Socket {path} does not exist; start the container engine");
                 Err(Failure::new(code, reason))
             }
-            Some(path) => Ok(Box::new(api::Socket::new(path))),
-            None => Ok(Box::new(self.command()?)),
+            Some(path) => Ok(Box::new(api::Socket::new(path, timeout))),
+            None => Ok(Box::new(self.command()?.within(timeout))),
         }
     }
 

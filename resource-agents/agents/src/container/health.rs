@@ -16,6 +16,8 @@ use super::config::{Config, configured};
 use crate::ocf::{Context, Failure};
 use crate::overload;
 
+const INSPECTION_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The result of a check that could be run: the error says why the container is unhealthy.
 pub(super) type Verdict = Result<(), String>;
 
@@ -75,17 +77,34 @@ impl Health {
         pid: Option<i32>,
         timeout: Duration,
     ) -> Result<Verdict, Failure> {
+        match self.check_command(config, pid, timeout)? {
+            Ok(()) => self.check_port(pid, timeout),
+            failed => Ok(failed),
+        }
+    }
+
+    /// The check that needs the engine.
+    pub(super) fn check_command(
+        &self,
+        config: &Config,
+        pid: Option<i32>,
+        timeout: Duration,
+    ) -> Result<Verdict, Failure> {
         let (words, label) = if self.from_image {
-            (of_image(&config.command()?, &config.name)?, "The image's HEALTHCHECK")
+            let command = config.command()?.within(timeout.max(INSPECTION_TIMEOUT));
+            (of_image(&command, &config.name)?, "The image's HEALTHCHECK")
         } else {
             (self.command.clone(), "health_cmd")
         };
-        if !words.is_empty()
-            && let Err(reason) = config.command()?.execute(&config.name, &words, timeout, pid)?
-        {
-            return Ok(Err(format!("{label} {reason}")));
+        if words.is_empty() {
+            return Ok(Ok(()));
         }
 
+        let verdict = config.command()?.execute(&config.name, &words, timeout, pid)?;
+        Ok(verdict.map_err(|reason| format!("{label} {reason}")))
+    }
+
+    pub(super) fn check_port(&self, pid: Option<i32>, timeout: Duration) -> Result<Verdict, Failure> {
         let Some(port) = self.port else { return Ok(Ok(())) };
         let pid = pid.ok_or_else(|| {
             Failure::generic("The runtime did not report the container's process")

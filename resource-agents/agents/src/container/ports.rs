@@ -10,6 +10,9 @@ use cib_model::container::option_values;
 
 use super::config::Config;
 
+/// A hung engine must not make the monitor time out.
+const RELOAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// The commands that print the rules of Podman's firewall drivers.
 const LISTINGS: [&[&str]; 3] = [
     &["iptables-save", "-t", "nat"],
@@ -65,7 +68,7 @@ pub(super) fn restore_forwarding(config: &Config) {
     }
 
     let name = &config.name;
-    match command.call_successfully(&["network", "reload", name]) {
+    match command.within(RELOAD_TIMEOUT).call_successfully(&["network", "reload", name]) {
         Ok(_) if is_forwarded(port) == Some(true) => {
             eprintln!(
                 "{WARNING}the firewall had lost the rules for the published ports of {name}; they are restored"

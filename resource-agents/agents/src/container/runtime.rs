@@ -2,7 +2,15 @@
 
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
+
 use crate::ocf::Failure;
+
+/// The status of a container whose processes have ended without a report from its engine.
+pub(super) const GONE: &str = "gone";
+const PAUSED: &str = "paused";
+/// `SIGRTMIN` as the engines count it, whatever the C library.
+const FIRST_REAL_TIME_SIGNAL: i32 = 34;
 
 /// The state of a container, as reported by the runtime.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,9 +37,56 @@ impl State {
         }
     }
 
+    pub(super) fn gone() -> State {
+        State::Ended { status: GONE.to_owned(), exit_code: -1 }
+    }
+
+    pub(super) fn paused() -> State {
+        State::Unsettled { status: PAUSED.to_owned() }
+    }
+
     pub(super) fn may_have_processes(&self) -> bool {
         matches!(self, State::Running { .. } | State::Unsettled { .. })
     }
+}
+
+/// What a runtime reports about a container.
+pub(super) struct Inspection {
+    pub(super) state: State,
+    pub(super) stop_signal: Option<i32>,
+    /// Whether it has a restart policy.
+    pub(super) restarts: bool,
+}
+
+impl From<State> for Inspection {
+    fn from(state: State) -> Inspection {
+        Inspection { state, stop_signal: None, restarts: false }
+    }
+}
+
+pub(super) fn is_restart_policy(name: &str) -> bool {
+    !matches!(name, "" | "no" | "never")
+}
+
+/// Podman 4 reports a stop signal by its number. The others report its name, or nothing for the default.
+pub(super) fn signal_number(text: &str) -> Option<i32> {
+    let name = text.to_ascii_uppercase();
+    let name = name.trim_start_matches("SIG");
+    if name.is_empty() {
+        return Some(Signal::SIGTERM as i32);
+    }
+    if let Some(offset) = name.strip_prefix("RTMIN+") {
+        return Some(FIRST_REAL_TIME_SIGNAL + i32::from(offset.parse::<u8>().ok()?));
+    }
+
+    let number = name.parse().ok().filter(|number| *number > 0);
+    number.or_else(|| Some(format!("SIG{name}").parse::<Signal>().ok()? as i32))
+}
+
+/// Whether the engine itself, and not the command that it was to run, has failed for lack of disk space.
+pub(super) fn lacks_space(message: &str) -> bool {
+    let is_of_engine = ["Error:", "Error response from daemon", "OCI runtime"].iter().any(|start| message.contains(start));
+    is_of_engine && ["no space left on device", "disk is full"].iter().any(|cause| message.contains(cause))
 }
 
 /// Whether a Docker or Podman error means that this container does not exist. Other errors, such as "no such
@@ -77,11 +132,27 @@ pub(super) enum AnonymousVolumes {
 
 /// An interface to the container runtime.
 pub(super) trait Runtime {
-    fn state(&self, name: &str) -> Result<State, Failure>;
+    fn inspection(&self, name: &str) -> Result<Inspection, Failure>;
+
+    fn state(&self, name: &str) -> Result<State, Failure> {
+        Ok(self.inspection(name)?.state)
+    }
+
     /// Stops the container, killing it after the grace period.
     fn stop(&self, name: &str, grace_period: Duration) -> Result<(), Failure>;
     fn kill(&self, name: &str) -> Result<(), Failure>;
     fn remove(&self, name: &str, volumes: AnonymousVolumes) -> Result<(), Failure>;
     fn resume(&self, name: &str) -> Result<(), Failure>;
     fn unpause(&self, name: &str) -> Result<(), Failure>;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stop_signals_are_read_in_each_engines_form() {
+        let all = ["", "15", "SIGQUIT", "int", "SIGRTMIN+3", "0", "SIGNONE"].map(signal_number);
+        assert_eq!(all, [Some(15), Some(15), Some(3), Some(2), Some(37), None, None]);
+    }
 }

@@ -6,7 +6,8 @@ use cib_model::container::INTERVAL;
 use cib_model::text::parse_ms;
 
 use super::config::{Completion, Config};
-use super::runtime::{Runtime, State};
+use super::instance::Instance;
+use super::runtime::State;
 use super::{REPORT_TIME, check_inside, has_completed, has_exited, unsettled};
 use crate::ocf::{Context, ExitCode, Failure};
 use crate::overload::Deadline;
@@ -59,16 +60,16 @@ impl Patience {
 pub(super) fn wait_until_healthy(
     context: &Context,
     config: &Config,
-    runtime: &dyn Runtime,
     mut deadline: Deadline,
 ) -> Result<(), Failure> {
+    let instance = Instance::to_start(context, config);
     let began = Instant::now();
     let mut patience = Patience::of(context, config, began);
     let recent_failures = context.variable(RECENT_FAILURES).and_then(|text| text.parse().ok());
     let probation = if recent_failures >= Some(CRASH_LOOP) { PROBATION } else { Duration::ZERO };
 
     loop {
-        let state = runtime.state(&config.name)?;
+        let state = instance.state()?;
         if has_completed(config, &state) {
             return Ok(());
         }

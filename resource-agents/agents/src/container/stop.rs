@@ -1,14 +1,15 @@
 //! Stops a container: after its drain period, gracefully, and by force if that fails.
+//!
+//! The agent signals a process that it knows itself, so a stop needs the engine only to remove what is left.
 
 use std::time::{Duration, Instant};
 
 use cib_model::agent_log::WARNING;
 use cib_model::container::GRACE_PERIOD_MS;
-use cib_model::not_ready::Lack;
-use nix::sys::signal::Signal;
 
 use super::config::Config;
-use super::host;
+use super::instance::Instance;
+use super::record::Init;
 use super::runtime::{Runtime, State};
 use crate::ocf::{Context, ExitCode, Failure};
 use crate::overload::Deadline;
@@ -17,17 +18,12 @@ use crate::overload::Deadline;
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The runtimes' own default. Waiting longer would not help a container that never sees its stop signal.
 const SHORT_GRACE_PERIOD: Duration = Duration::from_secs(10);
-/// The exit code of a process that SIGKILL has ended.
-const KILLED: i64 = 137;
+const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 pub(super) fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
-    // The container was stopped before its start, and the start did not reach the engine.
-    let was_never_started = context.earlier_lack() == Some(Lack::Engine);
-    let wait = if was_never_started { Duration::ZERO } else { host::engine_wait(context) };
-
     let began = Instant::now();
-    let (runtime, mut state) = match host::ask_engine(config, wait) {
-        Err(_) if was_never_started => return Ok(()),
+    let instance = Instance::existing(context, config);
+    let state = match instance.awaited_state(context) {
         // Without the runtime there can be no container. A missing socket is inconclusive: its server may be
         // down while containers are running.
         Err(failure) if failure.code == ExitCode::NotInstalled && config.socket.is_none() => {
@@ -35,109 +31,154 @@ pub(super) fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
         }
         other => other?,
     };
-
     super::record_exit(config, &state);
-    if matches!(&state, State::Unsettled { status } if status == "paused") {
-        state = state_after(&*runtime, config, runtime.unpause(&config.name))?;
+    if state == State::Absent {
+        return Ok(());
+    }
+
+    let stop = Stop { instance, config, kill_timeout: KILL_TIMEOUT.min(context.timeout() / 5) };
+    if state == State::paused() {
+        stop.try_request(Duration::ZERO, |engine| engine.unpause(&config.name));
     }
     if state.may_have_processes() {
-        // The wait for the engine must not make the stop time out.
+        // A wait for the engine must not make the stop time out.
         let waited = Duration::from_secs(began.elapsed().as_secs());
-        let available = (context.timeout() * 3 / 4).saturating_sub(waited);
-        state = end_gracefully(&*runtime, config, &state, available)?;
-    }
-    if state.may_have_processes() {
-        state = state_after(&*runtime, config, runtime.kill(&config.name))?;
-    }
-    if state != State::Absent && !config.reuse {
-        state = state_after(
-            &*runtime,
-            config,
-            runtime.remove(&config.name, config.anonymous_volumes()),
-        )?;
+        stop.end((context.timeout() * 3 / 4).saturating_sub(waited));
     }
 
-    let mut deadline = Deadline::after(KILL_TIMEOUT.min(context.timeout() / 5));
-    while state.may_have_processes() && !deadline.left().is_zero() {
-        std::thread::sleep(Duration::from_millis(100));
-        state = runtime.state(&config.name)?;
+    if !config.reuse {
+        stop.remove(context.timeout().saturating_sub(began.elapsed()) / 2);
     }
-    match state {
-        State::Absent => Ok(()),
-        State::Ended { .. } if config.reuse => Ok(()),
-        _ => Err(Failure::generic(format!(
-            "Container {} still exists after it was stopped",
-            config.name
-        ))),
+    stop.confirm()
+}
+
+struct Stop<'a> {
+    instance: Instance<'a>,
+    config: &'a Config,
+    kill_timeout: Duration,
+}
+
+impl Stop<'_> {
+    /// Returns whether it succeeded. A request also fails if the container has just exited, so only its state counts.
+    fn try_request(&self, takes: Duration, request: impl FnOnce(&dyn Runtime) -> Result<(), Failure>) -> bool {
+        let result = self.instance.request(takes + self.instance.patience(), request);
+        if let Err(failure) = &result {
+            eprintln!("{}", failure.reason.as_deref().unwrap_or_default());
+        }
+        result.is_ok()
+    }
+
+    /// Ends the container's processes, gracefully if they do so in the `available` time.
+    fn end(&self, available: Duration) {
+        let config = self.config;
+        let init = self.instance.init();
+        let wanted = config.grace_period.unwrap_or_else(|| default_grace_period(init));
+        let grace_period = wanted.min(available);
+
+        // A container that has failed or never became healthy gets no requests.
+        let is_serving = config.started_mark.exists()
+            && !config.health.as_ref().is_some_and(|health| health.has_failed());
+        if is_serving {
+            std::thread::sleep(config.drain_period.min(available - grace_period));
+        }
+
+        // The engine would undo any stop but its own of a container with a restart policy.
+        let began = Instant::now();
+        let needs_engine = init.is_none_or(|init| init.stop_signal.is_none()) || self.instance.has_restart_policy();
+        if needs_engine && !self.try_request(grace_period, |engine| engine.stop(&config.name, grace_period)) && init.is_none() {
+            self.try_request(Duration::ZERO, |engine| engine.kill(&config.name));
+        }
+
+        if let Some(init) = init {
+            send(init, init.stop_signal.unwrap_or(libc::SIGTERM));
+            while init.is_alive() && began.elapsed() < grace_period {
+                std::thread::sleep(LOOK_EVERY);
+            }
+        }
+        if !grace_period.is_zero() && began.elapsed() >= grace_period {
+            warn_of_kill(config, grace_period, wanted);
+        }
+        if let Some(init) = init {
+            self.kill(init);
+        }
+    }
+
+    fn kill(&self, init: Init) {
+        send(init, libc::SIGKILL);
+        let mut deadline = None;
+        while init.is_alive() {
+            if deadline.get_or_insert_with(|| Deadline::after(self.kill_timeout)).left().is_zero() {
+                return;
+            }
+            std::thread::sleep(LOOK_EVERY);
+        }
+        self.instance.note_end();
+    }
+
+    /// A removal may take long, so a hung engine is told from a slow one first.
+    fn remove(&self, available: Duration) {
+        let Config { name, .. } = self.config;
+        let result = match self.instance.engine_fault() {
+            Some(fault) => Err(Failure::generic(fault)),
+            None => self.instance.request(available, |engine| engine.remove(name, self.config.anonymous_volumes())),
+        };
+
+        if let Err(failure) = result {
+            eprintln!(
+                "{WARNING}container {name} was not removed, which its next start will do: {}",
+                failure.reason.unwrap_or_default()
+            );
+        }
+    }
+
+    /// Succeeds once no process is left, and none can return.
+    fn confirm(&self) -> Result<(), Failure> {
+        let name = &self.config.name;
+        let mut deadline = Deadline::after(self.kill_timeout);
+        loop {
+            let state = self.instance.state()?;
+            let may_return = self.instance.has_restart_policy() && state == State::gone();
+            if !state.may_have_processes() && !may_return {
+                return Ok(());
+            }
+            if deadline.left().is_zero() {
+                return Err(Failure::generic(format!("Container {name} still exists after it was stopped")));
+            }
+
+            // With the host's PID namespace, other processes outlive the first one.
+            match self.instance.init() {
+                Some(other) => send(other, libc::SIGKILL),
+                None => _ = self.try_request(Duration::ZERO, |engine| engine.kill(name)),
+            }
+            std::thread::sleep(5 * LOOK_EVERY);
+        }
     }
 }
 
-/// A request also fails if the container has just exited, so only its state counts.
-fn state_after(
-    runtime: &dyn Runtime,
-    config: &Config,
-    result: Result<(), Failure>,
-) -> Result<State, Failure> {
-    if let Err(failure) = result {
-        eprintln!("{}", failure.reason.unwrap_or_default());
+fn send(init: Init, signal: i32) {
+    if init.is_alive() {
+        // SAFETY: it takes only numbers. The wrapper in nix has no real-time signals. The process may have just exited.
+        let _ = unsafe { libc::kill(init.pid, signal) };
     }
-    runtime.state(&config.name)
 }
 
-fn end_gracefully(
-    runtime: &dyn Runtime,
-    config: &Config,
-    state: &State,
-    available: Duration,
-) -> Result<State, Failure> {
-    let wanted = config.grace_period.unwrap_or_else(|| default_grace_period(config, state));
-    let grace_period = wanted.min(available);
-
-    // A container that has failed or never became healthy gets no requests.
-    let is_serving = config.started_mark.exists()
-        && !config.health.as_ref().is_some_and(|health| health.has_failed());
-    if is_serving {
-        std::thread::sleep(config.drain_period.min(available - grace_period));
-    }
-
-    let began = Instant::now();
-    let state = state_after(runtime, config, runtime.stop(&config.name, grace_period))?;
-
-    let was_killed =
-        state.may_have_processes() || matches!(state, State::Ended { exit_code: KILLED, .. });
-    if was_killed && !grace_period.is_zero() && began.elapsed().as_secs() >= grace_period.as_secs()
-    {
-        let setting =
-            if grace_period < wanted { "the timeout of its stop" } else { "stop_timeout" };
-        eprintln!(
-            "{WARNING}container {} was killed, because it had not exited {} s after its stop signal; make it \
-             handle that signal, or raise {setting} (stop_grace_period in a Compose file)",
-            config.name,
-            grace_period.as_secs()
-        );
-    }
-    Ok(state)
+fn warn_of_kill(config: &Config, grace_period: Duration, wanted: Duration) {
+    let setting = if grace_period < wanted { "the timeout of its stop" } else { "stop_timeout" };
+    eprintln!(
+        "{WARNING}container {} was killed, because it had not exited {} s after its stop signal; make it \
+         handle that signal, or raise {setting} (stop_grace_period in a Compose file)",
+        config.name,
+        grace_period.as_secs()
+    );
 }
 
-fn default_grace_period(config: &Config, state: &State) -> Duration {
-    if let State::Running { pid: Some(pid) } = state
-        && let Some(signal) = stop_signal(config)
-        && is_deaf_to(*pid, signal)
+fn default_grace_period(init: Option<Init>) -> Duration {
+    if let Some(Init { pid, stop_signal: Some(signal), .. }) = init
+        && is_deaf_to(pid, signal)
     {
         return SHORT_GRACE_PERIOD;
     }
     Duration::from_millis(GRACE_PERIOD_MS)
-}
-
-/// Podman reports a number, and Docker a name or nothing.
-fn stop_signal(config: &Config) -> Option<i32> {
-    let text = config.command().ok()?.inspect(&config.name, "{{.Config.StopSignal}}").ok()?;
-    match text.trim_start_matches("SIG") {
-        "" => Some(Signal::SIGTERM as i32),
-        name => {
-            name.parse().ok().or_else(|| Some(format!("SIG{name}").parse::<Signal>().ok()? as i32))
-        }
-    }
 }
 
 /// The kernel drops a signal for the first process of a container, unless the process catches it or waits for it.

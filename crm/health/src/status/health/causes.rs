@@ -205,8 +205,12 @@ impl<'a> Known<'a> {
             }
             Code::QuorumAtRisk => self.absent_member().or(self.with_code(Code::WitnessDown)),
             Code::NoFailover | Code::FailoverRestricted => {
-                self.lack_of_nodes().or_else(|| self.failure_elsewhere(problem))
+                let cause = self.lack_of_nodes().or_else(|| self.failure_elsewhere(problem));
+                cause.or_else(|| self.failing_engine(problem))
             }
+            Code::EngineFailing => self.problems.iter().position(|other| {
+                other.code == Code::EngineStoreFull && other.subject.nodes == problem.subject.nodes
+            }),
             Code::ResourceInMaintenance => self.maintenance_of(self.top(problem)?),
             _ => self.absence(&problem.subject.nodes).or_else(|| self.cause_for_resource(problem)),
         }
@@ -240,6 +244,7 @@ impl<'a> Known<'a> {
             Code::NoSuccessor => lacks_partner()
                 .or_else(|| self.lack_of_copies(top))
                 .or_else(|| self.maintenance_of(top))
+                .or_else(|| self.failing_engine(problem))
                 .or_else(|| self.lack_of_quorum()),
             Code::CommitsInOneSite => lacks_instances().or_else(|| self.host_in_standby(top)),
             Code::WritesBlocked if problem.subject.nodes.is_empty() => lacks_partner(),
@@ -248,6 +253,7 @@ impl<'a> Known<'a> {
                 self.partner_in_standby(top, problem)
             }
             Code::VolumeDegraded => self.unavailability(&problem.subject.nodes),
+            Code::HostNotReady => self.failing_engine(problem),
             Code::OperationFailed => self.problems.iter().position(|other| {
                 other.code == Code::NodeFailed && other.subject.nodes == problem.subject.nodes
             }),
@@ -262,6 +268,20 @@ impl<'a> Known<'a> {
             }
             _ => None,
         }
+    }
+
+    /// The engine on the node that is not ready for a container, or on any node that could otherwise take it over.
+    fn failing_engine(&self, problem: &Problem) -> Option<usize> {
+        let ids = self.primitives(problem);
+        let mut instances = ids.iter().flat_map(|id| self.cluster.instances_of(id));
+        if !instances.any(crate::failover::is_container) {
+            return None;
+        }
+
+        let is_near = |engine: &Problem| {
+            problem.code != Code::HostNotReady || problem.subject.nodes.iter().any(|node| engine.is_on(node))
+        };
+        self.problems.iter().position(|other| other.code == Code::EngineFailing && is_near(other))
     }
 
     fn lack_of_hosts(&self, top: &Resource) -> Option<usize> {

@@ -1,0 +1,175 @@
+//! Tests a container engine: whether it answers, has an image, and has room.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use crm_readiness::Verdict;
+use tokio::process::Command;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+use crate::process::{self, kill_on};
+
+/// How Podman and Docker report a missing image, in lower case.
+const NO_IMAGE: [&str; 3] = ["image not known", "no such image", "failed to find image"];
+/// Less than the timeout of a check, whose result would be unknown.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+/// With less free space or fewer free inodes, a store is running full.
+const FREE_PERCENT_MIN: u64 = 10;
+/// A large disk has enough room with this much, whatever its share.
+const FREE_BYTES_ENOUGH: u64 = 20 << 30;
+
+struct Engine(PathBuf);
+
+impl Engine {
+    fn find(runtime: &str) -> Result<Engine, String> {
+        let names = match runtime {
+            "auto" => vec!["podman", "docker"],
+            "podman" | "docker" => vec![runtime],
+            path if path.starts_with('/') => vec![path],
+            _ => return Err(format!("runtime={runtime} is not valid")),
+        };
+
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let mut programs =
+            names.iter().flat_map(|name| std::env::split_paths(&path).map(move |dir| dir.join(name)));
+        let program = programs.find(|program| program.is_file());
+        program.map(Engine).ok_or_else(|| format!("{} is not installed", names.join(" or ")))
+    }
+
+    fn name(&self) -> String {
+        self.0.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    /// Returns its output, or its error message. `None` if the check was cancelled.
+    async fn ask(&self, arguments: &[&str], kill: oneshot::Receiver<()>) -> Option<Result<String, String>> {
+        let mut command = Command::new(&self.0);
+        command.args(arguments).current_dir("/");
+        let is_cancelled = async {
+            tokio::select! {
+                () = sleep(ANSWER_TIMEOUT) => false,
+                _ = kill => true,
+            }
+        };
+
+        Some(match kill_on(is_cancelled, |kill| process::run(command, Vec::new(), kill)).await {
+            (_, Some(true)) => return None,
+            (_, Some(false)) => Err(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs())),
+            (Ok(ended), None) if ended.status.success() => Ok(ended.stdout),
+            (Ok(ended), None) => Err(ended.stderr),
+            (Err(error), None) => Err(error.to_string()),
+        })
+    }
+}
+
+fn last_line(error: &str) -> &str {
+    error.trim().lines().last().unwrap_or("no message")
+}
+
+pub(super) async fn answers(runtime: &str, kill: oneshot::Receiver<()>) -> Verdict {
+    let engine = match Engine::find(runtime) {
+        Ok(engine) => engine,
+        Err(reason) => return Verdict::Failed(reason),
+    };
+
+    match engine.ask(&["ps", "--quiet", "--last", "1"], kill).await {
+        None => super::cancelled(),
+        Some(Ok(_)) => Verdict::Passed,
+        Some(Err(error)) => Verdict::Failed(format!("{} does not work: {}", engine.name(), last_line(&error))),
+    }
+}
+
+pub(super) async fn has_image(runtime: &str, image: &str, may_pull: bool, kill: oneshot::Receiver<()>) -> Verdict {
+    let engine = match Engine::find(runtime) {
+        Ok(engine) => engine,
+        Err(reason) => return Verdict::Failed(reason),
+    };
+    let error = match engine.ask(&["image", "inspect", "--", image], kill).await {
+        None => return super::cancelled(),
+        Some(Ok(_)) => return Verdict::Passed,
+        Some(Err(error)) => error,
+    };
+
+    if !NO_IMAGE.iter().any(|text| error.to_ascii_lowercase().contains(text)) {
+        Verdict::Unknown(format!("cannot inspect image {image}: {}", last_line(&error)))
+    } else if may_pull {
+        Verdict::Unknown(format!("image {image} would have to be pulled first"))
+    } else {
+        Verdict::Failed(format!("image {image} is missing, and allow_pull is not set"))
+    }
+}
+
+/// The directory of each runtime's store. Asking for it is expensive, and fails once the store is full.
+#[derive(Clone, Default)]
+pub(super) struct Stores(Arc<Mutex<BTreeMap<String, PathBuf>>>);
+
+impl Stores {
+    pub(super) async fn has_room(&self, runtime: &str, kill: oneshot::Receiver<()>) -> Verdict {
+        let known = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let remembered = known().get(runtime).cloned();
+        let directory = match remembered {
+            Some(directory) => directory,
+            None => match store_of(runtime, kill).await {
+                Ok(directory) => directory,
+                Err(reason) => return Verdict::Unknown(reason),
+            },
+        };
+        known().insert(runtime.to_owned(), directory.clone());
+
+        match nix::sys::statvfs::statvfs(&directory) {
+            Ok(usage) => {
+                let bytes = |blocks| usage.fragment_size().saturating_mul(blocks);
+                let space = (bytes(usage.blocks_available()), bytes(usage.blocks()));
+                judge_room(&directory, space, (usage.files_available(), usage.files()))
+            }
+            Err(error) => {
+                known().remove(runtime);
+                Verdict::Unknown(format!("cannot access {}: {error}", directory.display()))
+            }
+        }
+    }
+}
+
+async fn store_of(runtime: &str, kill: oneshot::Receiver<()>) -> Result<PathBuf, String> {
+    let engine = Engine::find(runtime)?;
+    let answer = engine.ask(&["info", "--format", "{{json .}}"], kill).await.ok_or("the check was cancelled")?;
+    let output = answer.map_err(|error| last_line(&error).to_owned())?;
+
+    let info: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
+    let directory = info["store"]["graphRoot"].as_str().or(info["DockerRootDir"].as_str());
+    let directory = directory.filter(|path| path.starts_with('/'));
+    directory.map(PathBuf::from).ok_or_else(|| format!("{} does not name its store", engine.name()))
+}
+
+/// Each pair has what is free, and the total. Some file systems have no limit on inodes, and report none.
+fn judge_room(directory: &Path, bytes: (u64, u64), inodes: (u64, u64)) -> Verdict {
+    let percent = |(free, total): (u64, u64)| (u128::from(free) * 100).checked_div(total.into()).unwrap_or(100);
+    let is_low = |pair| percent(pair) < FREE_PERCENT_MIN.into();
+
+    let (pair, what) = if is_low(bytes) && bytes.0 < FREE_BYTES_ENOUGH {
+        (bytes, "space")
+    } else if is_low(inodes) {
+        (inodes, "inodes")
+    } else {
+        return Verdict::Passed;
+    };
+    Verdict::Failed(format!("{} has {} % of its {what} left", directory.display(), percent(pair)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_runs_full_of_bytes_or_of_inodes() {
+        let judge = |bytes, inodes| judge_room(Path::new("/store"), bytes, inodes);
+        let failed = |text: &str| Verdict::Failed(text.to_owned());
+
+        assert_eq!(judge((10, 100), (0, 0)), Verdict::Passed);
+        assert_eq!(judge((30 << 30, 1 << 40), (5, 10)), Verdict::Passed);
+        assert_eq!(judge((9, 100), (5, 10)), failed("/store has 9 % of its space left"));
+        assert_eq!(judge((50, 100), (0, 10)), failed("/store has 0 % of its inodes left"));
+    }
+}
