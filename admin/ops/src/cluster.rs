@@ -366,6 +366,7 @@ fn is_read_only(request: &Request) -> bool {
         | Request::Watchdogs { .. }
         | Request::SharedDisks
         | Request::Prospects
+        | Request::Objections
         | Request::ResourceLog(_)
         | Request::Log { .. } => true,
         _ => false,

@@ -36,6 +36,7 @@ pub mod incident;
 pub mod intervention;
 pub mod logs;
 pub mod node;
+pub mod objections;
 pub mod object;
 pub mod outage;
 pub mod procedure;

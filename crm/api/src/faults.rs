@@ -24,8 +24,10 @@ pub const DISK_STALLED: &str = "#disk-stalled-";
 pub const DISK_FAILED: &str = "#disk-failed-";
 /// A node has left because of its state disk. Its own attributes are gone, so the members repeat the cause.
 pub const LEFT_FOR_DISK: &str = "#left-for-disk-";
+/// The reporter cannot leave, because a program depends on its membership.
+pub const OBJECTED: &str = "#objected-";
 
-pub const ALL: [&str; 11] = [
+pub const ALL: [&str; 12] = [
     EXCLUDED,
     NO_CONTACT,
     DUPLICATE,
@@ -37,4 +39,5 @@ pub const ALL: [&str; 11] = [
     DISK_STALLED,
     DISK_FAILED,
     LEFT_FOR_DISK,
+    OBJECTED,
 ];

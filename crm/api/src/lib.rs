@@ -201,6 +201,8 @@ pub enum Request {
     ExpireWatchdog { target: String },
     /// What the forecast needs besides the state. Requires protocol version [`prospects::SINCE`].
     Prospects,
+    /// Why the programs that depend on this node's membership would not let it leave now. It requires the same version.
+    Objections,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -311,6 +313,8 @@ pub enum Response {
     SharedDisks(Vec<(String, Option<common_disks::SharedDisks>)>),
     /// Answer to [`Request::Prospects`].
     Prospects(Option<Box<prospects::Voting>>, prospects::Prospects),
+    /// Answer to [`Request::Objections`], each as a clause.
+    Objections(Vec<String>),
 }
 
 /// Whether a change respects the holds, the disruption limits and the copies of replicated services.

@@ -31,6 +31,8 @@ pub(crate) struct Ring {
     config: addresses::SharedConfig,
     transport: Arc<dyn transport::Membership>,
     pub(crate) queue: SendQueue,
+    /// On Corosync, that serves them, and stays up when this daemon leaves.
+    pub(crate) library_clients: Option<membership_clients::Clients>,
 }
 
 impl Ring {

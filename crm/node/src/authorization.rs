@@ -86,7 +86,7 @@ pub(crate) fn authorize(
         | Request::Alone(_)
         | Request::ActFor { .. }
         | Request::CheckLogin { .. } => acls_if(is_restricted(cib, who)),
-        Request::Shutdown => require(
+        Request::Shutdown | Request::Objections => require(
             !acl::required(who),
             "make this request: it is restricted to root and hacluster",
         ),

@@ -155,6 +155,8 @@ pub trait Driver {
     /// Reads the logs of resources on this host, then sends [`Input::ResourceLogRead`]. A driver without such
     /// logs does not reply.
     fn read_resource_log(&mut self, _asker: NodeId, _selection: crm_api::LogSelection) {}
+    /// Executes [`Effect::AskForObjections`], which only a node [with such clients](crate::Node::with_library_clients) has.
+    fn ask_for_objections(&mut self) {}
     /// Leaves the ring; the daemon keeps running.
     fn leave_ring(&mut self);
     /// Notifies the vote counter that this node has the same CIB and secrets as the members of this view.
@@ -235,6 +237,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
             return Some(Input::LogRead { asker, span, log: driver.read_log(span) });
         }
         Effect::ReadResourceLog { asker, selection } => driver.read_resource_log(asker, selection),
+        Effect::AskForObjections => driver.ask_for_objections(),
         Effect::LeaveRing => driver.leave_ring(),
         Effect::Synced { view } => driver.synced(view),
         Effect::PoweredOff { ring, nodes } => driver.report_powered_off(ring, nodes),

@@ -313,6 +313,8 @@ pub enum Input {
     Checked(CheckId, Verdict),
     /// Leave the cluster gracefully.
     Shutdown,
+    /// The result of [`Effect::AskForObjections`].
+    Objections(Vec<String>),
     /// A fatal error.
     Fail {
         /// A complete sentence.
@@ -473,6 +475,8 @@ pub enum Effect {
         asker: NodeId,
         selection: crm_api::LogSelection,
     },
+    /// Ask the clients of Corosync's libraries whether this node may leave, then send [`Input::Objections`].
+    AskForObjections,
     /// Leave the ring: the first step after a fatal error. The node's resources are stopped next, and
     /// [`Exit::Failed`] follows.
     LeaveRing,

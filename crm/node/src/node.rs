@@ -19,6 +19,7 @@ mod lost_state;
 mod monitor_retries;
 mod names;
 mod not_ready;
+mod objections;
 mod observed;
 mod ping;
 mod probes;
@@ -121,6 +122,7 @@ pub struct Node {
     vote_wait: Option<vote_wait::VoteWait>,
     silences: silences::Silences,
     splits: splits::Splits,
+    objections: objections::Objections,
     last_standing: last_standing::Memory,
     /// Nodes that were removed from the configuration or converted to vote-only, but may still run resources.
     removed: BTreeSet<NodeId>,
@@ -230,6 +232,7 @@ impl Node {
             vote_wait: None,
             silences: silences::Silences::default(),
             splits: splits::Splits::default(),
+            objections: objections::Objections::default(),
             last_standing: last_standing::Memory::None,
             store,
             attributes: Attributes::new(&name).with_own(FEATURE_SET_OF, cib_model::FEATURE_SET),
@@ -434,6 +437,7 @@ impl Node {
                 self.readiness_input(now, crm_readiness::Input::Checked(id, verdict))
             }
             Input::Shutdown => self.shut_down(now),
+            Input::Objections(objections) => self.heard_objections(now, objections),
         }
         self.settle(now);
     }
@@ -474,6 +478,7 @@ impl Node {
         self.vote_wait_timeout(now);
         self.roll_back(now);
         self.procedures_timeout(now);
+        self.objections_timeout(now);
         if self.configured_until.is_some_and(|at| at <= now) {
             self.configure(now);
         }
@@ -517,6 +522,7 @@ impl Node {
             self.unconfirmed_deadline(),
             self.procedures_deadline(),
             self.vote_wait_deadline(),
+            self.objections.deadline(),
             self.configured_until,
         ]
         .into_iter()

@@ -42,6 +42,8 @@ pub(crate) enum Incoming {
     /// The ring is too busy to report its status for this client.
     Refused(ClientId),
     Reloaded(ClientId, bool),
+    /// The daemon is about to leave.
+    Objections(crate::Objections),
     /// A connection that passed the access check.
     Admitted(UnixStream, Peer),
 }

@@ -44,6 +44,9 @@ pub enum Order {
     Reload(Box<dyn FnOnce(bool) + Send>),
 }
 
+/// Receives the reasons why the daemon must not leave now, each as a clause.
+pub type Objections = Box<dyn FnOnce(Vec<String>) + Send>;
+
 /// Handle to the running server; receives the ring's events.
 #[derive(Clone)]
 pub struct Clients {
@@ -87,6 +90,11 @@ impl Clients {
     pub fn connect(&self, ring: Transport) {
         // This is the only writer.
         let _ = self.ring.set(ring);
+    }
+
+    /// Asks the clients whether the daemon may leave. The answer comes from another thread, within seconds.
+    pub fn ask_for_objections(&self, done: Objections) {
+        self.sender.send(Incoming::Objections(done));
     }
 
     /// Builds the ring's event callback. Events for clients are handled here; all others go to `rest`.

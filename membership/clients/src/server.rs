@@ -3,6 +3,7 @@
 mod device;
 mod holds;
 mod notices;
+mod objections;
 mod requests;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -140,6 +141,9 @@ pub(crate) struct Server {
     /// When to poll next for changed keys.
     next_poll: Option<Instant>,
     shutdown_request: Option<ShutdownRequest>,
+    /// These get the result of that request.
+    awaiting_objections: Vec<crate::Objections>,
+    are_objections_overruled: bool,
     /// Cached ring status; invalidated by any ring event.
     recent: Option<(Instant, Arc<Status>)>,
     /// Clients that received a response and may have another request buffered.
@@ -176,6 +180,8 @@ impl Server {
             keys: Keys::default(),
             next_poll: None,
             shutdown_request: None,
+            awaiting_objections: Vec::new(),
+            are_objections_overruled: false,
             recent: None,
             woken: Vec::new(),
         })
@@ -526,6 +532,7 @@ impl Server {
                     self.respond_deferred(id, &Response::Failed(CS::TryAgain as u32));
                 }
                 Incoming::Reloaded(id, is_done) => self.reloaded(id, is_done),
+                Incoming::Objections(done) => self.collect_objections(done),
                 Incoming::Admitted(stream, peer) => self.welcome(stream, peer),
             }
         }

@@ -7,6 +7,8 @@ use membership_cpg::ClientId;
 
 /// Timeout for client replies.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// `COROSYNC_CFG_SHUTDOWN_FLAG_REQUEST`: shut down unless a client objects.
+pub(crate) const REQUEST: u32 = 0;
 /// `COROSYNC_CFG_SHUTDOWN_FLAG_REGARDLESS`: shut down even if a client objects.
 pub(crate) const REGARDLESS: u32 = 1;
 /// `COROSYNC_CFG_SHUTDOWN_FLAG_IMMEDIATE`: shut down without asking clients.
@@ -14,8 +16,8 @@ pub(crate) const IMMEDIATE: u32 = 2;
 
 /// A pending shutdown request.
 pub(crate) struct ShutdownRequest {
-    /// The client that requested the shutdown.
-    pub(crate) requester: ClientId,
+    /// The client that requested the shutdown. `None` if the daemon only wants to know who objects.
+    pub(crate) requester: Option<ClientId>,
     flags: u32,
     until: Instant,
     /// The clients consulted and their replies.
@@ -25,12 +27,12 @@ pub(crate) struct ShutdownRequest {
 impl ShutdownRequest {
     pub(crate) fn new(
         now: Instant,
-        requester: ClientId,
+        requester: Option<ClientId>,
         flags: u32,
         asked: impl Iterator<Item = ClientId>,
     ) -> ShutdownRequest {
         let answers =
-            asked.filter(|client| *client != requester).map(|client| (client, None)).collect();
+            asked.filter(|client| Some(*client) != requester).map(|client| (client, None)).collect();
         ShutdownRequest { requester, flags, until: now + REPLY_TIMEOUT, answers }
     }
 
@@ -46,6 +48,15 @@ impl ShutdownRequest {
         if let Some(answer) = self.answers.get_mut(&client) {
             *answer = Some(may);
         }
+    }
+
+    /// Those that have not agreed.
+    pub(crate) fn objectors(&self) -> impl Iterator<Item = ClientId> {
+        self.answers.iter().filter(|(_, answer)| **answer != Some(true)).map(|(client, _)| *client)
+    }
+
+    pub(crate) fn overrules(&self) -> bool {
+        self.flags != REQUEST
     }
 
     /// Stops waiting for this client.
@@ -68,7 +79,7 @@ mod tests {
     #[test]
     fn shuts_down_without_veto_or_when_forced() {
         let (now, ids) = (Instant::now(), [1, 2, 3].map(ClientId));
-        let request_status = |flags| ShutdownRequest::new(now, ids[0], flags, ids.into_iter());
+        let request_status = |flags| ShutdownRequest::new(now, Some(ids[0]), flags, ids.into_iter());
         let mut shutdown_request = request_status(0);
         assert_eq!(shutdown_request.asked().count(), 2);
         assert_eq!(shutdown_request.verdict(now), None);

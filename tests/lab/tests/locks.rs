@@ -327,3 +327,21 @@ fn three_hosts_write_one_file_through_pauses_partitions_and_losses() {
     let misnumbered = "flock /run/data/log awk '$1 != NR - 1' /run/data/log";
     assert_eq!(hosts.must("node1", misnumbered), "");
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_node_with_a_lockspace_does_not_leave_in_maintenance() {
+    let hosts = Hosts::start("lockspace", 2);
+    hosts.on_all("dlm_tool join orders >/run/join.log 2>&1 &");
+    hosts.wait("both are in the lock space", "node1", "dlm_tool ls orders | grep 'members  *1 2'");
+    hosts.must("node1", "systole property set maintenance-mode=true");
+
+    let refusal = hosts.must("node2", "! systole cluster stop --force 2>&1");
+    assert!(refusal.contains("DLM has the lockspace orders"), "{refusal}");
+
+    hosts.must("node2", "kill $(cat /run/systole/systole.lock)");
+    hosts.wait("it is reported", "node1", "systole health --json | grep -q node-cannot-leave");
+    hosts.must("node2", "dlm_tool leave orders");
+    hosts.wait("it has left", "node1", "test \"$(crm_node -p | wc -w)\" = 1");
+    hosts.must("node1", "! test -e /run/asked");
+}

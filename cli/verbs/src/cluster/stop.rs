@@ -39,6 +39,10 @@ pub(crate) struct Args {
 /// Stops the session's daemon, which listens on `socket`.
 pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::Result<()> {
     let daemon = Daemon::at(socket);
+    // A timeout would break the connection, and the node must still be able to leave.
+    if let Ok(mut other) = Session::connect(session.json) {
+        admin_ops::objections::ensure_none_outlast_the_stop(&mut other)?;
+    }
     let has_begun = begin_to_leave(session, None)?;
     request_and_wait(session, args, &daemon, has_begun)
 }

@@ -334,6 +334,14 @@ impl Driver for Daemon {
         self.send_resource_log(asker, selection);
     }
 
+    fn ask_for_objections(&mut self) {
+        let Some(clients) = &self.ring.library_clients else { return };
+        let (inputs, runtime) = (self.sender.inputs(), tokio::runtime::Handle::current());
+        clients.ask_for_objections(Box::new(move |objections| {
+            runtime.spawn(async move { inputs.send(Input::Objections(objections)).await });
+        }));
+    }
+
     fn leave_ring(&mut self) {
         // Avoid a deadlock: the ring's thread must not block on this one. It also pauses while the main loop
         // appears stalled.

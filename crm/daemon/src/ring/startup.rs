@@ -119,6 +119,7 @@ impl Prepared {
             progress: Arc::clone(&progress),
         };
         let report = move |event| translator.handle(event, &sink);
+        let mut library_clients = None;
         let transport: Box<dyn transport::Membership> = if on_corosync {
             #[cfg(not(feature = "corosync"))]
             bail!("this program was built without the feature 'corosync'");
@@ -142,6 +143,7 @@ impl Prepared {
             // This is the only writer.
             let _ = running.set(transport.clone());
             clients.connect(transport.clone());
+            library_clients = Some(clients);
             Box::new(transport)
         };
         let transport: Arc<dyn transport::Membership> = transport.into();
@@ -151,6 +153,7 @@ impl Prepared {
             config,
             queue: SendQueue::new(Arc::clone(&transport)),
             transport,
+            library_clients,
         })
     }
 

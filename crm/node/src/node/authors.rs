@@ -201,6 +201,7 @@ impl Node {
             | Request::Watchdogs { .. }
             | Request::CheckChange(_)
             | Request::SharedDisks
+            | Request::Objections
             | Request::Prospects => return None,
         })
     }

@@ -226,6 +226,7 @@ impl Node {
             Request::ResourceLog(selection) => self.query_resource_logs(now, id, selection),
             Request::AwaitIdle { timeout_ms } => self.await_idle(now, id, timeout_ms),
             Request::Ping { node, timeout_ms } => self.ping(now, id, who, node, timeout_ms),
+            Request::Objections => self.ask_for_objections(id),
             Request::Shutdown => {
                 self.reply(id, Response::Done);
                 self.shut_down(now);
@@ -426,7 +427,7 @@ impl Node {
             nodes: self.setup.nodes.iter().map(node).collect(),
             awaited: self.controller.awaited(now),
             fenced: self.controller.fenced_nodes(),
-            detained: self.controller.blocked_shutdown_nodes(),
+            detained: self.detained_nodes(),
             waits_for: self.controller.waits_for(),
             version: self.setup.version.clone(),
         }

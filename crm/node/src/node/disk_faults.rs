@@ -11,7 +11,7 @@ use crate::Observed;
 
 impl Node {
     /// Sets or clears one of this node's [`crm_api::faults`].
-    pub(super) fn report_disk(&mut self, prefix: &'static str, cause: Option<String>) {
+    pub(super) fn report_own_fault(&mut self, prefix: &'static str, cause: Option<String>) {
         let values = BTreeMap::from_iter(cause.map(|cause| (self.name().to_owned(), cause)));
         self.observed(vec![Observed { prefix, private: false, values }]);
         self.publish_observations();

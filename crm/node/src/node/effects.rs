@@ -162,7 +162,7 @@ impl Node {
             E::QuorumReleased => self.release_quorum(now),
             E::Warning(text) => self.log(Level::Warning, text),
             E::Failed(reason) => self.emergency_stop(now, &reason),
-            E::DiskStalled(cause) => self.report_disk(crm_api::faults::DISK_STALLED, cause),
+            E::DiskStalled(cause) => self.report_own_fault(crm_api::faults::DISK_STALLED, cause),
             E::CannotWrite(reason) => self.cannot_write(now, &reason),
             E::Synced { .. } => {
                 self.rename(now);
@@ -465,10 +465,8 @@ impl Node {
             E::LeaveAnyway if self.executor.runs_anything() => {
                 self.effects.push_back(Effect::End(Exit::Forced));
             }
-            E::Leave | E::LeaveAnyway => {
-                let exit = if self.disk_failed { Exit::CannotWrite } else { Exit::Left };
-                self.effects.push_back(Effect::End(exit));
-            }
+            E::Leave => self.leave_unless_objected(),
+            E::LeaveAnyway => self.end_daemon(),
             E::Fail(reason) => self.emergency_stop(now, &reason),
             E::Panic(reason) => self.restart_host(now, &reason),
             E::Log(level, text) => self.log(level, text),

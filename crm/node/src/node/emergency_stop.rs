@@ -42,7 +42,7 @@ impl Node {
             return;
         }
         let cause = format!("the CIB cannot be written to {reason}");
-        self.report_disk(crm_api::faults::DISK_FAILED, Some(cause));
+        self.report_own_fault(crm_api::faults::DISK_FAILED, Some(cause));
 
         let text = format!(
             "the CIB cannot be written to {reason}; this node stores no further changes and is leaving the \

@@ -133,6 +133,7 @@ impl Node {
             | Input::Clock { .. }
             | Input::Configured { .. }
             | Input::Shutdown
+            | Input::Objections(_)
             | Input::Fail { .. } => return Some(input),
             _ => {}
         }

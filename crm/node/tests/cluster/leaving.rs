@@ -50,3 +50,26 @@ fn an_emergency_stop_has_the_configured_timeout_but_at_least_a_minute() {
         assert_eq!(stop, Some(("stop".to_owned(), expected)));
     }
 }
+
+#[test]
+fn a_node_stays_while_a_program_objects() {
+    let mut cluster = started();
+    cluster.planner = stop_who_leaves;
+    let node = cluster.nodes.remove(&NodeId(3)).expect("it runs");
+    cluster.nodes.insert(NodeId(3), node.with_library_clients(true));
+
+    cluster.input(NodeId(3), Input::Shutdown);
+    cluster.run(2000);
+    cluster.input(NodeId(3), Input::Objections(vec!["DLM has the lockspace gfs".into()]));
+    cluster.run(5000);
+    let who = cib_store::Requester { user: "root".into(), ..Default::default() };
+    cluster.input(NodeId(3), Input::Client { id: 7, who, request: Request::Info });
+    let Some((_, Response::Info(info))) = cluster.replies.pop() else { panic!("no answer") };
+    assert_eq!(info.detained, [("n3".to_owned(), "DLM has the lockspace gfs".to_owned())]);
+
+    let now = cluster.now();
+    let node = cluster.nodes.get_mut(&NodeId(3)).expect("it has stayed");
+    node.handle(now, Input::Objections(Vec::new()));
+    let mut effects = std::iter::from_fn(|| node.poll_effect());
+    assert!(effects.any(|effect| matches!(effect, Effect::End(crm_node::Exit::Left))));
+}

@@ -12,7 +12,6 @@ use tracing::{info, warn};
 use super::{Server, notices};
 use crate::Order;
 use crate::keys;
-use crate::shutdown::{IMMEDIATE, ShutdownRequest};
 use crate::state::state_of;
 
 /// The only writable daemon-owned key.
@@ -224,47 +223,5 @@ impl Server {
     pub(super) fn reloaded(&mut self, id: ClientId, is_done: bool) {
         // The cause is logged.
         self.respond_deferred(id, &response(if is_done { Ok(()) } else { Err(CS::InvalidParam) }));
-    }
-
-    fn shutdown(&mut self, id: ClientId, flags: u32) {
-        if self.shutdown_request.is_some() {
-            return self.answer(id, &response(Err(CS::Exist)));
-        }
-        let trackers = match flags {
-            IMMEDIATE => Vec::new(),
-            _ => self.matching_clients(|client| client.tracks_shutdown),
-        };
-        let shutdown_request =
-            ShutdownRequest::new(Instant::now(), id, flags, trackers.into_iter());
-        let asked: Vec<ClientId> = shutdown_request.asked().copied().collect();
-        self.notify_clients(&asked, &Event::Shutdown { flags });
-        self.shutdown_request = Some(shutdown_request);
-        if let Some(client) = self.clients.get_mut(&id) {
-            client.waits = Some(Request::Shutdown { flags });
-        }
-    }
-
-    /// Shuts down the daemon if all consulted clients agree.
-    pub(super) fn finish_shutdown(&mut self) {
-        let verdict = self
-            .shutdown_request
-            .as_ref()
-            .and_then(|shutdown_request| shutdown_request.verdict(Instant::now()));
-        let (Some(may), Some(shutdown_request)) =
-            (verdict, self.shutdown_request.take_if(|_| verdict.is_some()))
-        else {
-            return;
-        };
-        self.respond_deferred(
-            shutdown_request.requester,
-            &response(if may { Ok(()) } else { Err(CS::Busy) }),
-        );
-        if self.clients.get(&shutdown_request.requester).is_none_or(|client| client.has_ended) {
-            return info!("shutdown cancelled: the requesting client disconnected");
-        }
-        match may {
-            true => (self.orders)(Order::Shutdown),
-            false => info!("shutdown cancelled: a client vetoed it"),
-        }
     }
 }

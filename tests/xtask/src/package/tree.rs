@@ -44,6 +44,12 @@ pub(super) fn fill(tree: &Path, package: &Package, built: &Path) -> anyhow::Resu
         };
         tools(tree, &own, is_ours)?;
         manual(tree, &own, is_ours)?;
+        // Debian has the other `ocf:pacemaker` agents in a package that stays installed.
+        for name in ["controld", ".common"] {
+            let agent = root().join("cli/systole/package/agents").join(name);
+            copy(&agent, &tree.join("usr/lib/ocf/resource.d/pacemaker").join(name))?;
+        }
+
         let schemas = tree.join("usr/share/pacemaker");
         fs::create_dir_all(&schemas)?;
         quiet(Command::new(&own).args(["cib", "schemas"]).arg(&schemas))?;

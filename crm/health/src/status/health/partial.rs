@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crm_api::faults::{
-    DISK_FAILED, DISK_STALLED, DUPLICATE, EXCLUDED, NO_CONTACT, REJECTED, SMALL_MTU,
+    DISK_FAILED, DISK_STALLED, DUPLICATE, EXCLUDED, NO_CONTACT, OBJECTED, REJECTED, SMALL_MTU,
 };
 
 use super::{Code, Problem, Remedy};
@@ -75,7 +75,18 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
             Problem::new(Code::StateDiskFailing, cause, Remedy::repair(DISK_REMEDY)).on(node),
         );
     }
+
+    for (node, reports) in by_node(cluster, &[OBJECTED]) {
+        let cause = format!("Node {node} cannot leave the cluster: {}", reports.cause());
+        let remedy = "End that program there, or unmount what uses the lockspace. The node then leaves";
+        found.push(Problem::new(Code::NodeCannotLeave, cause, Remedy::repair(remedy)).on(node));
+    }
     found
+}
+
+/// The nodes that a program keeps from leaving.
+pub(super) fn objected(cluster: &ClusterState) -> BTreeSet<&str> {
+    by_node(cluster, &[OBJECTED]).into_keys().collect()
 }
 
 /// The nodes that are not members, although their daemons are known to run.
