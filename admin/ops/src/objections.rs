@@ -15,7 +15,9 @@ pub fn ensure_none_outlast_the_stop(cluster: &mut Cluster) -> anyhow::Result<()>
     if !cluster.is_live() || !cluster.supports(crm_api::prospects::SINCE).unwrap_or(false) {
         return Ok(());
     }
-    let Ok(Response::Objections(objections)) = cluster.ask(Request::Objections) else { return Ok(()) };
+    let Ok(Response::Objections(objections)) = cluster.ask(Request::Objections) else {
+        return Ok(());
+    };
     if objections.is_empty() {
         return Ok(());
     }

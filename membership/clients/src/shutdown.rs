@@ -31,8 +31,10 @@ impl ShutdownRequest {
         flags: u32,
         asked: impl Iterator<Item = ClientId>,
     ) -> ShutdownRequest {
-        let answers =
-            asked.filter(|client| Some(*client) != requester).map(|client| (client, None)).collect();
+        let answers = asked
+            .filter(|client| Some(*client) != requester)
+            .map(|client| (client, None))
+            .collect();
         ShutdownRequest { requester, flags, until: now + REPLY_TIMEOUT, answers }
     }
 
@@ -79,7 +81,8 @@ mod tests {
     #[test]
     fn shuts_down_without_veto_or_when_forced() {
         let (now, ids) = (Instant::now(), [1, 2, 3].map(ClientId));
-        let request_status = |flags| ShutdownRequest::new(now, Some(ids[0]), flags, ids.into_iter());
+        let request_status =
+            |flags| ShutdownRequest::new(now, Some(ids[0]), flags, ids.into_iter());
         let mut shutdown_request = request_status(0);
         assert_eq!(shutdown_request.asked().count(), 2);
         assert_eq!(shutdown_request.verdict(now), None);

@@ -194,7 +194,8 @@ fn create(context: &Context, config: &mut Config, deadline: &mut Deadline) -> Re
 
     let _permit = config.floating_address.and_then(ports::permit_binding);
     let leases = Leases::inherit(&command, config);
-    let run = |leases: &Leases| instance::starting(context, &config.name, || command.run(config, leases));
+    let run =
+        |leases: &Leases| instance::starting(context, &config.name, || command.run(config, leases));
     match run(&leases) {
         // Another container may have one of the addresses, or the network may have another range now.
         Err(failure) if !leases.is_empty() => {
@@ -324,7 +325,10 @@ fn check_health(instance: &Instance<'_>, config: &Config, pid: Option<i32>) -> R
 }
 
 /// A check that has failed because of the engine says nothing about the container.
-fn excuse_engine(instance: &Instance<'_>, result: Result<Verdict, Failure>) -> Result<Verdict, Failure> {
+fn excuse_engine(
+    instance: &Instance<'_>,
+    result: Result<Verdict, Failure>,
+) -> Result<Verdict, Failure> {
     let fault = match &result {
         Ok(Ok(())) => None,
         Err(failure) if failure.lack == Some(Lack::Engine) => failure.reason.clone(),

@@ -49,7 +49,8 @@ fn a_container_waits_for_its_engine_image_and_mounts() {
 fn probes_and_stops_that_need_the_engine_outlast_its_restart() {
     for (action, expected) in [("monitor", 7), ("stop", 0)] {
         let sandbox = Sandbox::new(&format!("trap 'touch engine' EXIT\n{RUNTIME}"));
-        let parameters = [("runtime", &*sandbox.path("program")), ("CRM_meta_on_node", "a"), RESTARTS];
+        let parameters =
+            [("runtime", &*sandbox.path("program")), ("CRM_meta_on_node", "a"), RESTARTS];
         assert_eq!(sandbox.act("container", action, &parameters), expected);
     }
 }

@@ -101,7 +101,11 @@ fn an_unreachable_engine_that_may_restart_the_container_is_an_error() {
 #[test]
 fn a_container_that_was_never_started_is_stopped_without_its_engine() {
     for engine in ["exit 125", "exec sleep 600"] {
-        assert_eq!(Sandbox::new(engine).container(&[("CRM_meta_timeout", "400")]), [7, 0], "{engine}");
+        assert_eq!(
+            Sandbox::new(engine).container(&[("CRM_meta_timeout", "400")]),
+            [7, 0],
+            "{engine}"
+        );
     }
 }
 
@@ -153,7 +157,11 @@ fn a_missing_socket_or_a_foreign_404_is_an_error() {
                 write!(stream, "HTTP/1.0 404 Not Found\r\n\r\n{body}").unwrap();
             }
         });
-        assert_eq!(sandbox.container(&[RESTARTS, ("socket", &sandbox.path(name))]), expected, "{name}");
+        assert_eq!(
+            sandbox.container(&[RESTARTS, ("socket", &sandbox.path(name))]),
+            expected,
+            "{name}"
+        );
     }
 }
 

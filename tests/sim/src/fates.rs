@@ -172,7 +172,8 @@ fn a_lagging_copy_keeps_the_invariants() {
 
 #[test]
 fn two_sites_keep_the_invariants() {
-    let allows = |_, fault| matches!(fault, Fault::Lag | Fault::CutLink | Fault::LoseSite(_) | Fault::Heal);
+    let allows =
+        |_, fault| matches!(fault, Fault::Lag | Fault::CutLink | Fault::LoseSite(_) | Fault::Heal);
     assert_eq!(find_violation(Bounds { allows, ..after_lag(TWO_SITES) }), None);
 }
 

@@ -44,7 +44,8 @@ pub use world::{
     forgetful_node, incompatible_release, late_return, one_stop_fails_everywhere, past, play,
     play_recorded, procedure_pairs, refused_everywhere, remote_life, rolling_update,
     rolling_upgrade, run, run_with_readiness, short_disturbances, short_outages, sites, slow_start,
-    splits, switch_outage, two_nodes_apart, upgrade_from_previous, verdicts, volume_splits, volumes,
+    splits, switch_outage, two_nodes_apart, upgrade_from_previous, verdicts, volume_splits,
+    volumes,
 };
 
 /// A run with predefined events.

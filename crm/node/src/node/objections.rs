@@ -20,7 +20,9 @@ enum Departure {
     #[default]
     Staying,
     Asking,
-    Objected { ask_at: Instant },
+    Objected {
+        ask_at: Instant,
+    },
 }
 
 #[derive(Default)]
@@ -69,7 +71,11 @@ impl Node {
             return self.reply(client, Response::Objections(Vec::new()));
         }
         if self.objections.askers.len() >= ASKERS_MAX {
-            return self.fail(client, exit::BUSY, "too many such requests are pending; try again later");
+            return self.fail(
+                client,
+                exit::BUSY,
+                "too many such requests are pending; try again later",
+            );
         }
 
         self.objections.askers.push(client);

@@ -33,8 +33,9 @@ impl Engine {
         };
 
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut programs =
-            names.iter().flat_map(|name| std::env::split_paths(&path).map(move |dir| dir.join(name)));
+        let mut programs = names
+            .iter()
+            .flat_map(|name| std::env::split_paths(&path).map(move |dir| dir.join(name)));
         let program = programs.find(|program| program.is_file());
         program.map(Engine).ok_or_else(|| format!("{} is not installed", names.join(" or ")))
     }
@@ -44,7 +45,11 @@ impl Engine {
     }
 
     /// Returns its output, or its error message. `None` if the check was cancelled.
-    async fn ask(&self, arguments: &[&str], kill: oneshot::Receiver<()>) -> Option<Result<String, String>> {
+    async fn ask(
+        &self,
+        arguments: &[&str],
+        kill: oneshot::Receiver<()>,
+    ) -> Option<Result<String, String>> {
         let mut command = Command::new(&self.0);
         command.args(arguments).current_dir("/");
         let is_cancelled = async {
@@ -77,11 +82,18 @@ pub(super) async fn answers(runtime: &str, kill: oneshot::Receiver<()>) -> Verdi
     match engine.ask(&["ps", "--quiet", "--last", "1"], kill).await {
         None => super::cancelled(),
         Some(Ok(_)) => Verdict::Passed,
-        Some(Err(error)) => Verdict::Failed(format!("{} does not work: {}", engine.name(), last_line(&error))),
+        Some(Err(error)) => {
+            Verdict::Failed(format!("{} does not work: {}", engine.name(), last_line(&error)))
+        }
     }
 }
 
-pub(super) async fn has_image(runtime: &str, image: &str, may_pull: bool, kill: oneshot::Receiver<()>) -> Verdict {
+pub(super) async fn has_image(
+    runtime: &str,
+    image: &str,
+    may_pull: bool,
+    kill: oneshot::Receiver<()>,
+) -> Verdict {
     let engine = match Engine::find(runtime) {
         Ok(engine) => engine,
         Err(reason) => return Verdict::Failed(reason),
@@ -134,7 +146,10 @@ impl Stores {
 
 async fn store_of(runtime: &str, kill: oneshot::Receiver<()>) -> Result<PathBuf, String> {
     let engine = Engine::find(runtime)?;
-    let answer = engine.ask(&["info", "--format", "{{json .}}"], kill).await.ok_or("the check was cancelled")?;
+    let answer = engine
+        .ask(&["info", "--format", "{{json .}}"], kill)
+        .await
+        .ok_or("the check was cancelled")?;
     let output = answer.map_err(|error| last_line(&error).to_owned())?;
 
     let info: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
@@ -145,7 +160,9 @@ async fn store_of(runtime: &str, kill: oneshot::Receiver<()>) -> Result<PathBuf,
 
 /// Each pair has what is free, and the total. Some file systems have no limit on inodes, and report none.
 fn judge_room(directory: &Path, bytes: (u64, u64), inodes: (u64, u64)) -> Verdict {
-    let percent = |(free, total): (u64, u64)| (u128::from(free) * 100).checked_div(total.into()).unwrap_or(100);
+    let percent = |(free, total): (u64, u64)| {
+        (u128::from(free) * 100).checked_div(total.into()).unwrap_or(100)
+    };
     let is_low = |pair| percent(pair) < FREE_PERCENT_MIN.into();
 
     let (pair, what) = if is_low(bytes) && bytes.0 < FREE_BYTES_ENOUGH {

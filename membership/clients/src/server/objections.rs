@@ -54,7 +54,8 @@ impl Server {
     /// Concludes the request once all clients have answered, or their time is over.
     pub(super) fn finish_shutdown(&mut self) {
         let now = Instant::now();
-        let Some(request) = self.shutdown_request.take_if(|request| request.verdict(now).is_some()) else {
+        let Some(request) = self.shutdown_request.take_if(|request| request.verdict(now).is_some())
+        else {
             return;
         };
 
@@ -65,7 +66,10 @@ impl Server {
         let Some(requester) = request.requester else { return };
 
         let may = request.overrules() || objections.is_empty();
-        self.respond_deferred(requester, &if may { Response::Done } else { Response::Failed(CS::Busy as u32) });
+        self.respond_deferred(
+            requester,
+            &if may { Response::Done } else { Response::Failed(CS::Busy as u32) },
+        );
         if self.clients.get(&requester).is_none_or(|client| client.has_ended) {
             info!("shutdown cancelled: the requesting client disconnected");
         } else if may {

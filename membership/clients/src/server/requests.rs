@@ -1,13 +1,13 @@
 //! Client request handling.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use membership_api::{CS, Event, Request, Response};
+use membership_api::{CS, Request, Response};
 use membership_base::NodeId;
 use membership_cpg::{ClientId, Name, Refusal};
 use membership_transport::{Membership, Status};
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::{Server, notices};
 use crate::Order;
@@ -149,7 +149,7 @@ impl Server {
         self.answer(id, &answer);
     }
 
-    fn answer(&mut self, id: ClientId, answer: &Response) {
+    pub(super) fn answer(&mut self, id: ClientId, answer: &Response) {
         if let Some(client) = self.clients.get_mut(&id) {
             client.answer(answer);
         }

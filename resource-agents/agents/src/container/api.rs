@@ -5,7 +5,8 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use super::runtime::{
-    AnonymousVolumes, Inspection, Runtime, State, is_ambiguous, is_another, is_not_found, is_restart_policy, lacks_storage, signal_number,
+    AnonymousVolumes, Inspection, Runtime, State, is_ambiguous, is_another, is_not_found,
+    is_restart_policy, lacks_storage, signal_number,
 };
 use crate::ocf::Failure;
 
@@ -35,11 +36,7 @@ impl Socket {
         })
     }
 
-    fn exchange(
-        &self,
-        method: &str,
-        target: &str,
-    ) -> std::io::Result<HttpResponse> {
+    fn exchange(&self, method: &str, target: &str) -> std::io::Result<HttpResponse> {
         let mut stream = UnixStream::connect(&self.path)?;
         stream.set_read_timeout(Some(self.timeout))?;
         stream.set_write_timeout(Some(self.timeout))?;
@@ -55,12 +52,7 @@ impl Socket {
 
     /// A call that changes something. 2xx and "not modified" are success, and with `gone_is_fine`
     /// also "not found".
-    fn change(
-        &self,
-        method: &str,
-        target: &str,
-        gone_is_fine: bool,
-    ) -> Result<(), Failure> {
+    fn change(&self, method: &str, target: &str, gone_is_fine: bool) -> Result<(), Failure> {
         let answer = self.call(method, target)?;
         match answer.status {
             200..=299 | 304 => Ok(()),
@@ -118,9 +110,16 @@ impl Runtime for Socket {
         };
 
         let signal = &json["Config"]["StopSignal"];
-        let signal = signal.as_u64().map_or_else(|| signal.as_str().unwrap_or_default().to_owned(), |number| number.to_string());
+        let signal = signal.as_u64().map_or_else(
+            || signal.as_str().unwrap_or_default().to_owned(),
+            |number| number.to_string(),
+        );
         let policy = json["HostConfig"]["RestartPolicy"]["Name"].as_str().unwrap_or_default();
-        Ok(Inspection { state, stop_signal: signal_number(&signal), restarts: is_restart_policy(policy) })
+        Ok(Inspection {
+            state,
+            stop_signal: signal_number(&signal),
+            restarts: is_restart_policy(policy),
+        })
     }
 
     fn stop(&self, name: &str, grace_period: Duration) -> Result<(), Failure> {
@@ -134,11 +133,7 @@ impl Runtime for Socket {
 
     fn remove(&self, name: &str, volumes: AnonymousVolumes) -> Result<(), Failure> {
         let deletes_volumes = volumes == AnonymousVolumes::Delete;
-        self.change(
-            "DELETE",
-            &format!("/containers/{name}?force=true&v={deletes_volumes}"),
-            true,
-        )
+        self.change("DELETE", &format!("/containers/{name}?force=true&v={deletes_volumes}"), true)
     }
 
     fn resume(&self, name: &str) -> Result<(), Failure> {

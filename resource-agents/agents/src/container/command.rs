@@ -17,8 +17,8 @@ use super::host::missing_sources;
 use super::networks::join_options;
 use super::propagation;
 use super::runtime::{
-    AnonymousVolumes, Inspection, Runtime, State, could_be_id, is_ambiguous, is_another, is_not_found,
-    is_restart_policy, lacks_space, lacks_storage, signal_number,
+    AnonymousVolumes, Inspection, Runtime, State, could_be_id, is_ambiguous, is_another,
+    is_not_found, is_restart_policy, lacks_space, lacks_storage, signal_number,
 };
 use crate::ocf::{ExitCode, Failure};
 use crate::overload;
@@ -98,8 +98,11 @@ impl Command {
             return common_fs::bounded::output(process).map_err(|error| self.cannot_run(&error));
         };
 
-        let output = self.output_within(timeout, process, None, common_fs::bounded::wait_with_output)?;
-        output.ok_or_else(|| Failure::generic(format!("{} did not answer within {timeout:.1?}", self.name())))
+        let output =
+            self.output_within(timeout, process, None, common_fs::bounded::wait_with_output)?;
+        output.ok_or_else(|| {
+            Failure::generic(format!("{} did not answer within {timeout:.1?}", self.name()))
+        })
     }
 
     /// `None` if it was killed at its timeout, which leaves out the time in which `server` is held up.
@@ -335,7 +338,8 @@ impl Command {
 
         match verdict {
             Err(reason) if lacks_space(&reason) => {
-                Err(Failure::generic(format!("{} exec {reason}", self.name())).for_lack_of(Lack::Engine))
+                Err(Failure::generic(format!("{} exec {reason}", self.name()))
+                    .for_lack_of(Lack::Engine))
             }
             verdict => Ok(verdict),
         }
@@ -347,7 +351,8 @@ impl Command {
         mut process: Process,
         server: Option<i32>,
     ) -> Result<Verdict, Failure> {
-        let Some(output) = self.output_within(timeout, &mut process, server, wait_with_tail)? else {
+        let Some(output) = self.output_within(timeout, &mut process, server, wait_with_tail)?
+        else {
             return Ok(Err(format!("did not finish within {timeout:.1?}")));
         };
         if output.status.success() {
@@ -440,7 +445,8 @@ fn error_line(output: &Output) -> String {
 
 impl Runtime for Command {
     fn inspection(&self, name: &str) -> Result<Inspection, Failure> {
-        const STATE: &str = "{{.State.Running}} {{.State.Status}} {{.State.ExitCode}} {{.State.Pid}}";
+        const STATE: &str =
+            "{{.State.Running}} {{.State.Status}} {{.State.ExitCode}} {{.State.Pid}}";
         const SETTINGS: &str = "{{.Config.StopSignal}},{{.HostConfig.RestartPolicy.Name}}";
         let identity = if could_be_id(name) { " {{.Id}} {{.Name}}" } else { "" };
         let format = format!("{STATE}{identity};{SETTINGS}");
@@ -460,7 +466,9 @@ impl Runtime for Command {
         let text = String::from_utf8_lossy(&output.stdout);
         let (state, settings) = text.trim_end().split_once(';').unwrap_or((&text, ""));
         let state = match state.split_whitespace().collect::<Vec<_>>()[..] {
-            [_, _, _, _, id, found] if is_another(name, id, found) => return Ok(State::Absent.into()),
+            [_, _, _, _, id, found] if is_another(name, id, found) => {
+                return Ok(State::Absent.into());
+            }
             ["true", _, _, pid, ..] => State::Running { pid: pid.parse().ok() },
             ["false", status, code, _, ..] => State::not_running(status, code.parse().unwrap_or(0)),
             _ => {
@@ -473,7 +481,11 @@ impl Runtime for Command {
         };
 
         let (signal, policy) = settings.split_once(',').unwrap_or_default();
-        Ok(Inspection { state, stop_signal: signal_number(signal), restarts: is_restart_policy(policy) })
+        Ok(Inspection {
+            state,
+            stop_signal: signal_number(signal),
+            restarts: is_restart_policy(policy),
+        })
     }
 
     fn stop(&self, name: &str, grace_period: Duration) -> Result<(), Failure> {

@@ -104,7 +104,11 @@ impl Health {
         Ok(verdict.map_err(|reason| format!("{label} {reason}")))
     }
 
-    pub(super) fn check_port(&self, pid: Option<i32>, timeout: Duration) -> Result<Verdict, Failure> {
+    pub(super) fn check_port(
+        &self,
+        pid: Option<i32>,
+        timeout: Duration,
+    ) -> Result<Verdict, Failure> {
         let Some(port) = self.port else { return Ok(Ok(())) };
         let pid = pid.ok_or_else(|| {
             Failure::generic("The runtime did not report the container's process")

@@ -91,7 +91,8 @@ impl<'a> Instance<'a> {
         loop {
             let result = self.state();
             let left = deadline.saturating_duration_since(Instant::now());
-            let is_in_doubt = result.as_ref().is_err_and(|failure| failure.code == ExitCode::Generic);
+            let is_in_doubt =
+                result.as_ref().is_err_and(|failure| failure.code == ExitCode::Generic);
             // Another caller than the cluster fences nobody for a failure.
             if !is_in_doubt || left < ASK_EVERY || context.node().is_none() {
                 return result;
@@ -113,7 +114,8 @@ impl<'a> Instance<'a> {
                 return Ok(state);
             }
 
-            let lag = lag.get_or_insert_with(|| Deadline::after(EXIT_LAG_MAX.min(self.patience.get())));
+            let lag =
+                lag.get_or_insert_with(|| Deadline::after(EXIT_LAG_MAX.min(self.patience.get())));
             if self.records.read() == Some(Record::Gone) || lag.left().is_zero() {
                 self.note_end();
                 return Ok(State::gone());
@@ -128,12 +130,16 @@ impl<'a> Instance<'a> {
         let had_process = matches!(recorded, Some(Record::Running(_) | Record::Gone));
 
         let record = match (&inspection.state, self.init()) {
-            (State::Running { .. } | State::Unsettled { .. }, Some(_)) => return Some(inspection.state.clone()),
+            (State::Running { .. } | State::Unsettled { .. }, Some(_)) => {
+                return Some(inspection.state.clone());
+            }
             (State::Absent | State::Ended { .. }, Some(_)) => return Some(State::paused()),
             (State::Absent, None) => Record::Absent,
             (State::Ended { exit_code, .. }, None) => Record::Exited { exit_code: *exit_code },
             (State::Unsettled { .. }, None) => {
-                let is_outdated = had_process && !inspection.restarts && self.own_roots().is_ok_and(|all| all.is_empty());
+                let is_outdated = had_process
+                    && !inspection.restarts
+                    && self.own_roots().is_ok_and(|all| all.is_empty());
                 return (!is_outdated).then(|| inspection.state.clone());
             }
             // Docker is about to restart it.
@@ -141,7 +147,11 @@ impl<'a> Instance<'a> {
             (State::Running { pid: Some(pid) }, None) => {
                 let is_reused = matches!(recorded, Some(Record::Running(init)) if init.pid == *pid);
                 match kernel::contained_since(*pid).filter(|_| !is_reused) {
-                    Some(started) => Record::Running(Init { pid: *pid, started, stop_signal: inspection.stop_signal }),
+                    Some(started) => Record::Running(Init {
+                        pid: *pid,
+                        started,
+                        stop_signal: inspection.stop_signal,
+                    }),
                     None if had_process || self.is_run_by_own_podman() => return None,
                     None => Record::Invisible,
                 }
@@ -154,11 +164,13 @@ impl<'a> Instance<'a> {
 
     /// A daemon may run in another PID namespace or on another host, but this command does not.
     fn is_run_by_own_podman(&self) -> bool {
-        self.config.socket.is_none() && self.config.command().is_ok_and(|command| command.is_podman())
+        self.config.socket.is_none()
+            && self.config.command().is_ok_and(|command| command.is_podman())
     }
 
     fn roots(&self) -> Result<Vec<kernel::Root>, Failure> {
-        kernel::roots().map_err(|error| Failure::generic(format!("Cannot list the processes: {error}")))
+        kernel::roots()
+            .map_err(|error| Failure::generic(format!("Cannot list the processes: {error}")))
     }
 
     fn own_roots(&self) -> Result<Vec<kernel::Root>, Failure> {
@@ -174,8 +186,16 @@ impl<'a> Instance<'a> {
         {
             let signal = option_values(&self.config.run_opts, "--stop-signal").pop();
             let stop_signal = runtime::signal_number(signal.unwrap_or_default());
-            self.records.write(Record::Running(Init { pid: root.pid, started: root.started, stop_signal }));
-            return Ok(if kernel::is_frozen(root.pid) { State::paused() } else { State::Running { pid: Some(root.pid) } });
+            self.records.write(Record::Running(Init {
+                pid: root.pid,
+                started: root.started,
+                stop_signal,
+            }));
+            return Ok(if kernel::is_frozen(root.pid) {
+                State::paused()
+            } else {
+                State::Running { pid: Some(root.pid) }
+            });
         }
         if self.init().is_some() {
             return Ok(State::paused());

@@ -46,10 +46,13 @@ pub(super) fn contained_since(pid: i32) -> Option<u64> {
 /// Whether the control group of a process is frozen, as that of a paused container is.
 pub(super) fn is_frozen(pid: i32) -> bool {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
-    let says = |path: String, text: &str| fs::read_to_string(path).is_ok_and(|all| all.contains(text));
+    let says =
+        |path: String, text: &str| fs::read_to_string(path).is_ok_and(|all| all.contains(text));
 
     groups.lines().any(|line| match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-        [_, "freezer", group] => says(format!("/sys/fs/cgroup/freezer{group}/freezer.state"), "FROZEN"),
+        [_, "freezer", group] => {
+            says(format!("/sys/fs/cgroup/freezer{group}/freezer.state"), "FROZEN")
+        }
         [_, "", group] => ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"]
             .iter()
             .any(|mount| says(format!("{mount}{group}/cgroup.events"), "frozen 1")),
@@ -106,7 +109,8 @@ impl Supervisor {
             return Some(Supervisor::Foreign);
         }
 
-        let line = common_fs::bounded::read(directory.join("cmdline"), FILE_MAX).unwrap_or_default();
+        let line =
+            common_fs::bounded::read(directory.join("cmdline"), FILE_MAX).unwrap_or_default();
         let line = String::from_utf8_lossy(&line);
         let value_of = |option: &str| line.split('\0').skip_while(|word| *word != option).nth(1);
 
@@ -144,7 +148,8 @@ fn name_in_docker(bundle: &Path) -> Option<String> {
 }
 
 fn has_engine_mounts(pid: i32) -> bool {
-    let table = common_fs::bounded::read(format!("/proc/{pid}/mountinfo"), FILE_MAX).unwrap_or_default();
+    let table =
+        common_fs::bounded::read(format!("/proc/{pid}/mountinfo"), FILE_MAX).unwrap_or_default();
     String::from_utf8_lossy(&table).lines().any(is_engine_mount)
 }
 
@@ -152,7 +157,9 @@ fn has_engine_mounts(pid: i32) -> bool {
 fn is_engine_mount(line: &str) -> bool {
     let is_id = |part: &str| part.len() == 64 && part.bytes().all(|byte| byte.is_ascii_hexdigit());
     match line.split(' ').collect::<Vec<_>>()[..] {
-        [_, _, _, source, target, ..] => ENGINE_FILES.contains(&target) && source.split('/').any(is_id),
+        [_, _, _, source, target, ..] => {
+            ENGINE_FILES.contains(&target) && source.split('/').any(is_id)
+        }
         _ => false,
     }
 }
@@ -164,10 +171,15 @@ mod tests {
     #[test]
     fn only_an_engines_files_show_a_container() {
         let id = "5f".repeat(32);
-        let mount = |source: &str, target: &str| is_engine_mount(&format!("7 1 8:1 {source} {target} rw - ext4"));
+        let mount = |source: &str, target: &str| {
+            is_engine_mount(&format!("7 1 8:1 {source} {target} rw - ext4"))
+        };
 
         assert!(mount(&format!("/var/lib/docker/containers/{id}/hostname"), "/etc/hostname"));
-        assert!(mount(&format!("/overlay-containers/{id}/userdata/.containerenv"), "/run/.containerenv"));
+        assert!(mount(
+            &format!("/overlay-containers/{id}/userdata/.containerenv"),
+            "/run/.containerenv"
+        ));
         assert!(!mount("/etc/netns/blue/hosts", "/etc/hosts"));
         assert!(!mount(&format!("/var/lib/docker/overlay2/{id}"), "/mnt"));
     }

@@ -38,7 +38,9 @@ pub(super) enum Record {
     Running(Init),
     /// The engine has named a process that this host cannot see.
     Invisible,
-    Exited { exit_code: i64 },
+    Exited {
+        exit_code: i64,
+    },
     /// Its first process has ended, and the engine has not said how.
     Gone,
 }
@@ -70,7 +72,9 @@ impl Doubt {
         match self {
             Doubt::Starting => "the engine has not answered its start".to_owned(),
             Doubt::Invisible => "this host cannot see its processes".to_owned(),
-            Doubt::RestartPolicy => "the engine may start it by itself; remove its --restart".to_owned(),
+            Doubt::RestartPolicy => {
+                "the engine may start it by itself; remove its --restart".to_owned()
+            }
             Doubt::Unnamed(pid) => format!("process {pid} is in a container of unknown name"),
         }
     }
@@ -138,7 +142,9 @@ impl Records {
     /// Whether a process is the first one of any container with a record.
     pub(super) fn accounts_for(&self, root: &Root) -> bool {
         let entries = fs::read_dir(self.path.with_file_name("")).into_iter().flatten().flatten();
-        let mut paths = entries.map(|entry| entry.path()).filter(|path| path.to_string_lossy().ends_with(SUFFIX));
+        let mut paths = entries
+            .map(|entry| entry.path())
+            .filter(|path| path.to_string_lossy().ends_with(SUFFIX));
         paths.any(|path| {
             matches!(read(&path), Some(Record::Running(init)) if (init.pid, init.started) == (root.pid, root.started))
         })

@@ -85,8 +85,11 @@ pub(super) fn signal_number(text: &str) -> Option<i32> {
 
 /// Whether the engine itself, and not the command that it was to run, has failed for lack of disk space.
 pub(super) fn lacks_space(message: &str) -> bool {
-    let is_of_engine = ["Error:", "Error response from daemon", "OCI runtime"].iter().any(|start| message.contains(start));
-    is_of_engine && ["no space left on device", "disk is full"].iter().any(|cause| message.contains(cause))
+    let is_of_engine = ["Error:", "Error response from daemon", "OCI runtime"]
+        .iter()
+        .any(|start| message.contains(start));
+    is_of_engine
+        && ["no space left on device", "disk is full"].iter().any(|cause| message.contains(cause))
 }
 
 /// Whether a Docker or Podman error means that this container does not exist. Other errors, such as "no such

@@ -60,7 +60,11 @@ struct Stop<'a> {
 
 impl Stop<'_> {
     /// Returns whether it succeeded. A request also fails if the container has just exited, so only its state counts.
-    fn try_request(&self, takes: Duration, request: impl FnOnce(&dyn Runtime) -> Result<(), Failure>) -> bool {
+    fn try_request(
+        &self,
+        takes: Duration,
+        request: impl FnOnce(&dyn Runtime) -> Result<(), Failure>,
+    ) -> bool {
         let result = self.instance.request(takes + self.instance.patience(), request);
         if let Err(failure) = &result {
             eprintln!("{}", failure.reason.as_deref().unwrap_or_default());
@@ -84,8 +88,12 @@ impl Stop<'_> {
 
         // The engine would undo any stop but its own of a container with a restart policy.
         let began = Instant::now();
-        let needs_engine = init.is_none_or(|init| init.stop_signal.is_none()) || self.instance.has_restart_policy();
-        if needs_engine && !self.try_request(grace_period, |engine| engine.stop(&config.name, grace_period)) && init.is_none() {
+        let needs_engine = init.is_none_or(|init| init.stop_signal.is_none())
+            || self.instance.has_restart_policy();
+        if needs_engine
+            && !self.try_request(grace_period, |engine| engine.stop(&config.name, grace_period))
+            && init.is_none()
+        {
             self.try_request(Duration::ZERO, |engine| engine.kill(&config.name));
         }
 
@@ -120,7 +128,9 @@ impl Stop<'_> {
         let Config { name, .. } = self.config;
         let result = match self.instance.engine_fault() {
             Some(fault) => Err(Failure::generic(fault)),
-            None => self.instance.request(available, |engine| engine.remove(name, self.config.anonymous_volumes())),
+            None => self
+                .instance
+                .request(available, |engine| engine.remove(name, self.config.anonymous_volumes())),
         };
 
         if let Err(failure) = result {
@@ -142,7 +152,9 @@ impl Stop<'_> {
                 return Ok(());
             }
             if deadline.left().is_zero() {
-                return Err(Failure::generic(format!("Container {name} still exists after it was stopped")));
+                return Err(Failure::generic(format!(
+                    "Container {name} still exists after it was stopped"
+                )));
             }
 
             // With the host's PID namespace, other processes outlive the first one.

@@ -22,16 +22,21 @@ impl Place {
     /// The container runs on node1, and may move only to node2. The stores are small, and empty after a boot.
     fn start(runtime: Runtime) -> Place {
         let directory = tempfile::tempdir().unwrap();
-        let stores = format!("for d in {STORES}; do mkdir -p $d; mount -t tmpfs -o size=48m store $d; done;");
+        let stores = format!(
+            "for d in {STORES}; do mkdir -p $d; mount -t tmpfs -o size=48m store $d; done;"
+        );
         let daemon = match runtime {
             Runtime::Podman => String::new(),
-            Runtime::Docker => format!("(while [ -e /var/lib/containers/dead ]; do sleep 0.2; done; {DOCKER}) &"),
+            Runtime::Docker => {
+                format!("(while [ -e /var/lib/containers/dead ]; do sleep 0.2; done; {DOCKER}) &")
+            }
         };
         let cluster = Cluster::start_lab(lab(directory.path(), &format!("{stores} {daemon}")));
         cluster.make_fence_devices();
 
         let groups = ControlGroups::default();
-        let place = Place { cluster, runtime, began: Instant::now(), groups, _directory: directory };
+        let place =
+            Place { cluster, runtime, began: Instant::now(), groups, _directory: directory };
         place.import_image("node1");
         place.import_image("node2");
 
@@ -51,8 +56,11 @@ impl Place {
 
     fn import_image(&self, node: &str) {
         let engine = self.runtime.name();
-        self.cluster.wait_for(TIME_LIMIT, "the engine answers", || self.cluster.sh(node, &format!("{engine} ps")).is_ok());
-        self.cluster.follow(node, &MAKE_IMAGE.replace("podman import", &format!("{engine} import")));
+        self.cluster.wait_for(TIME_LIMIT, "the engine answers", || {
+            self.cluster.sh(node, &format!("{engine} ps")).is_ok()
+        });
+        self.cluster
+            .follow(node, &MAKE_IMAGE.replace("podman import", &format!("{engine} import")));
     }
 
     /// By the kernel's account.
@@ -61,7 +69,9 @@ impl Place {
     }
 
     fn wait_runs_on(&self, node: &str) {
-        self.cluster.wait_for(TIME_LIMIT, &format!("it runs on {node}"), || self.process_on(node).is_some());
+        self.cluster.wait_for(TIME_LIMIT, &format!("it runs on {node}"), || {
+            self.process_on(node).is_some()
+        });
         self.groups.note(&self.cluster);
     }
 
@@ -76,7 +86,12 @@ impl Place {
 
     fn assert_undisturbed(&self, process: &str) {
         assert_eq!(self.process_on("node1").as_deref(), Some(process));
-        assert!(self.cluster.json("node3", "status").unwrap()["failures"].as_array().unwrap().is_empty());
+        assert!(
+            self.cluster.json("node3", "status").unwrap()["failures"]
+                .as_array()
+                .unwrap()
+                .is_empty()
+        );
     }
 
     fn assert_moves_gracefully(&self) {
@@ -93,7 +108,9 @@ fn an_engine_that_is_dead_at_boot_disturbs_nothing(runtime: Runtime) {
     let place = Place::start(runtime);
     let (cluster, process) = (&place.cluster, place.process_on("node1").unwrap());
     let (break_it, repair, error) = match runtime {
-        Runtime::Podman => ("echo [ >>containers.conf", "sed -i '$d' containers.conf", "containers.conf"),
+        Runtime::Podman => {
+            ("echo [ >>containers.conf", "sed -i '$d' containers.conf", "containers.conf")
+        }
         Runtime::Docker => ("touch dead", "rm dead", "docker.sock"),
     };
 
@@ -122,7 +139,10 @@ fn a_hung_engine_neither_fails_nor_holds_its_container(runtime: Runtime) {
         Runtime::Podman => "cd /var/lib/containers; rm containers.conf; mkfifo containers.conf",
         Runtime::Docker => "kill -STOP $(cat /run/docker.pid)",
     };
-    place.cluster.sh("node1", &format!("{hang}; rm /run/resource-agents/container-web.process")).unwrap();
+    place
+        .cluster
+        .sh("node1", &format!("{hang}; rm /run/resource-agents/container-web.process"))
+        .unwrap();
 
     place.wait_reported("engine-failing");
     place.assert_undisturbed(&process);
@@ -133,7 +153,8 @@ fn a_full_store_is_reported_and_fails_no_stop(runtime: Runtime) {
     let place = Place::start(runtime);
     let process = place.process_on("node1").unwrap();
     let fill = |amount: &str| {
-        let script = format!("for d in {STORES}; do head -c {amount} /dev/zero >>$d/filler; done; true");
+        let script =
+            format!("for d in {STORES}; do head -c {amount} /dev/zero >>$d/filler; done; true");
         place.cluster.sh("node1", &script).unwrap();
     };
 
@@ -154,9 +175,14 @@ fn a_container_that_podman_believes_to_run_is_restarted() {
     place.wait_runs_on("node1");
 
     let process = place.process_on("node1");
-    place.cluster.sh("node1", "kill -KILL $(podman inspect -f '{{.State.ConmonPid}}' web)").unwrap();
+    place
+        .cluster
+        .sh("node1", "kill -KILL $(podman inspect -f '{{.State.ConmonPid}}' web)")
+        .unwrap();
     place.cluster.wait_for(TIME_LIMIT, "another container runs", || {
-        ["node1", "node2"].iter().any(|node| place.process_on(node).is_some_and(|now| Some(now) != process))
+        ["node1", "node2"]
+            .iter()
+            .any(|node| place.process_on(node).is_some_and(|now| Some(now) != process))
     });
     assert_eq!(place.cluster.fenced(place.began).len(), 0);
 }

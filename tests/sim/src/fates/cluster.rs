@@ -52,7 +52,14 @@ pub(super) struct Layout {
 
 impl Layout {
     pub(super) const fn plain(nodes: u32) -> Layout {
-        Layout { nodes, has_watchdogs: false, has_witness: false, loses_messages: false, has_copies: false, has_sites: false }
+        Layout {
+            nodes,
+            has_watchdogs: false,
+            has_witness: false,
+            loses_messages: false,
+            has_copies: false,
+            has_sites: false,
+        }
     }
 }
 
@@ -203,7 +210,8 @@ pub(super) struct Cluster {
 fn configuration(layout: Layout, holder: u32) -> Doc {
     let mut resources =
         format!("<primitive id='{RESOURCE}' class='ocf' provider='heartbeat' type='Dummy'/>");
-    let mut constraints = format!("<rsc_location id='l' rsc='{RESOURCE}' node='n{holder}' score='100'/>");
+    let mut constraints =
+        format!("<rsc_location id='l' rsc='{RESOURCE}' node='n{holder}' score='100'/>");
     if layout.has_copies {
         (resources, constraints) = copies::configuration(layout.nodes, holder);
     }

@@ -37,7 +37,10 @@ pub(super) fn configuration(nodes: u32, holder: u32) -> (String, String) {
     let mut constraints =
         format!("<rsc_location id='l' rsc='copies' role='Promoted' node='n{holder}' score='100'/>");
     for n in 3..=nodes {
-        let _ = write!(constraints, "<rsc_location id='l{n}' rsc='copies' node='n{n}' score='-INFINITY'/>");
+        let _ = write!(
+            constraints,
+            "<rsc_location id='l{n}' rsc='copies' node='n{n}' score='-INFINITY'/>"
+        );
     }
     (resources, constraints)
 }
@@ -98,8 +101,8 @@ impl Cluster {
 
     /// Like DRBD, a copy that lags still calls itself up to date.
     pub(super) fn observe_copy(&mut self, id: u32) -> Outcome {
-        let is_connected = !self.has_lagging_copy()
-            && [1, 2].iter().all(|node| self.hosts[node].copy.is_attached);
+        let is_connected =
+            !self.has_lagging_copy() && [1, 2].iter().all(|node| self.hosts[node].copy.is_attached);
         let is_primary = self.holder() == Some(id);
         let state = State {
             is_primary,

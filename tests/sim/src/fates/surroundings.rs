@@ -8,7 +8,7 @@ use cib_store::{Loss, Version, disk};
 use cib_xml::Doc;
 use crm_api::{EventKind, NodeLog, Response, watchdog};
 use crm_controller::Level;
-use crm_executor::{Operation, Outcome, StartedWith};
+use crm_executor::{Operation, StartedWith};
 use crm_history::Fact;
 use crm_node::{
     AlertCall, AlertCallId, Driver, Exit, Input, LastStanding, Query, ReadinessJob, SecretJob,

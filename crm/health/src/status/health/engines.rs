@@ -19,12 +19,16 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
             Requirement::EngineStore(_) => Problem::new(
                 Code::EngineStoreFull,
                 format!("The container store of {node} is running full: {reason}"),
-                Remedy::repair("Remove unused images or large logs there, or enlarge the file system"),
+                Remedy::repair(
+                    "Remove unused images or large logs there, or enlarge the file system",
+                ),
             ),
             _ => Problem::new(
                 Code::EngineFailing,
                 format!("Node {node} cannot start containers: {reason}"),
-                Remedy::repair("Start or repair the engine there. Containers that run are left alone"),
+                Remedy::repair(
+                    "Start or repair the engine there. Containers that run are left alone",
+                ),
             ),
         };
         found.push(problem.on(node));

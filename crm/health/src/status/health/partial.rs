@@ -78,7 +78,8 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
 
     for (node, reports) in by_node(cluster, &[OBJECTED]) {
         let cause = format!("Node {node} cannot leave the cluster: {}", reports.cause());
-        let remedy = "End that program there, or unmount what uses the lockspace. The node then leaves";
+        let remedy =
+            "End that program there, or unmount what uses the lockspace. The node then leaves";
         found.push(Problem::new(Code::NodeCannotLeave, cause, Remedy::repair(remedy)).on(node));
     }
     found
