@@ -498,3 +498,20 @@ fn the_cluster_is_shown_changed_and_watched_over_http() {
     let (status, done) = web.send("PATCH", "/api/v1/resources/plain", &priority, "");
     assert_eq!((status, &done["effects"]), (200, &Value::Null), "{done}");
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_read_only_token_monitors_and_changes_nothing() {
+    let mut web = Web::start();
+    let token = web.cluster.must("node1", "web token create --read-only --state-dir /run/web");
+    web.who = format!("--header 'Authorization: Bearer {}'", token.trim());
+
+    for path in ["/metrics", "/api/v1/status", "/api/v1/health"] {
+        assert_eq!(web.ask("GET", path, "").0, 200, "{path}");
+    }
+    for path in ["/api/v1/configuration", "/api/v1/backup"] {
+        assert_eq!(web.ask("GET", path, "").0, 403, "{path}");
+    }
+    let new = json!({ "id": "x", "agent": "ocf:systole:dummy" });
+    assert_eq!(web.send("POST", "/api/v1/resources", &new, "").0, 403);
+}

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use crate::connections::Peer;
 use crate::daemon::Daemon;
 use crate::problem::Problem;
-use crate::tokens::Tokens;
+use crate::tokens::{Reach, Tokens};
 use sessions::Sessions;
 use throttle::Throttle;
 
@@ -152,12 +152,17 @@ where
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<User, Problem> {
         let access = Arc::<Access>::from_ref(state);
         if let Some(token) = bearer(&parts.headers) {
-            let name = access.tokens.user(token).ok_or_else(|| {
+            let (name, reach) = access.tokens.user(token).ok_or_else(|| {
                 let text =
                     "the API token is not valid on this node: it is incorrect, revoked or expired";
                 let problem = Problem::new(StatusCode::UNAUTHORIZED, text);
                 problem.remedy("create one on this node with 'systole web token create'")
             })?;
+            if reach == Reach::Monitoring && !is_monitoring(&parts.method, parts.uri.path()) {
+                let text = "this API token is read-only: it gets only the status, the health, the forecast and the metrics";
+                let problem = Problem::new(StatusCode::FORBIDDEN, text);
+                return Err(problem.remedy("create one without --read-only"));
+            }
             return Ok(User { name });
         }
         let user = cookie(&parts.headers)
@@ -172,6 +177,14 @@ where
         }
         Ok(User { name })
     }
+}
+
+/// The configuration and backups contain passwords, so not every `GET` is harmless. The API's router has removed its
+/// prefix from `path`.
+fn is_monitoring(method: &Method, path: &str) -> bool {
+    const PATHS: [&str; 6] =
+        ["/metrics", "/status", "/health", "/forecast", "/readiness", "/session"];
+    matches!(*method, Method::GET | Method::HEAD) && PATHS.contains(&path)
 }
 
 /// Rejects a cross-site login form submission.

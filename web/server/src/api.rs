@@ -11,6 +11,7 @@ pub(crate) mod backup;
 mod configuration;
 mod constraints;
 mod databases;
+mod document;
 mod entries;
 mod events;
 mod explanation;
@@ -50,7 +51,7 @@ use crate::{health, metrics};
 
 pub(crate) fn routes() -> Router<App> {
     Router::new()
-        .route("/openapi.json", get(async || Json(Document::openapi())))
+        .route("/openapi.json", get(async || Json(document::completed(&Document::openapi()))))
         .route("/session", login(session::begin).get(session::show).delete(session::end))
         .route("/status", get(status::status))
         .route("/health", get(status::health))

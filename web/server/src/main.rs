@@ -109,15 +109,26 @@ fn write_pages(command: &clap::Command, directory: &Path) -> anyhow::Result<()> 
 fn manage_tokens(settings: &settings::Settings, verb: Verb) -> anyhow::Result<()> {
     let tokens = tokens::Tokens::of(&settings.state_dir);
     match verb {
-        Verb::Create { user, note, days } => {
+        Verb::Create { user, read_only, note, days } => {
+            let user = user.unwrap_or_else(|| "hacluster".to_owned());
+            let reach = if read_only { tokens::Reach::Monitoring } else { tokens::Reach::User };
             check_user(&user)?;
-            print(format_args!("{}\n", tokens.create(&user, &note, days)?));
+
+            print(format_args!("{}\n", tokens.create(&user, &note, days, reach)?));
+            if !read_only {
+                admin_base::print::eprint(format_args!(
+                    "This token can do whatever {user} can. Unless ACLs restrict that user, it can define resources, \
+                     and so run commands as root on every node. For monitoring, use --read-only.\n"
+                ));
+            }
         }
         Verb::List => {
             for token in tokens.all()? {
                 let until = time(u64::try_from(token.expires_s).unwrap_or(0).saturating_mul(1000));
+                let mark =
+                    if token.reach() == tokens::Reach::Monitoring { "(read-only) " } else { "" };
                 let tokens::Token { id, user, note, .. } = token;
-                print(format_args!("{id}  {user:<16} until {until}  {note}\n"));
+                print(format_args!("{id}  {user:<16} until {until}  {mark}{note}\n"));
             }
         }
         Verb::Revoke { id } => tokens.revoke(&id)?,

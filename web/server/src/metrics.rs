@@ -96,7 +96,7 @@ pub(crate) async fn metrics(
     Shared(source): Shared<Source>,
     user: Result<User, Problem>,
 ) -> Result<Text, Problem> {
-    if !source.open && !source.daemon.has_full_access(&user?.name).await? {
+    if !source.open && source.daemon.scope(&user?.name).await? == cib_store::acl::Scope::Part {
         let text = "this user is restricted by ACLs, but metrics cover the whole cluster";
         return Err(Problem::new(StatusCode::FORBIDDEN, text));
     }
@@ -622,6 +622,18 @@ mod tests {
             {
                 for (label, _) in labels.split("\",").filter_map(|pair| pair.split_once('=')) {
                     surface.add(metric, format!("label {label}"));
+                }
+            }
+        }
+
+        // A gauge without values is not printed, and the recorded cluster has no volume or database.
+        for source in [include_str!("metrics.rs"), include_str!("metrics/health.rs")] {
+            let code = source.split("#[cfg(test)]\nmod tests").next().unwrap();
+            for name in
+                code.split('"').filter(|word| word.starts_with("systole_") && !word.contains(' '))
+            {
+                if !text.contains(name) {
+                    surface.add(name, "gauge");
                 }
             }
         }

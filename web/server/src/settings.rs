@@ -40,9 +40,16 @@ pub(crate) enum Command {
 #[derive(Subcommand)]
 pub(crate) enum Verb {
     /// Create a token and print it; it cannot be shown again
+    #[command(
+        after_help = "Example:\n  systole web token create --read-only --note prometheus --days 365"
+    )]
     Create {
-        /// The user whose permissions apply, a member of the group haclient
-        user: String,
+        /// The user whose permissions apply, a member of the group haclient (default with --read-only: hacluster)
+        #[arg(required_unless_present = "read_only")]
+        user: Option<String>,
+        /// Only for reading the status, the health and the metrics, whatever the user may do
+        #[arg(long)]
+        read_only: bool,
         /// A note on the token's purpose
         #[arg(long, default_value = "")]
         note: String,

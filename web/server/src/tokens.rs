@@ -20,6 +20,9 @@ use crate::files;
 
 /// Prefix of all tokens, so that leaked ones can be recognized.
 const PREFIX: &str = "systole";
+/// Precedes the hash of a read-only token. Release 0.4.0 would ignore a field of its own, and give the token all of its
+/// user's rights; with this, it rejects the token.
+const READ_ONLY: &str = "read-only:";
 /// Maximum number of tokens.
 const TOKENS_MAX: usize = 1000;
 
@@ -35,6 +38,21 @@ pub(crate) struct Token {
     /// Expiry time, in seconds since the epoch.
     pub(crate) expires_s: i64,
     hash: String,
+}
+
+impl Token {
+    pub(crate) fn reach(&self) -> Reach {
+        if self.hash.starts_with(READ_ONLY) { Reach::Monitoring } else { Reach::User }
+    }
+}
+
+/// What a token can do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// Whatever its user can.
+    User,
+    /// It reads the status, the health and the metrics, and nothing else.
+    Monitoring,
 }
 
 /// The token file, reloaded when it changes.
@@ -57,8 +75,9 @@ fn random(length: usize) -> anyhow::Result<String> {
     Ok(hex(&bytes))
 }
 
-fn hash(secret: &str) -> String {
-    hex(digest(&SHA256, secret.as_bytes()).as_ref())
+fn hash(secret: &str, reach: Reach) -> String {
+    let mark = if reach == Reach::Monitoring { READ_ONLY } else { "" };
+    format!("{mark}{}", hex(digest(&SHA256, secret.as_bytes()).as_ref()))
 }
 
 impl Tokens {
@@ -100,12 +119,18 @@ impl Tokens {
     }
 
     /// Creates a token. Its secret is only available from this return value.
-    pub(crate) fn create(&self, user: &str, note: &str, days: u16) -> anyhow::Result<String> {
+    pub(crate) fn create(
+        &self,
+        user: &str,
+        note: &str,
+        days: u16,
+        reach: Reach,
+    ) -> anyhow::Result<String> {
         let (id, secret) = (random(4)?, random(32)?);
         let now = Date::now().epoch();
         let text = format!("{PREFIX}_{id}_{secret}");
         let expires_s = now + i64::from(days) * 86_400;
-        let (user, note, hash) = (user.to_owned(), note.to_owned(), hash(&secret));
+        let (user, note, hash) = (user.to_owned(), note.to_owned(), hash(&secret, reach));
         self.change(|all| {
             all.retain(|token| token.expires_s > now);
             ensure!(
@@ -129,8 +154,8 @@ impl Tokens {
         })
     }
 
-    /// The user for whom a token acts, if it is valid.
-    pub(crate) fn user(&self, text: &str) -> Option<String> {
+    /// The user for whom a token acts, and its reach, if it is valid.
+    pub(crate) fn user(&self, text: &str) -> Option<(String, Reach)> {
         let (id, secret) = text.strip_prefix(PREFIX)?.strip_prefix('_')?.split_once('_')?;
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         let version = fs::metadata(&self.path).ok();
@@ -143,9 +168,9 @@ impl Tokens {
             *read = (version, all);
         }
         let token = read.1.iter().find(|token| token.id == id)?;
-        let right = bool::from(hash(secret).as_bytes().ct_eq(token.hash.as_bytes()));
+        let right = bool::from(hash(secret, token.reach()).as_bytes().ct_eq(token.hash.as_bytes()));
         let valid = right && token.expires_s > Date::now().epoch();
-        valid.then(|| token.user.clone())
+        valid.then(|| (token.user.clone(), token.reach()))
     }
 }
 
@@ -158,9 +183,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (tool, server) = (Tokens::of(dir.path()), Tokens::of(dir.path()));
         assert_eq!(server.user("systole_1_2"), None);
-        let text = tool.create("ann", "backup", 1).unwrap();
-        let old = tool.create("bob", "", 0).unwrap();
-        assert_eq!(server.user(&text).as_deref(), Some("ann"));
+        let text = tool.create("ann", "backup", 1, Reach::User).unwrap();
+        let old = tool.create("bob", "", 0, Reach::User).unwrap();
+        assert_eq!(server.user(&text), Some(("ann".to_owned(), Reach::User)));
         assert_eq!(server.user(&old), None);
         assert_eq!(server.user(&text[..text.len() - 1]), None);
         let kept = fs::read_to_string(dir.path().join("tokens.json")).unwrap();
