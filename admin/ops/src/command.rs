@@ -225,7 +225,7 @@ impl Command {
         use {NodeAction as N, ResourceAction as R};
         match self {
             Command::Resource(id, action) => match action {
-                R::Enable => set_target_role(cib, id, None),
+                R::Enable => resource::enable(cib, id),
                 R::Disable | R::Restart => set_target_role(cib, id, Some(Role::Stopped)),
                 R::Manage => set_meta(cib, id, "is-managed", ""),
                 R::Unmanage => set_meta(cib, id, "is-managed", "false"),

@@ -1,5 +1,7 @@
 //! Location, order and colocation constraints.
 
+use std::collections::BTreeMap;
+
 use anyhow::bail;
 use cib_store::Operation;
 use cib_xml::{Doc, Node, quoted};
@@ -8,7 +10,7 @@ use utoipa::ToSchema;
 
 use crate::ErrorKind;
 use crate::edit::{self, free_id};
-use crate::resource::{find, is_promotable};
+use crate::resource::{find_constrained, is_promotable};
 
 /// A constraint to be created.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -100,6 +102,54 @@ pub fn create(cib: &Doc, new: &NewConstraint, id: Option<&str>) -> anyhow::Resul
     Ok(edit::create("constraints", &constraint))
 }
 
+/// Like [`create`], but changes the score or kind of a constraint that is otherwise the same.
+///
+/// # Errors
+/// If the id is taken by another constraint, or nothing would change.
+pub fn create_or_change(
+    cib: &Doc,
+    new: &NewConstraint,
+    id: Option<&str>,
+) -> anyhow::Result<Operation> {
+    const STRENGTH: [&str; 3] = ["score", "kind", "symmetrical"];
+    let element = new.element(cib)?;
+    let wanted = element.root();
+
+    let subject = |constraint: Node<'_>| -> BTreeMap<String, String> {
+        let attributes =
+            constraint.attrs().filter(|(name, _)| *name != "id" && !STRENGTH.contains(name));
+        let is_default =
+            |(name, value): &(&str, &str)| name.ends_with("-action") && *value == "start";
+        attributes
+            .filter(|pair| !is_default(pair))
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect()
+    };
+    let is_same = |known: &Node<'_>| {
+        let is_meant =
+            known.attr("id").is_some_and(|own| id.map_or(!own.starts_with("cli-"), |id| id == own));
+        is_meant
+            && known.name() == wanted.name()
+            && known.children().next().is_none()
+            && subject(*known) == subject(wanted)
+    };
+    let mut all =
+        cib_model::section(cib.root(), "constraints").into_iter().flat_map(Node::children);
+    let differs =
+        |known: &Node<'_>| STRENGTH.iter().any(|name| known.attr(name) != wanted.attr(name));
+    let Some(known) = all.find(is_same).filter(differs) else { return create(cib, new, id) };
+
+    edit::change(cib, |doc| {
+        for name in STRENGTH {
+            match wanted.attr(name) {
+                Some(value) => doc.set_attr(known.id(), name, value),
+                None => _ = doc.remove_attr(known.id(), name),
+            }
+        }
+        Ok(())
+    })
+}
+
 /// Validates a score.
 ///
 /// # Errors
@@ -137,7 +187,7 @@ impl NewConstraint {
     pub fn element(&self, cib: &Doc) -> anyhow::Result<Doc> {
         let (kind, [one, other], mut attributes) = match self {
             NewConstraint::Location { resource, node, score } => {
-                find(cib, resource)?;
+                find_constrained(cib, resource)?;
                 let attributes =
                     vec![("rsc", Some(&**resource)), ("node", Some(node)), ("score", Some(score))];
                 ("location", [resource, node], attributes)
@@ -150,8 +200,9 @@ impl NewConstraint {
                 strength,
                 symmetrical,
             } => {
-                find(cib, first)?;
-                let default_action = default_then_action(first_action, find(cib, then)?);
+                find_constrained(cib, first)?;
+                let default_action =
+                    default_then_action(first_action, find_constrained(cib, then)?);
                 let attributes = vec![
                     ("first", Some(&**first)),
                     ("first-action", Some(first_action)),
@@ -163,8 +214,8 @@ impl NewConstraint {
                 ("order", [first, then], attributes)
             }
             NewConstraint::Colocation { resource, with, score, role, with_role } => {
-                find(cib, resource)?;
-                find(cib, with)?;
+                find_constrained(cib, resource)?;
+                find_constrained(cib, with)?;
                 let attributes = vec![
                     ("rsc", Some(&**resource)),
                     ("with-rsc", Some(with)),

@@ -28,16 +28,20 @@ pub struct Relations {
 /// # Errors
 /// If the resource does not exist.
 pub fn of(cib: &Doc, id: &str) -> anyhow::Result<Relations> {
-    let own = find(cib, id)?;
+    let tags = cib_model::section(cib.root(), "tags");
+    let own = tags.and_then(|tags| tags.children().find(|tag| tag.attr("id") == Some(id)));
+    let own = own.map_or_else(|| find(cib, id), Ok)?;
     let is_resource = |node: &Node<'_>| KINDS.contains(&node.name());
     let name = |node: Node<'_>| node.attr("id").map(str::to_owned);
     let above = std::iter::successors(own.parent(), |node| node.parent()).take_while(is_resource);
     let within: Vec<String> = above.filter_map(name).collect();
     let inside = own.descendants().skip(1).filter(is_resource);
+    let is_own = |named: &str| named == id || within.iter().any(|other| other == named);
     let is_about = |constraint: &Node<'_>| {
-        resources(*constraint)
-            .iter()
-            .any(|named| *named == id || within.iter().any(|other| other == named))
+        let has_own = |tag: &str| {
+            crate::resource::tagged(cib, tag).is_some_and(|all| all.into_iter().any(is_own))
+        };
+        resources(*constraint).into_iter().any(|named| is_own(named) || has_own(named))
     };
     let constraints = cib_model::section(cib.root(), "constraints");
     let constraints = constraints.into_iter().flat_map(|section| section.children());

@@ -41,8 +41,40 @@ pub fn find<'a>(cib: &'a Doc, id: &str) -> anyhow::Result<Node<'a>> {
     if let Some(found) = all().find(|n| n.attr("id") == Some(id)) {
         return Ok(found);
     }
+    if let Some(members) = tagged(cib, id) {
+        bail!("'{id}' is a tag, but this needs one resource: it has {}", members.join(", "));
+    }
     let names: Vec<&str> = all().filter_map(|n| n.attr("id")).collect();
     Err(unknown("resource", id, &names))
+}
+
+/// The members of the tag `id`, if there is one.
+pub fn tagged<'a>(cib: &'a Doc, id: &str) -> Option<Vec<&'a str>> {
+    let tag = cib_model::section(cib.root(), "tags")?
+        .children()
+        .find(|tag| tag.attr("id") == Some(id))?;
+    Some(tag.children().filter_map(|member| member.attr("id")).collect())
+}
+
+/// Replaces each tag by its members.
+pub fn untagged(cib: &Doc, ids: &[String]) -> Vec<String> {
+    let mut all: Vec<String> = Vec::new();
+    for id in ids.iter().flat_map(|id| tagged(cib, id).unwrap_or_else(|| vec![id])) {
+        if !all.iter().any(|known| known == id) {
+            all.push(id.to_owned());
+        }
+    }
+    all
+}
+
+/// Like [`find`], for a constraint. A tag is represented by its first member.
+///
+/// # Errors
+/// If there is neither such a resource nor such a tag.
+pub fn find_constrained<'a>(cib: &'a Doc, id: &str) -> anyhow::Result<Node<'a>> {
+    let member =
+        tagged(cib, id).and_then(|members| members.into_iter().find_map(|id| find(cib, id).ok()));
+    member.map_or_else(|| find(cib, id), Ok)
 }
 
 /// The names of a resource or its descendants in the executors and the operation history. Includes deleted
@@ -103,7 +135,9 @@ impl Place<'_> {
             entry::change(&mut new, "resources", root, &role, entry::update)?;
         }
         // In the other places, the monitors depend on the configuration.
-        if matches!(self, Place::Alone | Place::Promotable) && !agent.starts_with('@') {
+        // Every member verifies a fence device, so a monitor would only add logins.
+        let needs_monitor = !agent.starts_with('@') && !agent.starts_with("stonith:");
+        if matches!(self, Place::Alone | Place::Promotable) && needs_monitor {
             monitors::add_missing(&mut new, root, None, self == Place::Promotable)?;
         }
         Ok(new)
@@ -382,6 +416,60 @@ pub(crate) fn set_meta(cib: &Doc, id: &str, name: &str, value: &str) -> anyhow::
 /// If there is no such resource.
 pub fn set_target_role(cib: &Doc, id: &str, role: Option<Role>) -> anyhow::Result<Operation> {
     set_meta(cib, id, "target-role", &role.map(|role| format!("{role:?}")).unwrap_or_default())
+}
+
+/// Builds the operation that enables a resource. A clone or bundle is enabled only with the resource inside it.
+///
+/// # Errors
+/// If there is no such resource.
+pub fn enable(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
+    let resource = find(cib, id)?;
+    let mut ids = vec![id];
+    if matches!(resource.name(), "clone" | "master" | "bundle") {
+        let inner = resource.children().filter(|child| KINDS.contains(&child.name()));
+        ids.extend(inner.filter_map(|child| child.attr("id")));
+    }
+    edit::each(cib, &ids, |cib, id| set_target_role(cib, id, None))
+}
+
+/// A place in a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Beside<'a> {
+    Before(&'a str),
+    After(&'a str),
+}
+
+/// Extends an operation that appends `ids` to a group, so that it puts them beside another member instead.
+///
+/// # Errors
+/// If that is no other member of the group.
+pub fn put_beside(
+    cib: &Doc,
+    append: &Operation,
+    group: &str,
+    ids: &[String],
+    place: Beside<'_>,
+) -> anyhow::Result<Operation> {
+    let mut after = crate::change::after(cib, append)?;
+    let parent = find(&after, group)?;
+    let members = parent.children().filter(|child| child.name() == "primitive");
+    let (moved, others): (Vec<Node<'_>>, Vec<Node<'_>>) =
+        members.partition(|member| ids.iter().any(|id| member.attr("id") == Some(id)));
+
+    let (Beside::Before(name) | Beside::After(name)) = place;
+    let names = Vec::from_iter(others.iter().filter_map(|member| member.attr("id")));
+    let Some(at) = names.iter().position(|other| *other == name) else {
+        return Err(unknown(&format!("in the group {group}, the other member"), name, &names));
+    };
+    let next =
+        others.get(at + usize::from(matches!(place, Beside::After(_)))).map(|member| member.id());
+
+    let (parent, moved) = (parent.id(), Vec::from_iter(moved.into_iter().map(Node::id)));
+    for member in moved {
+        after.detach(member);
+        after.attach(parent, member, next);
+    }
+    Ok(edit::difference(cib, &after))
 }
 
 /// Builds the operation that removes the `move` and `ban` constraints.

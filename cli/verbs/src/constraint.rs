@@ -5,7 +5,7 @@ use std::convert::Infallible;
 
 use admin_ops::constraint::NewConstraint;
 use admin_ops::edit::{each, free_id};
-use admin_ops::resource::find;
+use admin_ops::resource::find_constrained;
 use admin_ops::resource::words::infinity;
 use admin_ops::{ErrorKind, constraint, edit, object, relations, text};
 use cib_xml::Style;
@@ -162,7 +162,7 @@ pub(crate) enum Verb {
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Location { rsc, rule: Some(rule), naming, .. } => session.change_as(&|cib| {
-            find(cib, &rsc)?;
+            find_constrained(cib, &rsc)?;
             let id = naming.id.clone();
             let id = id.unwrap_or_else(|| free_id(cib, &format!("location-{rsc}-rule")));
             let rule = text::words_of(&rule)?;
@@ -183,7 +183,11 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Location { rsc, preference, nodes, naming, .. } => session.change_as(&|cib| {
             let preference = preference.unwrap_or(Preference::Prefers);
             each(cib, &nodes, |cib, text| {
-                constraint::create(cib, &location(&rsc, preference, text)?, naming.id.as_deref())
+                constraint::create_or_change(
+                    cib,
+                    &location(&rsc, preference, text)?,
+                    naming.id.as_deref(),
+                )
             })
         }),
         Verb::Order(Order {
@@ -206,7 +210,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
                 strength,
                 symmetrical,
             };
-            session.change_as(&|cib| constraint::create(cib, &new, naming.id.as_deref()))
+            session.change_as(&|cib| constraint::create_or_change(cib, &new, naming.id.as_deref()))
         }
         Verb::Order(Order { set, kind, symmetrical, naming, .. }) => {
             let mut options = vec![format!("kind={kind}")];
@@ -228,13 +232,13 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         }) => {
             let with = second_resource(with, last, "with")?;
             let new = NewConstraint::Colocation { resource, with, score, role, with_role };
-            session.change_as(&|cib| constraint::create(cib, &new, naming.id.as_deref()))
+            session.change_as(&|cib| constraint::create_or_change(cib, &new, naming.id.as_deref()))
         }
         Verb::Colocation(Colocation { set, score, naming, .. }) => {
             of_sets(session, "colocation", &naming, &[format!("score={score}")], &set)
         }
         Verb::Ticket { ticket, rsc, role, loss_policy, naming } => session.change_as(&|cib| {
-            find(cib, &rsc)?;
+            find_constrained(cib, &rsc)?;
             let key =
                 [("ticket", Some(&*ticket)), ("rsc", Some(&*rsc)), ("rsc-role", role.as_deref())];
             let default = || constraint::default_id(cib, &format!("ticket-{ticket}-{rsc}"), &key);

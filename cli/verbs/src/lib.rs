@@ -54,6 +54,7 @@ mod demo;
 mod doctor;
 mod drill;
 mod editor;
+mod examples;
 mod explain;
 mod force;
 mod health;
@@ -399,7 +400,7 @@ impl Noun {
 
 /// Builds the complete clap command.
 fn command() -> clap::Command {
-    let command = force::described(options::added(Cli::command()));
+    let command = examples::added(force::described(options::added(Cli::command())));
     help::grouped(command).after_long_help(outcome::help())
 }
 

@@ -43,6 +43,8 @@ pub(crate) struct Create {
     /// Append the resource to this group, which is created if it does not exist
     #[arg(long, conflicts_with_all = ["clone", "promotable"])]
     group: Option<String>,
+    #[command(flatten)]
+    position: Position,
     /// Run the resource in each container of this bundle
     #[arg(long, conflicts_with_all = ["clone", "promotable", "group"])]
     bundle: Option<String>,
@@ -52,6 +54,32 @@ pub(crate) struct Create {
     /// Run the resource, or its group, where this volume is mounted; may be repeated
     #[arg(long, conflicts_with_all = ["clone", "promotable", "bundle"])]
     volume: Vec<String>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Position {
+    /// Start it before this member of the group, instead of last
+    #[arg(long, value_name = "MEMBER", requires = "group", conflicts_with = "after")]
+    before: Option<String>,
+    /// Start it right after this member of the group
+    #[arg(long, value_name = "MEMBER", requires = "group")]
+    after: Option<String>,
+}
+
+impl Position {
+    fn apply(
+        &self,
+        cib: &cib_xml::Doc,
+        append: cib_store::Operation,
+        group: &str,
+        ids: &[String],
+    ) -> anyhow::Result<cib_store::Operation> {
+        let before = self.before.as_deref().map(resource::Beside::Before);
+        match before.or(self.after.as_deref().map(resource::Beside::After)) {
+            Some(place) => resource::put_beside(cib, &append, group, ids, place),
+            None => Ok(append),
+        }
+    }
 }
 
 #[derive(Subcommand)]
@@ -213,6 +241,8 @@ pub(crate) enum Verb {
         /// The resources
         #[arg(required = true)]
         ids: Vec<String>,
+        #[command(flatten)]
+        position: Position,
     },
     /// Take resources out of a group, which is deleted when it is empty
     Ungroup {
@@ -359,7 +389,42 @@ impl Verb {
     }
 }
 
-pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
+pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
+    match &mut verb {
+        Verb::Enable { ids }
+        | Verb::Disable { ids }
+        | Verb::Manage { ids }
+        | Verb::Unmanage { ids }
+        | Verb::Restart { ids, .. }
+        | Verb::Cleanup { ids, .. }
+            if !ids.is_empty() =>
+        {
+            *ids = resource::untagged(&session.cib()?, ids);
+        }
+        Verb::Move { id, node: Some(node), limits }
+            if resource::tagged(&session.cib()?, id).is_some() =>
+        {
+            return act_on_each_member(
+                session,
+                id,
+                &ResourceAction::Move { node: node.clone(), scope: limits.scope()? },
+            );
+        }
+        Verb::Ban { id, node: Some(node), limits }
+            if resource::tagged(&session.cib()?, id).is_some() =>
+        {
+            return act_on_each_member(
+                session,
+                id,
+                &ResourceAction::Ban { node: node.clone(), scope: limits.scope()? },
+            );
+        }
+        Verb::Clear { id } if resource::tagged(&session.cib()?, id).is_some() => {
+            return act_on_each_member(session, id, &ResourceAction::Clear);
+        }
+        _ => {}
+    }
+
     match verb {
         Verb::Agents { spec } => agents::list(spec.as_deref(), session.json),
         Verb::Describe { agent } => agents::describe(&agent, session.json),
@@ -449,7 +514,9 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             session.report(&format!("Cleared the failures of {which} on {on}."));
             Ok(())
         }
-        Verb::Group { group, ids } => session.change_as(&|cib| resource::group(cib, &group, &ids)),
+        Verb::Group { group, ids, position } => session.change_as(&|cib| {
+            position.apply(cib, resource::group(cib, &group, &ids)?, &group, &ids)
+        }),
         Verb::Clone { id, pairs } => {
             session.change_as(&|cib| resource::wrap(cib, &id, &pairs, false))
         }
@@ -550,6 +617,22 @@ fn set_role(session: &mut Session, id: &str, role: Role) -> anyhow::Result<()> {
     session.change_as(&|cib| resource::set_target_role(cib, clone, Some(role)))
 }
 
+fn act_on_each_member(
+    session: &mut Session,
+    tag: &str,
+    action: &ResourceAction,
+) -> anyhow::Result<()> {
+    let cib = session.cib()?;
+    let mut members = resource::untagged(&cib, &[tag.to_owned()]);
+    // Clearing a resource without such constraints is an error, unless another member has some.
+    if *action == ResourceAction::Clear
+        && members.iter().any(|id| resource::clear(&cib, id).is_ok())
+    {
+        members.retain(|id| resource::clear(&cib, id).is_ok());
+    }
+    act_on_each(session, &members, action)
+}
+
 /// Applies an action to several resources, in one change.
 fn act_on_each(
     session: &mut Session,
@@ -588,7 +671,11 @@ fn make(session: &mut Session, create: &Create) -> anyhow::Result<()> {
     };
     let new = place.primitive(&create.id, &create.agent, &create.words, create.disabled)?;
     session.change_as(&|cib| {
-        let creation = resource::create(cib, &new, place)?;
+        let mut creation = resource::create(cib, &new, place)?;
+        if let Some(group) = &create.group {
+            creation =
+                create.position.apply(cib, creation, group, std::slice::from_ref(&create.id))?;
+        }
         if create.volume.is_empty() {
             return Ok(creation);
         }

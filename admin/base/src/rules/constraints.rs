@@ -28,8 +28,34 @@ pub(super) fn check(input: &Input<'_>) -> Vec<Finding> {
             Constraint::Order(order) => checker.order(order),
             Constraint::Ticket(ticket) => checker.ticket(ticket),
         }
+        if let Some(what) = without_effect(constraint, &model.constraints) {
+            checker.report(Finding::new(crm_service::Class::Ignored, what));
+        }
     }
     checker.found
+}
+
+fn without_effect(constraint: &Constraint, all: &[Constraint]) -> Option<String> {
+    let Constraint::Order(order) = constraint else { return None };
+    if order.kind != cib_model::OrderKind::Optional || order.first.is_none() {
+        return None;
+    }
+
+    let actions = |order: &Order| {
+        let first = order.first_action.as_deref().unwrap_or("start").to_owned();
+        (order.then_action.as_deref().unwrap_or(&first).to_owned(), first)
+    };
+    all.iter().find_map(|other| match other {
+        Constraint::Order(other)
+            if other.kind == cib_model::OrderKind::Mandatory
+                && (&other.first, &other.then) == (&order.first, &order.then)
+                && other.symmetrical != Some(false)
+                && actions(other) == actions(order) =>
+        {
+            Some(format!("it has no effect beside the mandatory order {}", other.id))
+        }
+        _ => None,
+    })
 }
 
 impl<'a> Checker<'a> {
