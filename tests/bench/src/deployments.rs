@@ -13,12 +13,17 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The client of the address gives up early, because a lost SYN is repeated only after a second.
 const PROBE_EVERY: Duration = Duration::from_millis(10);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
+const SINGLE_PORT: u16 = 8081;
+const RECOVERY_MAX: Duration = Duration::from_secs(180);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Number of deployments
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..40))]
     count: u32,
+    /// Number of times that the host of a single container is switched off afterwards
+    #[arg(long, default_value_t = 3)]
+    losses: u32,
     /// What to measure
     #[arg(long, value_enum, value_delimiter = ',', default_value = "podman,docker,swarm")]
     stacks: Vec<Stack>,
@@ -103,7 +108,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let mut report = Report::default();
     let mut failures = 0;
     for stack in &args.stacks {
-        let failed = measure(*stack, args.count, &mut report)?;
+        let failed = measure(*stack, args, &mut report)?;
         failures += if *stack == Stack::Swarm { 0 } else { failed };
     }
 
@@ -113,7 +118,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 /// Returns the number of requests that have failed.
-fn measure(stack: Stack, count: u32, report: &mut Report) -> anyhow::Result<usize> {
+fn measure(stack: Stack, args: &Args, report: &mut Report) -> anyhow::Result<usize> {
     let shop = stack.start()?;
     let client = |_| shop.client(Shop::BALANCER, REQUEST_EVERY, REQUEST_TIMEOUT);
     let clients: Vec<HttpProbe> = (0..CLIENTS).map(client).collect::<anyhow::Result<_>>()?;
@@ -123,7 +128,7 @@ fn measure(stack: Stack, count: u32, report: &mut Report) -> anyhow::Result<usiz
     let name = stack.name();
 
     let mut version = 1;
-    for number in 2..=count + 1 {
+    for number in 2..=args.count + 1 {
         let is_broken = number % 4 == 1;
         let since = Instant::now();
         let result =
@@ -158,5 +163,58 @@ fn measure(stack: Stack, count: u32, report: &mut Report) -> anyhow::Result<usiz
     let failures: usize = clients.iter().map(HttpProbe::failures).sum();
     report.add(name, "requests through HAProxy", "", requests as f64);
     report.add(name, "failed requests through HAProxy", "", failures as f64);
+
+    drop((clients, probe));
+    start_single(stack, &shop)?;
+    for _ in 0..args.losses {
+        report.add_time(name, "outage after a lost host", lose_host(&shop, stack)?);
+    }
     Ok(failures)
+}
+
+/// A service with one container, on [`SINGLE_PORT`] of its host.
+fn start_single(stack: Stack, shop: &Shop) -> anyhow::Result<()> {
+    let image = format!("{}/shop:1", Shop::REGISTRY);
+    let command = if stack == Stack::Swarm {
+        format!(
+            "docker service create --quiet --name single --with-registry-auth \
+             --publish mode=host,published={SINGLE_PORT},target=80 {image}"
+        )
+    } else {
+        let file = format!(
+            "name: single\nservices: {{web: {{image: '{image}', restart: always, ports: ['{SINGLE_PORT}:80']}}}}"
+        );
+        shop.write("node1", "single.yaml", &file)?;
+        format!(
+            "systole app deploy single.yaml --yes --healthy-time 2s --engine {}",
+            shop.runtime.name()
+        )
+    };
+    shop.run("node1", &command).map(drop).map_err(|output| anyhow!(output))
+}
+
+/// Returns the time until another host answers.
+fn lose_host(shop: &Shop, stack: Stack) -> anyhow::Result<Duration> {
+    let answers = |node: &str| {
+        let address = shop.address(node).ok()?;
+        shop.get((address, SINGLE_PORT).into()).ok()
+    };
+    let is_whole = match stack {
+        Stack::Swarm => "test $(docker node ls | grep -c 'Ready.*\\(Leader\\|Reachable\\)') = 3",
+        _ => "systole health && ! systole stonith readiness --json | grep -q unknown",
+    };
+    shop.wait_for(RECOVERY_MAX, "all hosts are ready", || shop.sh("node1", is_whole).is_ok());
+
+    let (lost, others): (Vec<&String>, Vec<&String>) =
+        shop.nodes().iter().partition(|node| answers(node).is_some());
+    let [lost] = lost[..] else { anyhow::bail!("the container runs on {lost:?}") };
+    shop.power_off(lost)?;
+    let time = shop.wait_for(RECOVERY_MAX, "another host answers", || {
+        others.iter().any(|node| answers(node).is_some())
+    });
+
+    if stack == Stack::Swarm {
+        shop.power_on(lost)?;
+    }
+    Ok(time)
 }

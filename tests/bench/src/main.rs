@@ -24,6 +24,7 @@ mod previews;
 mod recovery;
 mod remotes;
 mod report;
+mod rooms;
 mod stack;
 mod status;
 mod steps;
@@ -43,7 +44,10 @@ use clap::Parser;
 enum Verb {
     /// PostgreSQL write downtime after four faults, compared with Patroni. Needs root and postgresql-15
     Database(database::Args),
-    /// What clients see during deployments of an application, compared with Docker Swarm. Needs root, podman,
+    /// A database in two rooms: its commits, and the loss of the primary's room. Needs root, postgresql-15, vde-switch
+    /// and vde-wirefilter
+    Rooms(rooms::Args),
+    /// What clients see during deployments of an application, and after the loss of a host, compared with Docker Swarm. Needs root, podman,
     /// docker.io, docker-registry, haproxy and busybox-static
     Deployments(deployments::Args),
     /// Generated disturbances of the network, each on Systole and on Pacemaker. Needs root, nftables,
@@ -94,6 +98,7 @@ fn main() -> anyhow::Result<()> {
     build_systole()?;
     match verb {
         Verb::Database(args) => database::run(&args),
+        Verb::Rooms(args) => rooms::run(&args),
         Verb::Deployments(args) => deployments::run(&args),
         Verb::Differential(args) => faults::differential::run(&args),
         Verb::Endurance(args) => faults::endurance::run(&args),

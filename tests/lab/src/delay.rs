@@ -18,6 +18,11 @@ impl Lab {
     /// Delays a host's packets in the cluster's network by `delay` in each direction, until it is powered off.
     /// A lab can have one such host.
     pub fn delay(&self, host: &str, delay: Duration) -> anyhow::Result<DelayedCable> {
+        self.delay_room(&[host], delay)
+    }
+
+    /// Like [`Lab::delay`], for hosts that reach each other without it.
+    pub fn delay_room(&self, hosts: &[&str], delay: Duration) -> anyhow::Result<DelayedCable> {
         self.run_in_switch("command -v vde_switch; command -v wirefilter")
             .context("vde-switch and vde-wirefilter must be installed")?;
         self.run_in_switch(
@@ -36,9 +41,11 @@ impl Lab {
         self.wait_in_switch("ip link show near | grep LOWER_UP")?;
         self.wait_in_switch("bridge link show dev near | grep forwarding")?;
 
-        // The host is moved last, so that the cluster does not lose it meanwhile.
-        let number = self.address(host)?.octets()[3];
-        self.run_in_switch(&format!("ip link set h{number}n0 master distant"))?;
+        // The hosts are moved last, so that the cluster does not lose them meanwhile.
+        for host in hosts {
+            let number = self.address(host)?.octets()[3];
+            self.run_in_switch(&format!("ip link set h{number}n0 master distant"))?;
+        }
         Ok(cable)
     }
 

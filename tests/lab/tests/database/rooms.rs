@@ -3,9 +3,11 @@
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tests_lab::{Database, Writers, commands};
+use tests_lab::{CLIENT, Database, ServerOptions, Servers, Writers, commands};
 
 const PAGE: &str = include_str!("../../../../manual/src/two-rooms.md");
+
+const CHECK: &str = "systole check --recheck --json 2>/dev/null || test $? = 190";
 
 #[derive(Clone, Copy)]
 struct Room {
@@ -52,8 +54,11 @@ fn settle_in(db: &Database, room: Room) {
 
 /// The database's cell in the table of `systole check`.
 fn forecast(db: &Database, room: Room, failure: &str) -> Value {
-    let report = db.must_sh("node1", "systole check --recheck --json || test $? = 190");
-    let table = &serde_json::from_str::<Value>(&report).unwrap()["forecast"];
+    cell(&db.must_sh("node1", CHECK), room, failure)
+}
+
+fn cell(report: &str, room: Room, failure: &str) -> Value {
+    let table = &serde_json::from_str::<Value>(report).unwrap()["forecast"];
     let has =
         |list: &Value, name: &str| list.as_array().is_some_and(|all| all.contains(&name.into()));
 
@@ -134,4 +139,79 @@ fn the_room_with_the_primary_wins_if_only_the_link_between_the_rooms_fails() {
         }
     });
     expect_survivor(&db, SOUTH, NORTH, began);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn watchdogs_recover_a_room_that_has_lost_all_power() {
+    let lab = Servers::lab("db-rooms-watchdog", 4).witness_with("timeout: 10000", "tls: off");
+    let options =
+        ServerOptions { arguments: "watchdog=yes".to_owned(), ..ServerOptions::default() };
+    let servers = &Servers::build(lab, &options).unwrap();
+    servers.spawn(CLIENT, &["systole", "witness", "--tls=off"]).unwrap();
+    servers.power_on_nodes().unwrap();
+    servers.wait_members();
+
+    for node in servers.nodes() {
+        servers.add_fence_device(node);
+    }
+    servers.run("node1", "systole stonith watchdog enable --device /dev/watchdog1");
+    servers.run("node1", &commands(PAGE, 1));
+    let more = format!("--hba '{}' --wait=500", Database::HBA);
+    servers.run("node1", &commands(PAGE, 2).replace("--wait", &more));
+
+    let sql = |text: &str| {
+        let query = format!(
+            "PGCONNECT_TIMEOUT=20 psql -h {} -U postgres -Atqc '{text}'",
+            Database::ADDRESS
+        );
+        servers.sh(CLIENT, &query)
+    };
+    servers.until("the table exists", || sql(Writers::TABLE).is_ok());
+    let writers =
+        Writers::start(servers, &[Database::ADDRESS], 1, Duration::from_millis(200)).unwrap();
+    let status = || {
+        serde_json::from_str::<Value>(
+            &servers.run("node1", "systole database status pg --json || true"),
+        )
+        .unwrap()
+    };
+
+    for _ in 0..2 {
+        servers
+            .until("the cluster is healthy", || servers.try_run("node1", "systole health").is_ok());
+        let primary = status()["primary"].as_str().unwrap().to_owned();
+        let room = if NORTH.nodes.contains(&&*primary) { NORTH } else { SOUTH };
+
+        let mut expected = Value::Null;
+        servers.until("the forecast is known", || {
+            expected = cell(&servers.run("node1", CHECK), room, "lost-power");
+            expected["outcome"] != "unknown"
+        });
+        assert_eq!(expected["outcome"], "recovered", "{expected}");
+
+        let began = Instant::now();
+        for node in room.nodes {
+            servers.pull_cord(node).unwrap();
+        }
+        let lost = Instant::now();
+        servers.until("the client writes again", || writers.count_since(lost) > 4);
+        println!(
+            "{} is lost: {:.1?} without writes, forecast {}",
+            room.name,
+            writers.longest_gap(began),
+            expected["text"]
+        );
+
+        let acknowledged = writers.numbers();
+        let rows = sql("select number from done").unwrap();
+        let missing =
+            acknowledged.iter().find(|number| !rows.lines().any(|row| row == number.to_string()));
+        assert_eq!(missing, None);
+
+        for node in room.nodes {
+            servers.plug_in_cord(node).unwrap();
+        }
+        servers.wait_members();
+    }
 }
