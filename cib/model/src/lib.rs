@@ -22,6 +22,7 @@ pub mod container;
 mod duration;
 pub mod exit;
 mod fence_agent;
+pub mod fence_obstacle;
 mod fencing;
 pub mod known_agents;
 mod maintained;

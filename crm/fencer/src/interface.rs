@@ -102,6 +102,8 @@ pub enum Message {
     PoweredOn { target: String, device: String },
     /// The target has rejoined: the member that runs an agent for this operation ends it.
     Recall { id: OperationId },
+    /// A device has rejected the credentials of a check. No member tries again for a while.
+    LoginRejected { device: String, reason: String },
 }
 
 impl Message {
@@ -110,6 +112,7 @@ impl Message {
         match self {
             Message::SystemUuid(_) | Message::PoweredOn { .. } => 12,
             Message::Recall { .. } => 15,
+            Message::LoginRejected { .. } => 16,
             _ => 10,
         }
     }
@@ -220,6 +223,13 @@ pub enum Input {
     },
     /// Sets the device verification interval; `None` disables verification.
     VerifyEvery(Option<Duration>),
+    /// Like [`Message::LoginRejected`], for the start or monitor of a device's resource.
+    LoginRejected {
+        device: String,
+        reason: String,
+    },
+    /// An operator wants the devices that have rejected a login to be tried again.
+    RetryLogins,
     /// The start or monitor of a device's resource has failed on some member.
     DeviceFailed {
         device: String,

@@ -80,6 +80,8 @@ pub use waits::{Awaited, FenceWait};
 
 /// The exit status of a fence agent's `status` if the target is off.
 const STATUS_OFF: i32 = 2;
+/// The driver reports this as the code of an agent whose device has rejected its credentials.
+pub const LOGIN_REJECTED: i32 = 3;
 
 /// Maximum number of entries in the history.
 const HISTORY_MAX: usize = 500;
@@ -302,6 +304,8 @@ impl Fencer {
                 self.check_power(now, &target, power::Wait::GracePeriod, left);
             }
             Input::Finished { run, result } => self.finished(now, run, result),
+            Input::LoginRejected { device, reason } => self.login_rejected(now, device, &reason),
+            Input::RetryLogins => self.retry_logins(),
             Input::DeviceFailed { device } => self.verify_again(now, &device),
             Input::VerifyEvery(every) => self.verify_every(now, every),
             Input::Disks(announced) => self.disks_announced(now, announced),
@@ -559,6 +563,7 @@ impl Fencer {
             Message::Verify { device } => self.claimed(now, sender, device),
             Message::Verified(found) => self.learn_checks(now, sender, found),
             Message::SystemUuid(text) => self.learn_uuid(sender, &text),
+            Message::LoginRejected { device, reason } => self.login_rejected(now, device, &reason),
             Message::Recall { id } => self.end_attempts(&id),
             Message::PoweredOn { target, device } => self.powered_on(&target, &device),
         }

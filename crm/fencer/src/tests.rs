@@ -234,7 +234,11 @@ impl Bench {
                     .collect();
                 let line = words.join(" ");
                 let failure = |reason: String| AgentFailure {
-                    code: Some(if reason == "off" { 2 } else { 1 }),
+                    code: Some(match reason.as_str() {
+                        "off" => 2,
+                        "wrong password" => crate::LOGIN_REJECTED,
+                        _ => 1,
+                    }),
                     cause: Cause::Refused,
                     reason,
                 };

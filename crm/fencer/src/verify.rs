@@ -8,6 +8,7 @@
 //! checked at once, because [`trust`](crate::trust) depends on it.
 
 mod off_readings;
+mod rejections;
 mod remotes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,6 +146,8 @@ pub(crate) struct Verifier {
     rests: BTreeMap<String, Instant>,
     checks: Checks,
     off_readings: OffReadings,
+    /// By device.
+    rejections: BTreeMap<String, rejections::Rejection>,
     /// Last reported state of each node.
     reported: BTreeMap<String, Ready>,
     /// Time of the oldest unreported change.
@@ -217,6 +220,7 @@ impl Fencer {
         };
 
         self.verifier.tasks.retain(|(device, node), _| is_current(device, node.as_ref()));
+        self.verifier.rejections.retain(|device, _| is_current(device, None));
         for checks in self.verifier.checks.values_mut() {
             checks.retain(|check| is_current(&check.device, check.target.as_ref()));
         }
@@ -427,7 +431,7 @@ impl Fencer {
             Some(until) if !is_first(key, task) => task.due.max(*until),
             _ => task.due,
         };
-        free.map(|(key, task)| (due(key, task), key)).min()
+        free.map(|(key, task)| (due(key, task).max(self.next_login(&key.0)), key)).min()
     }
 
     pub(crate) fn verification_due(&self) -> Option<Instant> {
@@ -542,6 +546,14 @@ impl Fencer {
         device: &Device,
         result: Result<String, AgentFailure>,
     ) {
+        if let Err(AgentFailure { code: Some(crate::LOGIN_REJECTED), reason, .. }) = &result {
+            let reason = reason.chars().take(REASON_MAX).collect();
+            self.effects.push_back(Effect::Broadcast(Message::LoginRejected {
+                device: key.0.clone(),
+                reason,
+            }));
+        }
+
         match self.verifier.stage {
             Stage::Running { run: current, interrupted, identifies, .. } if current == run => {
                 let node = key.1.as_deref().filter(|_| result.is_ok() && !identifies);
@@ -748,6 +760,9 @@ impl Fencer {
             }
         }
         self.forget_refuted_contradictions(member);
+        for check in found.iter().filter(|check| check.problem.is_none() && took.is_some()) {
+            self.verifier.rejections.remove(&check.device);
+        }
         let has_lists = found.iter().any(|check| check.target.is_none() && !check.lists.is_empty());
 
         let known = self.verifier.checks.entry(member.to_owned()).or_default();

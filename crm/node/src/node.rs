@@ -851,6 +851,9 @@ impl Node {
                 self.restart_requested(now, (node, incarnation), &reason);
             }
             Ok(Message::Readiness(message)) => {
+                if matches!(message, crm_readiness::Message::Recheck) {
+                    self.fencer.handle(now, crm_fencer::Input::RetryLogins);
+                }
                 self.readiness_input(now, crm_readiness::Input::Delivered(sender, message));
             }
             Ok(Message::Name(name)) => self.named(now, sender, name),

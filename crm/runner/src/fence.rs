@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use cib_model::EXIT_REASON_MAX;
+use cib_model::fence_obstacle::Obstacle;
 use common_text::shortened;
 use crm_executor::Operation;
 use crm_executor::packages::{not_installed, package_of};
@@ -153,6 +154,8 @@ async fn call(
             };
             let call = format!("{agent} {action}{target}");
             stderr::log_device(&call, &action, &said[0], &reason);
+            let is_rejected = Obstacle::in_output(&ended.stdout) == Some(Obstacle::RejectedLogin);
+            let code = if is_rejected { crm_fencer::LOGIN_REJECTED } else { code };
             Err(AgentFailure { code: Some(code), cause: Cause::Refused, reason })
         }
         None => {

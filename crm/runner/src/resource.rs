@@ -272,6 +272,11 @@ impl Agents {
                 started().insert(id);
                 Outcome::done(code::OK)
             }
+            Err(failure) if failure.code == Some(crm_fencer::LOGIN_REJECTED) => Outcome::broken(
+                Status::Done,
+                cib_model::exit::INSUFFICIENT_PRIVILEGES,
+                failure.reason,
+            ),
             Err(failure) => Outcome::broken(Status::Done, code::ERROR, failure.reason),
         }
     }

@@ -170,6 +170,11 @@ impl Device for RemoteBmc {
         }
     }
 
+    fn obstacle(error: &Error) -> Option<fence_agents_power::Obstacle> {
+        let is_rejection = matches!(error, Error::WrongPassword { .. } | Error::UnknownUser { .. });
+        is_rejection.then_some(fence_agents_power::Obstacle::RejectedLogin)
+    }
+
     fn refusal(error: &Error) -> Refusal {
         error.refusal()
     }

@@ -1,7 +1,7 @@
 //! The client's driver: one UDP socket, one session, one command at a time, blocking.
 
 use std::io::ErrorKind;
-use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -55,9 +55,8 @@ impl Connection {
         let peer = peers
             .next()
             .ok_or_else(|| unreachable("the host name does not resolve to an address".into()))?;
-        let any: SocketAddr =
-            if peer.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0_u16; 8], 0).into() };
-        let socket = UdpSocket::bind(any).map_err(|e| unreachable(e.to_string()))?;
+        let socket = UdpSocket::bind(common_net::source_for(peer))
+            .map_err(|e| unreachable(e.to_string()))?;
         // A connected socket receives only this peer's datagrams and reports ICMP errors.
         socket.connect(peer).map_err(|e| unreachable(e.to_string()))?;
         let user = config.user.clone();

@@ -13,7 +13,9 @@ pub(crate) const CHASSIS_CONTROL: &str = "Chassis Control";
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The address is wrong, or the network reports that it is unreachable.
-    #[error("BMC {address} is unreachable: {reason}")]
+    #[error(
+        "BMC {address} is unreachable: {reason}; check its address, and that IPMI over LAN is enabled"
+    )]
     Unreachable {
         /// The BMC's address and port.
         address: String,
@@ -22,8 +24,8 @@ pub enum Error {
     },
     /// There was no response: the BMC is off or frozen, or the network is broken.
     #[error(
-        "no response from the BMC within {:.1} s while {during}: check its power and network, and reset it \
-         if it hangs",
+        "no response from the BMC within {:.1} s while {during}: check its power and network, and that IPMI \
+         over LAN is enabled. Reset it if it hangs",
         .waited.as_secs_f32()
     )]
     NoAnswer {

@@ -4,6 +4,7 @@ use std::io::{Write, stdout};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use cib_model::fence_obstacle;
 use fence_agents_options::{Agent, RawOptions, metadata, usage};
 
 use crate::limits::{Caller, Limits};
@@ -61,14 +62,26 @@ fn act<D: Device>(
         // The configuration determines which hosts the device can switch.
         Action::List => print("N/A"),
         _ => {
-            let device = device(given, settings.limits, password(given)?)?;
+            let mut device = device(given, settings.limits, password(given)?)?;
+            if !matches!(settings.action, Action::On | Action::Off | Action::Reboot | Action::Diag)
+            {
+                device.spare_logins();
+            }
             let runtime = Process { began: Instant::now(), is_quiet: given.is_on("quiet") };
             let name = name.to_owned();
             termination::watch(device.logout(), move |signal| {
                 runtime.warn(&format!("{name}: terminated by {signal}"));
                 std::process::exit(FAILURE);
             });
-            return fence(&settings, device, runtime).map_err(|failure| failure.to_string());
+
+            let result = fence(&settings, device, runtime);
+            if let Err(Failure::Device(error)) = &result
+                && let Some(obstacle) = D::obstacle(error)
+                && (caller != Caller::User || std::env::var_os(fence_obstacle::VARIABLE).is_some())
+            {
+                print(obstacle.line());
+            }
+            return result.map_err(|failure| failure.to_string());
         }
     }
     Ok(SUCCESS)

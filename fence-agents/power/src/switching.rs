@@ -7,6 +7,8 @@ mod off_check;
 use std::fmt;
 use std::time::Duration;
 
+use cib_model::fence_obstacle::Obstacle;
+
 use crate::limits::Limit;
 use crate::termination::Logout;
 use off_check::{OffCheck, Verdict};
@@ -126,6 +128,12 @@ pub trait Device {
     fn refusal(error: &Self::Error) -> Refusal;
     /// What to do if the agent is terminated.
     fn logout(&self) -> Logout;
+    /// Called before an action that only reads. It must not use up the failed logins that a fence may need.
+    fn spare_logins(&mut self) {}
+    /// What the operator has to correct, if the error is of a kind that a caller treats specially.
+    fn obstacle(_error: &Self::Error) -> Option<Obstacle> {
+        None
+    }
 }
 
 /// The clock and standard error, which tests simulate.

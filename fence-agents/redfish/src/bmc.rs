@@ -89,6 +89,18 @@ impl Device for Bmc {
         error.retry(command)
     }
 
+    fn spare_logins(&mut self) {
+        self.client.spare_logins();
+    }
+
+    fn obstacle(error: &Error) -> Option<fence_agents_power::Obstacle> {
+        match error {
+            Error::WrongPassword { .. } => Some(fence_agents_power::Obstacle::RejectedLogin),
+            Error::Untrusted { .. } => Some(fence_agents_power::Obstacle::UntrustedCertificate),
+            _ => None,
+        }
+    }
+
     fn refusal(error: &Error) -> Refusal {
         error.refusal()
     }

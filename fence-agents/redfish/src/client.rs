@@ -13,6 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::error::{Condition, Error};
 use crate::options::Options;
+use crate::preference::Preference;
 use crate::response::HttpResponse;
 use crate::transport::{Credential, Transport};
 
@@ -22,8 +23,8 @@ const REDIRECTS_MAX: u32 = 3;
 const ATTEMPTS: u32 = 3;
 /// Delay between attempts.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How often a request or its login may be rejected before the password counts as wrong. Some BMCs reject the right
-/// one now and then, but many lock the user out after a few failures.
+/// How often a fence may be rejected before the password counts as wrong. Some BMCs reject the right one now and then.
+/// But many lock the user out after a few failures, so a check gives up at the first.
 const REJECTIONS_MAX: u32 = 3;
 
 /// The authentication method.
@@ -62,6 +63,8 @@ pub(crate) struct Client {
     login: Arc<Mutex<Login>>,
     /// The sessions collection URI.
     sessions: String,
+    /// For a check, which gets only one rejection.
+    preference: Option<Preference>,
 }
 
 impl Client {
@@ -79,7 +82,12 @@ impl Client {
             login: Arc::new(Mutex::new(Login::Basic)),
             // DSP0266, "Session login".
             sessions: format!("{}/SessionService/Sessions", options.root.trim_end_matches('/')),
+            preference: None,
         })
+    }
+
+    pub(crate) fn spare_logins(&mut self) {
+        self.preference = Some(Preference::of(&self.transport.address));
     }
 
     pub(crate) fn logout(&self) -> Logout {
@@ -120,6 +128,7 @@ impl Client {
         let request = format!("{method} {uri}");
         let mut attempt = 1;
         let mut rejections = 0;
+        self.log_in_if_preferred()?;
         loop {
             let answer = match self.send(method, uri, body) {
                 Err(Error::Closed { .. }) if attempt < attempts => {
@@ -130,15 +139,56 @@ impl Client {
                 answer => answer?,
             };
 
-            let user = || self.user.clone();
             match answer.status {
                 200..=299 => return Ok(answer),
+                401 | 403
+                    if matches!(
+                        answer.condition(),
+                        Condition::PasswordChange | Condition::Licence
+                    ) =>
+                {
+                    return Err(answer.denial(&self.user, request));
+                }
+                401 if self.preference.is_some() => self.authenticate_once(&answer)?,
                 401 => self.authenticate(&answer, &mut rejections)?,
-                403 => return Err(Error::Forbidden { user: user(), request }),
+                403 => return Err(answer.denial(&self.user, request)),
                 404 => return Err(Error::NotFound { path: uri.to_owned() }),
                 _ => return Err(answer.refusal(request, body.is_some())),
             }
         }
+    }
+
+    fn has_session(&self) -> bool {
+        matches!(*lock(&self.login), Login::Session(_))
+    }
+
+    fn log_in_if_preferred(&self) -> Result<(), Error> {
+        let Some(preference) = &self.preference else { return Ok(()) };
+        if self.has_session() || !preference.is_session() {
+            return Ok(());
+        }
+
+        match self.log_in() {
+            Err(Error::NoAuthentication) => preference.set_session(false),
+            Err(error @ Error::WrongPassword { .. }) => {
+                preference.set_session(false);
+                return Err(error);
+            }
+            result => result?,
+        }
+        Ok(())
+    }
+
+    /// For a check. A BMC that offers no basic authentication has not counted that attempt.
+    fn authenticate_once(&self, answer: &HttpResponse) -> Result<(), Error> {
+        if !self.has_session() && !answer.offers_basic() {
+            return self.log_in();
+        }
+
+        if let Some(preference) = &self.preference {
+            preference.set_session(!self.has_session());
+        }
+        Err(answer.rejection(&self.user))
     }
 
     /// Prepares another attempt after status 401. A BMC may offer basic authentication although it is disabled, so
@@ -160,7 +210,7 @@ impl Client {
                 }
             }
         }
-        Err(Error::WrongPassword { user: self.user.clone() })
+        Err(answer.rejection(&self.user))
     }
 
     /// Creates a session in place of the current one.
@@ -182,8 +232,11 @@ impl Client {
                 });
                 Ok(())
             }
+            _ if matches!(answer.condition(), Condition::PasswordChange | Condition::Licence) => {
+                Err(answer.denial(&self.user, format!("POST {}", self.sessions)))
+            }
             (400 | 401 | 403, _) if answer.condition() != Condition::Busy => {
-                Err(Error::WrongPassword { user: self.user.clone() })
+                Err(answer.rejection(&self.user))
             }
             (200..=299 | 404 | 405 | 501, _) => Err(Error::NoAuthentication),
             _ => Err(answer.refusal(format!("POST {}", self.sessions), false)),

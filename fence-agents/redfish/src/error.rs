@@ -10,7 +10,25 @@ pub(crate) enum Condition {
     Busy,
     WrongState,
     Denied,
+    PasswordChange,
+    Licence,
     Other,
+}
+
+impl Condition {
+    /// For a request that was forbidden.
+    fn remedy(self) -> &'static str {
+        match self {
+            Condition::PasswordChange => {
+                "the password must be changed first: log in to the BMC's web interface"
+            }
+            Condition::Licence => "the BMC lacks a licence for Redfish: activate one, or use IPMI",
+            Condition::Denied => "give the user the role Operator",
+            _ => {
+                "give the user the role Operator, change an initial password, and check the BMC's licence"
+            }
+        }
+    }
 }
 
 /// Why a request could not be sent or was not executed.
@@ -41,10 +59,11 @@ pub(crate) enum Error {
          BMC if the problem persists"
     )]
     Closed { address: String, request: String },
-    #[error("wrong password for user \"{user}\", or the user may not log in")]
-    WrongPassword { user: String },
-    #[error("permission denied for user \"{user}\" on {request}: give the user the role Operator")]
-    Forbidden { user: String, request: String },
+    /// `message` has the BMC's own words, after a colon.
+    #[error("wrong password for user \"{user}\", or the user is locked or may not log in{message}")]
+    WrongPassword { user: String, message: String },
+    #[error("permission denied for user \"{user}\" on {request}{message}; {}", .condition.remedy())]
+    Forbidden { user: String, request: String, message: String, condition: Condition },
     #[error(
         "user \"{user}\" has the role ReadOnly, and may not switch the power: give it the role Operator"
     )]

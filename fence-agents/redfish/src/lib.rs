@@ -26,6 +26,7 @@ mod bmc;
 mod client;
 mod error;
 mod options;
+mod preference;
 mod response;
 mod system;
 mod transport;

@@ -62,16 +62,34 @@ impl HttpResponse {
             request,
             is_action,
             status: self.status,
-            message: self.message().map(|text| format!(": {text}")).unwrap_or_default(),
+            message: self.own_words(),
             condition: self.condition(),
             retry_after: Duration::from_secs(seconds.unwrap_or(0)),
         }
     }
 
+    /// The BMC's message after a colon, or nothing.
+    pub(crate) fn own_words(&self) -> String {
+        self.message().map(|text| format!(": {}", text.trim_end_matches('.'))).unwrap_or_default()
+    }
+
+    pub(crate) fn denial(&self, user: &str, request: String) -> Error {
+        Error::Forbidden {
+            user: user.to_owned(),
+            request,
+            message: self.own_words(),
+            condition: self.condition(),
+        }
+    }
+
+    pub(crate) fn rejection(&self, user: &str) -> Error {
+        Error::WrongPassword { user: user.to_owned(), message: self.own_words() }
+    }
+
     /// What the message ids of an error say.
     pub(crate) fn condition(&self) -> Condition {
         let body = self.json().unwrap_or_default();
-        let error = &body["error"];
+        let error = error_in(&body);
         let details = error["@Message.ExtendedInfo"].as_array().into_iter().flatten();
         let ids = details.map(|detail| &detail["MessageId"]).chain([&error["code"]]);
         let ids: Vec<&str> = ids.filter_map(Value::as_str).collect();
@@ -81,6 +99,10 @@ impl HttpResponse {
             Condition::Busy
         } else if has(WRONG_STATE) {
             Condition::WrongState
+        } else if has("PasswordChangeRequired") {
+            Condition::PasswordChange
+        } else if ids.iter().any(|id| id.contains("Licens") || id.contains(".LIC")) {
+            Condition::Licence
         } else if has("InsufficientPrivilege") || has("AccessDenied") {
             Condition::Denied
         } else {
@@ -97,11 +119,16 @@ impl HttpResponse {
     /// The BMC's error message (DSP0266, "Error responses").
     fn message(&self) -> Option<String> {
         let body = self.json().ok()?;
-        let error = &body["error"];
+        let error = error_in(&body);
         let first = error["@Message.ExtendedInfo"][0]["Message"].as_str();
         let text = first.or(error["message"].as_str())?;
         Some(text.chars().filter(|c| !c.is_control()).take(MESSAGE_MAX).collect())
     }
+}
+
+/// bmcweb gives the demand for a new password without the usual wrapper.
+fn error_in(body: &Value) -> &Value {
+    body.get("error").unwrap_or(body)
 }
 
 #[cfg(test)]

@@ -16,6 +16,9 @@ const DEBIAN: &str = "/var/cache/systole-tests/fence-agents/usr";
 /// Runs the agent and returns its exit code, stdout and stderr.
 fn run(input: &str, trusted: &str) -> (i32, String, String) {
     let mut agent = Command::new(env!("CARGO_BIN_EXE_fence_systole_redfish"));
+    // Each test has a thread of its own, and a port may be used again.
+    thread_local!(static STATE: tempfile::TempDir = tempfile::tempdir().unwrap());
+    STATE.with(|state| agent.env("HA_RSCTMP", state.path()));
     call(agent.env("SSL_CERT_FILE", trusted), input)
 }
 
@@ -288,6 +291,38 @@ fn quirks_of_authentication_and_names_do_not_prevent_a_fence() {
         let (code, _, err) = agent(&bmc, "action=off\n");
         let state = bmc.state();
         assert_eq!((code, state.on, state.sessions), (0, false, 0), "{basic} {fault:?}: {err}");
+    }
+}
+
+#[test]
+fn a_check_with_a_wrong_password_costs_one_login() {
+    let bmc = Bmc::start();
+    for (calls, action) in (1..).zip(["monitor", "status", "monitor"]) {
+        let (code, _, err) = agent(&bmc, &format!("password=secert\naction={action}\n"));
+        assert!(code == 1 && err.contains("wrong password"), "{err}");
+        assert_eq!(bmc.state().rejections, calls);
+    }
+    assert_eq!(agent(&bmc, "action=monitor\n").0, 0);
+}
+
+#[test]
+fn the_second_check_uses_a_session_if_basic_authentication_is_only_offered() {
+    let bmc = Bmc::start();
+    bmc.state().basic = false;
+    bmc.state().fault = Fault::OffersBasic;
+    assert_eq!([0; 3].map(|_| agent(&bmc, "action=status\n").0), [1, 0, 0]);
+}
+
+#[test]
+fn a_denial_is_reported_with_its_cause() {
+    for (id, cause) in [
+        ("Base.1.8.PasswordChangeRequired", "must be changed"),
+        ("SMC.1.0.OemLicenseNotPassed", "lacks a licence"),
+    ] {
+        let bmc = Bmc::start();
+        bmc.state().fault = Fault::Refuses { containing: "Systems", times: 9, status: 403, id };
+        let (_, _, err) = agent(&bmc, "action=status\n");
+        assert!(err.contains(cause), "{err}");
     }
 }
 

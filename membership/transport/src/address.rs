@@ -126,15 +126,8 @@ pub(crate) fn resolve(
 ) -> Result<SocketAddr, String> {
     let found: Vec<SocketAddr> =
         (address, port).to_socket_addrs().map_err(|e| e.to_string())?.collect();
-    let v4 = found.iter().find(|a| a.is_ipv4());
-    let v6 = found.iter().find(|a| a.is_ipv6());
-    let chosen = match ip_version {
-        Some("ipv4") => v4,
-        Some("ipv6") => v6,
-        Some("ipv4-6") => v4.or(v6),
-        _ => v6.or(v4),
-    };
-    chosen.copied().ok_or_else(|| "no address of the configured IP version".to_owned())
+    membership_conf::choose_address(&found, ip_version)
+        .ok_or_else(|| "no address of the configured IP version".to_owned())
 }
 
 /// Peer addresses by node and link.
@@ -219,6 +212,9 @@ pub(crate) fn resolve_nodes(
     {
         return Err(error);
     }
+
+    let own = places.iter().filter(|((node, _), _)| *node == me);
+    common_net::set_own_addresses(own.map(|(_, place)| place.ip()).collect());
 
     for (link, ip) in cut_off(&places, me) {
         tracing::warn!(

@@ -379,6 +379,7 @@ async fn connect(device: membership_conf::Device) -> anyhow::Result<Stream> {
 async fn open(address: SocketAddr) -> io::Result<TcpStream> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     prioritize((&socket).into());
+    socket.bind(common_net::source_for(address))?;
 
     let stream = socket.connect(address).await?;
     stream.set_nodelay(true)?;

@@ -16,7 +16,7 @@ use crm_remote::{BOOT_MARK, PROTOCOL};
 use crm_runner::process::OUTPUT_MAX;
 use crm_runner::{Inputs, stderr};
 use crm_tls::{Access, Connection, Failure};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
@@ -109,6 +109,24 @@ pub(super) struct Link {
     claimed: bool,
 }
 
+/// Connects to the first address that answers, from this node's own address.
+async fn open(server: &str, port: u16) -> std::io::Result<TcpStream> {
+    let mut last = std::io::Error::other(format!("{server} has no address"));
+    for address in tokio::net::lookup_host((server, port)).await? {
+        let attempt = async {
+            let socket =
+                if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+            socket.bind(common_net::source_for(address))?;
+            socket.connect(address).await
+        };
+        match attempt.await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
 impl Link {
     /// Connects and registers. `stage` records the progress, for the error message on a timeout.
     pub(super) async fn connect(
@@ -118,7 +136,7 @@ impl Link {
         access: &Access,
         stage: watch::Sender<&'static str>,
     ) -> Result<Link, Failure> {
-        let stream = TcpStream::connect((server, port)).await;
+        let stream = open(server, port).await;
         let stream = stream.map_err(|error| Failure::Other(error.to_string()))?;
         stage.send_replace(
             "the remote node accepted the connection but did not start a TLS handshake",

@@ -456,3 +456,29 @@ fn a_device_that_does_not_know_one_of_its_nodes_can_fence_the_others() {
     check(&bench, &nodes.map(state));
     assert_eq!(bench.said.len(), 1, "{:?}", bench.said);
 }
+
+#[test]
+fn all_members_together_try_a_rejected_password_once_a_minute_at_most() {
+    let mut bench = bench(&["a", "b", "c", "d", "e", "f"], "");
+    bench.run_until(EVERY_MS, |_, _| Ok(String::new()));
+    bench.log.clear();
+    let rejects = |_: &str, line: &str| match line.contains("ip=c") {
+        true => Err("wrong password".into()),
+        false => Ok(String::new()),
+    };
+    let tried = |bench: &Bench| bench.log.iter().filter(|line| line.contains("ip=c")).count();
+
+    while tried(&bench) == 0 {
+        bench.run_until(bench.now + 1000, rejects);
+    }
+    bench.run_until(bench.now + 60_000, rejects);
+    assert_eq!(tried(&bench), 1);
+
+    bench.run_until(bench.now + 300_000, rejects);
+    assert_eq!((tried(&bench), bench.fencers[0].readiness()[2].state), (2, Ready::No));
+
+    let now = at(bench.now);
+    bench.fencers.iter_mut().for_each(|fencer| fencer.handle(now, Input::RetryLogins));
+    bench.run_until(bench.now + 90_000, |_, _| Ok(String::new()));
+    assert_eq!(bench.fencers[0].readiness()[2].state, Ready::Yes);
+}

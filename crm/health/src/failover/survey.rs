@@ -164,7 +164,9 @@ impl<'a> Survey<'a> {
             }
 
             for (check, _) in self.steps(at, node).0 {
-                if let Check { requirement: Requirement::Engine(runtime), is_conclusive: true } = check {
+                if let Check { requirement: Requirement::Engine(runtime), is_conclusive: true } =
+                    check
+                {
                     runtimes.insert(runtime);
                 }
             }
@@ -195,7 +197,8 @@ impl<'a> Survey<'a> {
             self.results.get(name(*node)).is_some_and(|own| {
                 self.checks(*node).into_iter().any(|check| {
                     let id = check.id();
-                    let is_missing = !own.verdicts.contains_key(&id) && !check.requirement.is_of_engine();
+                    let is_missing =
+                        !own.verdicts.contains_key(&id) && !check.requirement.is_of_engine();
                     is_missing || own.stale.contains(&id)
                 })
             })

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use cib_model::exit::INSUFFICIENT_PRIVILEGES;
 use crm_controller::{Level, WireReport};
-use crm_executor::{Status, code};
+use crm_executor::{Operation, Outcome, Status, code};
 use crm_fencer::Check;
 use membership_base::Instant;
 
@@ -22,8 +23,23 @@ impl Node {
         let has_failed = outcome.code != code::OK && outcome.status != Status::Cancelled;
         if operation.agent.class == "stonith" && asks_device && has_failed {
             let device = cib_model::base_name(&operation.resource).to_owned();
+            if outcome.code == INSUFFICIENT_PRIVILEGES {
+                let (device, reason) = (device.clone(), outcome.reason.clone());
+                self.fencer.handle(now, crm_fencer::Input::LoginRejected { device, reason });
+            }
             self.fencer.handle(now, crm_fencer::Input::DeviceFailed { device });
         }
+    }
+
+    /// The result of a start or monitor that must not log in, because the device has just rejected its password.
+    pub(super) fn spared_login(&self, now: Instant, operation: &Operation) -> Option<Outcome> {
+        let asks_device = operation.action == "start" || operation.interval_ms > 0;
+        if operation.agent.class != "stonith" || !asks_device {
+            return None;
+        }
+
+        let reason = self.fencer.pause_of(now, cib_model::base_name(&operation.resource))?;
+        Some(Outcome::broken(Status::Done, INSUFFICIENT_PRIVILEGES, reason))
     }
 
     /// Call with every member's checks, once the fencer has them.

@@ -213,6 +213,11 @@ impl Node {
         use crm_fencer::Effect as E;
         match effect {
             E::Broadcast(message) if message.is_optional() && self.view.members.is_empty() => {}
+            E::Broadcast(crm_fencer::Message::LoginRejected { device, reason })
+                if !self.view.supports(membership_base::Feature::LOGIN_PAUSES) =>
+            {
+                self.fencer.handle(now, crm_fencer::Input::LoginRejected { device, reason });
+            }
             E::Broadcast(message) => self.send(Message::Fencer(message)),
             E::Run { run, agent, options, timeout_ms, .. }
                 if agent == cib_model::WATCHDOG_AGENT =>
@@ -329,6 +334,11 @@ impl Node {
                     operation.action,
                     operation.resource
                 );
+                if let Some(outcome) = self.spared_login(now, &operation) {
+                    return self
+                        .executor
+                        .handle(now, crm_executor::Input::Finished { run, outcome });
+                }
                 let began = crm_readiness::Input::OperationBegan(operation.resource.clone());
                 self.readiness_input(now, began);
                 if let Some(retries) = self.retries_of(now, &operation) {

@@ -78,6 +78,7 @@ pub(crate) struct State {
     pub(crate) commands: Vec<String>,
     /// The number of requests received.
     pub(crate) requests: u32,
+    pub(crate) rejections: u32,
 }
 
 pub(crate) struct Bmc {
@@ -98,6 +99,7 @@ impl Bmc {
             sessions: 0,
             commands: Vec::new(),
             requests: 0,
+            rejections: 0,
         }));
         #[expect(deprecated, reason = "the agent uses the same")]
         let provider = Arc::new(ring::default_provider());
@@ -170,6 +172,7 @@ fn serve(
             _ => {}
         }
         let (status, more, text) = answer(&mut state.lock().unwrap(), &head, &body);
+        state.lock().unwrap().rejections += u32::from(status == 401);
         write!(
             stream,
             "HTTP/1.1 {status} Status\r\n{more}Content-Length: {}\r\n\r\n{text}",

@@ -279,7 +279,8 @@ impl<'a> Known<'a> {
         }
 
         let is_near = |engine: &Problem| {
-            problem.code != Code::HostNotReady || problem.subject.nodes.iter().any(|node| engine.is_on(node))
+            problem.code != Code::HostNotReady
+                || problem.subject.nodes.iter().any(|node| engine.is_on(node))
         };
         self.problems.iter().position(|other| other.code == Code::EngineFailing && is_near(other))
     }

@@ -29,7 +29,9 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
     }
 
     let objected = partial::objected(cluster);
-    for (name, why) in cluster.info.detained.iter().filter(|(name, _)| !objected.contains(name.as_str())) {
+    for (name, why) in
+        cluster.info.detained.iter().filter(|(name, _)| !objected.contains(name.as_str()))
+    {
         let cause = format!("Node {name} cannot leave the cluster: {why}");
         let remedy = Remedy::repair("After shutdown-escalation it leaves anyway");
         found.push(Problem::new(Code::NodeCannotLeave, cause, remedy).on(name));
