@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use cib_model::fence_obstacle::{self, Obstacle};
 use crm_fencer::{AGENT_DIRS, BUILT_IN, Device, complaint, is_agent_name, lacks_sbd_disks};
 
 use crate::child::{self, ChildOutput};
@@ -123,16 +124,41 @@ fn agent_for<'a>(device: &'a Device, options: &Options) -> &'a str {
 /// # Errors
 /// The reason for the failure.
 pub fn answers(device: &Device, time_limit: Duration) -> Result<(), String> {
+    test(device, time_limit).map_err(|failure| failure.reason)
+}
+
+/// Why a device has failed its test.
+pub struct TestFailure {
+    pub reason: String,
+    pub obstacle: Option<Obstacle>,
+}
+
+impl From<String> for TestFailure {
+    fn from(reason: String) -> TestFailure {
+        TestFailure { reason, obstacle: None }
+    }
+}
+
+/// Like [`answers`], with the kind of the failure.
+///
+/// # Errors
+/// If the device does not respond within the timeout.
+pub fn test(device: &Device, time_limit: Duration) -> Result<(), TestFailure> {
     let options = device.options("monitor", None, None);
     let options = secrets::fill_in(&device.id, options).map_err(|error| error.text)?;
     let mut command = command(agent_for(device, &options)).map_err(|error| error.text)?;
+    command.env(fence_obstacle::VARIABLE, "1");
+
     let done = child::run(&mut command, &input(&options), Some(time_limit));
     match done.map_err(|error| error.to_string())? {
         done if done.succeeded() => Ok(()),
         ChildOutput { status: None, .. } => {
-            Err(format!("timed out after {} s", time_limit.as_secs()))
+            Err(format!("timed out after {} s", time_limit.as_secs()).into())
         }
-        done => Err(failure_reason(&done).to_owned()),
+        done => Err(TestFailure {
+            reason: failure_reason(&done).to_owned(),
+            obstacle: Obstacle::in_output(&done.stdout),
+        }),
     }
 }
 

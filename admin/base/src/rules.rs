@@ -53,7 +53,7 @@ pub const RULES: &[Rule] = &[
     rule("unsupported", pacemaker::unsupported).in_crm_verify().essential(),
     rule("ignored-settings", pacemaker::ignored).in_crm_verify(),
     // What keeps a resource from running
-    rule("addresses", addresses::conflicts).essential(),
+    rule("addresses", addresses::all).essential(),
     rule("meta-attributes", settings::unknown_meta_attributes).essential(),
     rule("parameters", params::check).essential(),
     rule("bundles", bundles::check).essential(),

@@ -101,6 +101,25 @@ pub fn install(
     replace_files(file, cib, conf, key, note)
 }
 
+/// Takes this host out of its cluster. Its files stay as backups. Returns the directory with its CIB, if it had one.
+pub fn uninstall() -> anyhow::Result<Option<PathBuf>> {
+    let file = Path::new(CONF);
+    let key = read(file).ok().map(|(_, config)| key_of(file, &config));
+    let kept =
+        move_to_backup(Path::new(CIB)).with_context(|| format!("cannot move the CIB in {CIB}"))?;
+
+    for path in key.as_deref().into_iter().chain([file]).filter(|path| path.exists()) {
+        durable::rename(path, &path.with_added_extension("previous"))
+            .with_context(|| format!("cannot rename {}", path.display()))?;
+    }
+    Ok(kept)
+}
+
+/// The file with the CIB of a daemon that is not running.
+pub fn stored_cib() -> PathBuf {
+    Path::new(CIB).join("cib.xml")
+}
+
 /// Backs up the CIB if it may belong to another cluster. If that cluster had more views, the members would
 /// adopt its CIB and start its resources, even while they still run there. A host that already has the key
 /// belonged to this cluster. The configuration is written last, so an interrupted run can be repeated.

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use admin_ops::settings::CONF;
 use anyhow::{Context, anyhow, bail, ensure};
 use membership_conf::{Config, parse_named};
+use serde::{Deserialize, Serialize};
 
-use crate::files;
 use crate::host::{self, Host};
 use crate::invitation::{Channel, Grant, Token};
+use crate::{files, links};
 
 /// Bundles `conf` and its key for the node.
 pub fn grant(node: &str, conf: String) -> anyhow::Result<Grant> {
@@ -25,12 +26,38 @@ pub fn grant(node: &str, conf: String) -> anyhow::Result<Grant> {
 
 /// Sends a new node its files, or the reason for refusal.
 pub fn send_grant(guest: &mut Channel, granted: anyhow::Result<Grant>) -> anyhow::Result<()> {
-    guest.send(&granted.as_ref().map_err(|error| format!("{error:#}")))?;
-    let name = granted?.name;
+    let offer = granted.map(|grant| Offer { grant, sends_probes: false });
+    let config =
+        offer.as_ref().ok().and_then(|offer| parse_named(CONF, offer.grant.conf.as_ref()?).ok());
+    let (Some(config), Ok(Offer { grant, .. })) = (&config, &offer) else {
+        return send_offer(guest, offer);
+    };
+
+    let node = config.nodes.iter().find(|node| host::name(node) == grant.name);
+    let (Some(own), Some(node)) = (Host::here().find_node(config), node) else {
+        return send_offer(guest, offer);
+    };
+    let offer = offer.map(|offer| Offer { sends_probes: true, ..offer });
+    links::while_probing(config, own, node, || send_offer(guest, offer))?
+}
+
+/// A grant as it is sent. Release 0.4.0 has only the grant's own fields, and ignores others.
+#[derive(Serialize, Deserialize)]
+struct Offer {
+    #[serde(flatten)]
+    grant: Grant,
+    /// Whether the member is sending packets to the new node's ports.
+    #[serde(default)]
+    sends_probes: bool,
+}
+
+fn send_offer(guest: &mut Channel, offer: anyhow::Result<Offer>) -> anyhow::Result<()> {
+    guest.send(&offer.as_ref().map_err(|error| format!("{error:#}")))?;
+    let name = offer?.grant.name;
     let again = "the node may not have received its files; run the command again";
     let written: Result<(), String> = guest.receive().context(again)?;
     if let Err(reason) = written {
-        bail!("{name} could not write its files: {reason}\n{again}");
+        bail!("{name} could not join: {reason}\nCorrect that, and run the command again");
     }
     Ok(())
 }
@@ -50,12 +77,22 @@ pub fn fetch_grant<T>(
     token: &Token,
     install: impl FnOnce(&Grant) -> anyhow::Result<T>,
 ) -> anyhow::Result<(Grant, T)> {
+    fetch_probed_grant(token, |grant, _| install(grant))
+}
+
+/// Like [`fetch_grant`]. `install` also learns whether it can [wait for probes](links::await_probes).
+pub fn fetch_probed_grant<T>(
+    token: &Token,
+    install: impl FnOnce(&Grant, bool) -> anyhow::Result<T>,
+) -> anyhow::Result<(Grant, T)> {
     let mut member = Channel::connect(token)?;
-    let granted: Result<Grant, String> = member.receive().context(
+    let offered: Result<Offer, String> = member.receive().context(
         "the member did not respond as to a node; a witness uses 'systole witness --join'",
     )?;
-    let grant = granted.map_err(|reason| anyhow!("the cluster refused: {reason}"))?;
-    let installed = install(&grant);
+    let Offer { grant, sends_probes } =
+        offered.map_err(|reason| anyhow!("the cluster refused: {reason}"))?;
+
+    let installed = install(&grant, sends_probes);
     member.send(&installed.as_ref().map(drop).map_err(|error| format!("{error:#}")))?;
     Ok((grant, installed?))
 }

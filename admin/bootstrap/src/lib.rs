@@ -8,9 +8,11 @@
 pub mod backup;
 pub mod conf;
 pub mod files;
+pub mod firewall;
 pub mod host;
 pub mod invitation;
 pub mod join;
+pub mod links;
 pub mod reboot;
 pub mod service;
 pub mod witness;

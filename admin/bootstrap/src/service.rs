@@ -59,6 +59,15 @@ pub fn control(action: Action, quiet: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns once the daemon has left. It is not started again at boot.
+pub fn stop_for_good() -> anyhow::Result<()> {
+    ensure!(
+        systemctl(&["disable", "--now", UNIT], true)?,
+        "{UNIT} could not be stopped; see 'journalctl -u {UNIT}'"
+    );
+    Ok(())
+}
+
 /// Starts the daemon of a remote node, now and at boot.
 pub fn start_remote(quiet: bool) -> anyhow::Result<()> {
     let started = systemctl(&["enable", "--now", REMOTE_UNIT], quiet)?;

@@ -1,6 +1,8 @@
 //! `systole cluster`: membership, quorum, setup and the daemon's life cycle.
 
+mod bmc;
 mod conf;
+mod destroy;
 pub(crate) mod device;
 mod fence_devices;
 mod invitation;
@@ -8,6 +10,7 @@ mod join;
 mod link;
 mod local;
 mod node;
+mod preflight;
 mod remote;
 mod service;
 mod setup;

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use admin_bootstrap::firewall::{Firewall, Role};
 use admin_ops::audit::Severity;
 use admin_ops::settings::CONF;
 use common_text::{CommandLine, command};
@@ -87,8 +88,8 @@ struct Facts {
     has_external_device: bool,
     /// Whether watchdogs are the only fence devices.
     has_only_watchdogs: bool,
-    /// Whether firewalld allows traffic from the other nodes.
-    firewall_allows: Option<bool>,
+    /// A firewall without a rule for the other nodes.
+    firewall: Option<Firewall>,
     watchdog: Option<Watchdog>,
     /// Fencing disks, each with its number of uncombined paths; 0 for a multipath device.
     disks: BTreeMap<PathBuf, usize>,
@@ -227,9 +228,12 @@ fn link(link: &Link) -> Option<Finding> {
 }
 
 fn firewall(facts: &Facts) -> Option<Finding> {
-    if facts.firewall_allows != Some(false) {
-        return None;
+    let firewall = facts.firewall?;
+    if firewall != Firewall::Firewalld {
+        let finding = warning(format!("{firewall} seems to block traffic from the other nodes"));
+        return Some(finding.with_repair(firewall.remedy(Role::Node)));
     }
+
     let remedy =
         Remedy::run("run", command!("firewall-cmd --permanent --add-service=systole").into())
             .then(" and", command!("firewall-cmd --reload").into())
@@ -394,15 +398,7 @@ mod tests {
         let space = vec![("/var", SPACE_LOW)];
         let watchdog = Watchdog { device: "w".into(), exists: true, nowayout: false };
         let watchdog = Some(watchdog);
-        let facts = Facts {
-            links,
-            running,
-            installed,
-            space,
-            watchdog,
-            firewall_allows: Some(true),
-            ..fine()
-        };
+        let facts = Facts { links, running, installed, space, watchdog, ..fine() };
         assert_eq!(examine(&facts), []);
     }
 

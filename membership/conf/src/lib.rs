@@ -24,6 +24,7 @@
 
 #![forbid(unsafe_code)]
 
+mod addresses;
 pub mod agreement;
 mod changes;
 mod cmap;
@@ -36,6 +37,7 @@ mod tree;
 mod value;
 mod values;
 
+pub use addresses::choose_address;
 pub use changes::{Change, Fixed, Settings, changes, differences};
 pub use cmap::CmapEntry;
 pub use config::{Config, Quorum, TotemConfig, Transport, Watchdog, parse, parse_named};

@@ -32,7 +32,7 @@ mod vip;
 
 pub use container::spec as container_spec;
 pub use ocf::ExitCode;
-pub use vip::own::{adopt_address, node_address};
+pub use vip::own::{adopt_address, needed_address, node_address};
 pub use vip::watch::{Fault, Findings, Watcher};
 
 use std::collections::BTreeMap;

@@ -1,6 +1,7 @@
 //! The packages on hosts with systemd: installed in place of Corosync, used by `crm` and `pcs`, upgraded
 //! while an address is running, removed and purged. Also a cluster that `pcs` creates on them.
 
+mod first_hour;
 mod glibc;
 mod rpm;
 mod selinux;

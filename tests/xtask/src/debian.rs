@@ -28,7 +28,7 @@ exec "$@"
 "#;
 
 /// The end-to-end tests of other groups that also run on Debian 13, for pcs, crmsh, Podman and systemd.
-pub(crate) const SHARED_TESTS: [&str; 10] = [
+pub(crate) const SHARED_TESTS: [&str; 12] = [
     "container::a_bundle_has_health_checks_and_secrets",
     "container::a_container_is_failed_over_with_its_address",
     "container::engines::a_container_that_podman_believes_to_run_is_restarted",
@@ -36,6 +36,8 @@ pub(crate) const SHARED_TESTS: [&str; 10] = [
     "container::engines::podman_is_dead_at_boot",
     "container::engines::podman_runs_full",
     "demo::an_ordinary_user_can_try_it",
+    "package::first_hour::a_pair_takes_six_answers_and_each_question_can_be_interrupted",
+    "package::first_hour::setup_names_each_mistake_and_then_succeeds",
     "peers::crm_works",
     "peers::pcs_works",
     "systemd::units_are_started_watched_moved_and_stopped",

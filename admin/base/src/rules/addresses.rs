@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use cib_model::known_agents;
 use cib_xml::{Doc, Node};
 use crm_service::Class;
-use resource_agents_agents::node_address;
+use resource_agents_agents::{needed_address, node_address};
 
 use super::{Finding, Input};
 
@@ -23,8 +23,42 @@ struct Claim<'a> {
     is_cloned: bool,
 }
 
-pub(super) fn conflicts(input: &Input<'_>) -> Vec<Finding> {
-    of_new_claims(input.other.unwrap_or(&Doc::new("cib")), input.cib, &node_address)
+pub(super) fn all(input: &Input<'_>) -> Vec<Finding> {
+    let mut found =
+        of_new_claims(input.other.unwrap_or(&Doc::new("cib")), input.cib, &node_address);
+    found.extend(needed(input));
+    found
+}
+
+/// New addresses that belong to the witness, a fence device or a gateway. One that is in use already may be intended.
+fn needed(input: &Input<'_>) -> Vec<Finding> {
+    let Some(before) = input.other else { return Vec::new() };
+    let old = claims(before);
+
+    let mut found = Vec::new();
+    for (ip, all) in claims(input.cib).into_iter().filter(|(ip, _)| !old.contains_key(ip)) {
+        if let Some(reason) = of_fence_device(input.cib, ip).or_else(|| needed_address(ip)) {
+            found.extend(all.iter().map(|claim| {
+                Finding::new(Class::Impossible, reason.clone()).in_resource(claim.resource)
+            }));
+        }
+    }
+    found
+}
+
+fn of_fence_device(cib: &Doc, ip: IpAddr) -> Option<String> {
+    let resources = cib_model::section(cib.root(), "resources")?.descendants();
+    let mut devices = resources.filter(|resource| resource.attr("class") == Some("stonith"));
+    let has_address = |device: &Node<'_>| {
+        let mut values =
+            ["ip", "ipaddr"].into_iter().filter_map(|name| cib_model::parameter(*device, name));
+        values.any(|text| text.parse() == Ok(ip))
+    };
+
+    let id = devices.find(has_address)?.attr("id")?;
+    Some(format!(
+        "{ip} is the address of the fence device {id}; a virtual address must be an unused address"
+    ))
 }
 
 /// Conflicts of addresses that resources have in `after` but not in `before`.

@@ -1,6 +1,7 @@
 //! Fence devices for a new cluster: given on the command line, or entered interactively and tested.
 
 use std::collections::BTreeMap;
+use std::io::BufRead;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::slice;
@@ -8,19 +9,22 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use admin_base::dates::Date;
+use admin_base::devices::TestFailure;
 use admin_base::input::read_file;
 use admin_base::rules::{Change, Surroundings, Topic, Unasked, Writer};
 use admin_ops::agents::named;
 use admin_ops::resource::find;
 use admin_ops::{change, edit};
 use anyhow::{Context, anyhow, ensure};
+use cib_model::fence_obstacle::Obstacle;
 use cib_model::{AgentMetadata, SUPPLIED_FENCE_PARAMETERS, is_secret_name};
 use cib_store::Operation;
 use cib_xml::{Doc, Style};
 use crm_api::{Request, Response};
 use crm_fencer::{BmcAddresses, Configuration};
-use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
+use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, tcgetattr, tcsetattr};
 
+use super::bmc;
 use super::shared_disks::Method;
 use crate::session::Session;
 use crate::stonith;
@@ -49,6 +53,8 @@ const SHARED_PARAMETERS: [&str; 14] = [
     "power_timeout",
     "power_wait",
 ];
+/// Ctrl-C.
+const INTERRUPT: u8 = 3;
 /// The answer that skips a device or any further parameters.
 const NONE: &str = "none";
 
@@ -57,15 +63,21 @@ const NONE: &str = "none";
 pub(crate) struct Device {
     /// The nodes that it can fence.
     pub(super) nodes: Vec<String>,
-    agent: String,
-    parameters: Vec<String>,
+    /// [`bmc::AUTO`] until [`Device::resolved`] has found the protocol.
+    pub(super) agent: String,
+    pub(super) parameters: Vec<String>,
 }
 
 impl FromStr for Device {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Device> {
-        let mut words = split(text)?.into_iter();
+        let mut words = split(text)?;
+        if words.get(1).is_some_and(|word| word.contains('=')) {
+            words.insert(1, bmc::AUTO.to_owned());
+        }
+
+        let mut words = words.into_iter();
         let (Some(nodes), Some(agent)) = (words.next(), words.next()) else {
             anyhow::bail!("the device is not of the form 'NODE AGENT NAME=VALUE …'");
         };
@@ -150,16 +162,100 @@ impl Device {
         Ok(text(&after) == text(cib))
     }
 
-    /// Tests the device from this host before it is added to the cluster.
-    fn test_device(&self, session: &mut Session) -> anyhow::Result<()> {
-        let before = session.cib()?;
-        let after = change::after(&before, &creation(slice::from_ref(self))?)?;
-        session.check(&before, &after)?;
-        let known = Configuration::from(cib_model::fencing(after.root(), Date::now().time()));
-        let device = known.devices.get(&self.id()).context("the resource is not a fence device")?;
-        admin_base::devices::answers(device, DEVICE_TEST_TIMEOUT)
-            .map_err(|why| anyhow!("the device test failed: {why}"))
+    pub(super) fn with_agent(&self, agent: &str) -> Device {
+        Device { agent: agent.to_owned(), ..self.clone() }
     }
+
+    /// Tests the device from this host. That needs no cluster.
+    fn test(&self) -> Result<(), TestFailure> {
+        let configured = || -> anyhow::Result<Configuration> {
+            let empty = Doc::parse("<cib><configuration><resources/></configuration></cib>")?;
+            let cib = change::after(&empty, &creation(slice::from_ref(self))?)?;
+            Ok(Configuration::from(cib_model::fencing(cib.root(), Date::now().time())))
+        };
+
+        let known = configured().map_err(|error| format!("{error:#}"))?;
+        let device =
+            known.devices.get(&self.id()).ok_or("the resource is not a fence device".to_owned())?;
+        admin_base::devices::test(device, DEVICE_TEST_TIMEOUT)
+    }
+
+    /// Tests the device, and finds its agent if none was given.
+    ///
+    /// A node never fences itself, and often cannot reach its own BMC. So the device of the `own` node only must not
+    /// reject its login, and is taken to be like the `others`.
+    fn resolved(&self, own: &str, others: &[Device], may_ask: bool) -> anyhow::Result<Device> {
+        let result = if self.agent == bmc::AUTO {
+            let is_trusted = || {
+                others
+                    .iter()
+                    .any(|other| other.parameters.iter().any(|word| word == "ssl_insecure=1"))
+            };
+            bmc::detect(self, Device::test, |reason| {
+                may_ask && (is_trusted() || bmc::ask_for_trust(reason))
+            })
+        } else {
+            self.test().map(|()| self.clone())
+        };
+        let failure = match result {
+            Ok(device) => return Ok(device),
+            Err(failure) => failure,
+        };
+
+        let model = match self.agent.as_str() {
+            bmc::AUTO => others.iter().find(|other| crm_fencer::is_bmc_agent(&other.agent)),
+            _ => Some(self),
+        };
+        match model {
+            Some(model)
+                if self.nodes == [own] && failure.obstacle != Some(Obstacle::RejectedLogin) =>
+            {
+                errln!(
+                    "This node cannot use its own fence device, so the other nodes will test it: {}",
+                    failure.reason
+                );
+                let mut device = self.with_agent(&model.agent);
+                if self.agent == bmc::AUTO {
+                    device
+                        .parameters
+                        .extend(model.parameters.iter().filter(|word| is_shared(word)).cloned());
+                }
+                Ok(device)
+            }
+            _ => Err(anyhow!(
+                "the fence device of {} failed its test: {}",
+                self.nodes.join(", "),
+                failure.reason
+            )),
+        }
+    }
+}
+
+/// Tests the BMCs among the devices, which need nothing of the cluster, and finds their agents.
+pub(super) fn resolve_bmcs(
+    devices: &[Device],
+    own: &str,
+    may_ask: bool,
+) -> anyhow::Result<Vec<Device>> {
+    let (of_own, of_others): (Vec<&Device>, Vec<&Device>) =
+        devices.iter().partition(|device| device.nodes == [own]);
+
+    let mut resolved: Vec<Device> = Vec::new();
+    for device in of_others.into_iter().chain(of_own) {
+        let is_bmc = device.agent == bmc::AUTO || crm_fencer::is_bmc_agent(&device.agent);
+        resolved.push(if is_bmc {
+            device.resolved(own, &resolved, may_ask)?
+        } else {
+            device.clone()
+        });
+    }
+
+    resolved.sort_by_key(|device| devices.iter().position(|given| given.nodes == device.nodes));
+    Ok(resolved)
+}
+
+fn is_shared(word: &str) -> bool {
+    edit::pair(word).is_ok_and(|(name, _)| SHARED_PARAMETERS.contains(&name))
 }
 
 fn creation(devices: &[Device]) -> anyhow::Result<Operation> {
@@ -181,13 +277,28 @@ pub(super) fn ensure_distinct(before: &Doc, devices: &[Device]) -> anyhow::Resul
     }
 }
 
-/// Tests devices before anything is changed for them.
-pub(super) fn test_all(session: &mut Session, devices: &[Device]) -> anyhow::Result<()> {
-    ensure_distinct(&session.cib()?, devices)?;
-    if session.is_live() && !session.force {
-        devices.iter().try_for_each(|device| device.test_device(session))?;
+/// Tests devices before anything is changed for them, and returns them with their agents.
+pub(super) fn test_all(session: &mut Session, devices: &[Device]) -> anyhow::Result<Vec<Device>> {
+    let is_tested = session.is_live() && !session.force;
+    let (unknown, known): (Vec<Device>, Vec<Device>) =
+        devices.iter().cloned().partition(|device| device.agent == bmc::AUTO);
+    ensure!(
+        is_tested || unknown.is_empty(),
+        "without a test of the device, its agent has to be named"
+    );
+    ensure_distinct(&session.cib()?, &known)?;
+    if !is_tested {
+        return Ok(known);
     }
-    Ok(())
+
+    let before = session.cib()?;
+    session.check(&before, &change::after(&before, &creation(&known)?)?)?;
+    let tested: Vec<Device> = devices
+        .iter()
+        .map(|device| device.resolved("", &[], false))
+        .collect::<anyhow::Result<_>>()?;
+    ensure_distinct(&before, &tested)?;
+    Ok(tested)
 }
 
 /// Creates or updates the devices in one operation, without warning about devices that are still missing.
@@ -197,75 +308,138 @@ pub(super) fn create(session: &mut Session, devices: &[Device]) -> anyhow::Resul
     session.change_quietly(operation)
 }
 
-/// Prompts for a node's fence device until one works or the user skips it. `answers` are from the previous
-/// node; `own` is the local node.
+/// What the operator has entered for earlier nodes.
+#[derive(Default)]
+pub(super) struct Answers {
+    /// By question.
+    texts: BTreeMap<String, String>,
+    devices: Vec<Device>,
+}
+
+/// Prompts for a node's fence device until one works or the user skips it. `own` is the local node.
 pub(super) fn ask(
     session: &mut Session,
     node: &str,
     own: &str,
-    answers: &mut BTreeMap<String, String>,
+    answers: &mut Answers,
 ) -> anyhow::Result<()> {
     errln!("\nHow can the other nodes power off {node}?");
-    keep_shared(answers);
+    let Answers { texts, devices } = answers;
+    keep_shared(texts);
+    if !texts.contains_key("agent") {
+        propose_address(node, &bmc_addresses(session)?, texts);
+        if let Some(address) = texts.remove("ip") {
+            texts.insert("agent".to_owned(), address);
+        }
+    }
+
+    let mut reuses_login = texts.contains_key("password");
     loop {
         let about = format!(
-            "Fence agent, such as fence_ipmilan; 'sbd' or 'reservations' for shared disks; '{NONE}' to configure it later"
+            "The address of its BMC; or a fence agent, such as fence_apc; 'sbd' or 'reservations' for shared disks; \
+             '{NONE}' to configure it later"
         );
-        let agent = question(&about, "agent", answers)?;
-        if agent.is_empty() || agent == NONE {
+        let answer = question(&about, "agent", texts)?;
+        if answer.is_empty() || answer == NONE {
             return Ok(());
         }
-        if let Some(method) = Method::named(&agent) {
-            match method.set_up(session, &question(method.question(), "disks", answers)?) {
+        if let Some(method) = Method::named(&answer) {
+            match method.set_up(session, &question(method.question(), "disks", texts)?) {
                 Ok(()) => return Ok(()),
                 Err(error) => errln!("{error:#}. Please correct that."),
             }
             continue;
         }
 
-        let parameters = match metadata(&agent).and_then(|text| needed(&text)) {
-            Ok(parameters) => parameters,
-            Err(error) => {
-                errln!("{error:#}. 'systole resource agents stonith' lists the installed agents.");
+        let (agent, parameters) = if is_agent(&answer) {
+            let Some(parameters) = ask_for_parameters(session, node, &answer, texts)? else {
                 continue;
-            }
+            };
+            (answer, parameters)
+        } else {
+            (
+                bmc::AUTO.to_owned(),
+                ask_for_login(&answer, std::mem::take(&mut reuses_login), texts)?,
+            )
         };
-        if crm_fencer::is_bmc_agent(&agent) && !answers.contains_key("ip") {
-            propose_address(node, &bmc_addresses(session)?, answers);
-        }
+        let device = Device { nodes: vec![node.to_owned()], agent, parameters };
 
-        let mut given = Vec::new();
-        for name in parameters {
-            let value = question(&name, &name, answers)?;
-            given.extend((!value.is_empty()).then(|| format!("{name}={value}")));
-        }
-        let about = format!("Additional parameters, as NAME=VALUE …, or '{NONE}'");
-        let more = question(&about, "more", answers)?;
-        if more != NONE {
-            given.extend(split(&more)?);
-        }
-        let device = Device { nodes: vec![node.to_owned()], agent, parameters: given };
-        if let Err(error) = ensure_distinct(&session.cib()?, slice::from_ref(&device)) {
+        // Any BMC agent shows whether another node has this address already.
+        let named = if device.agent == bmc::AUTO {
+            device.with_agent("fence_systole_ipmi")
+        } else {
+            device.clone()
+        };
+        if let Err(error) = ensure_distinct(&session.cib()?, &[named]) {
             errln!("{error:#}. Please correct that.");
-            answers.remove("ip");
+            texts.remove("ip");
             continue;
         }
-        match device.test_device(session) {
-            Ok(()) => errln!("The device responds."),
-            // A node never fences itself, and often cannot reach its own BMC.
-            Err(error) if node == own => {
-                errln!("From this node, {error:#}. The other nodes will test it.")
+
+        let created = device.resolved(own, devices, true).and_then(|device| {
+            create(session, slice::from_ref(&device))?;
+            Ok(device)
+        });
+        match created {
+            Ok(device) => {
+                errln!("Configured the fence device {}, with {}.", device.id(), device.agent);
+                devices.push(device);
+                return Ok(());
             }
-            Err(error) => {
-                errln!("{error:#}. Please correct that.");
-                continue;
-            }
-        }
-        match create(session, &[device]) {
-            Ok(()) => return Ok(()),
-            Err(error) => errln!("{error:#}"),
+            Err(error) => errln!("{error:#}. Please correct that."),
         }
     }
+}
+
+fn is_agent(answer: &str) -> bool {
+    answer.starts_with("fence_") || answer.starts_with("stonith:")
+}
+
+fn ask_for_login(
+    address: &str,
+    reuses: bool,
+    answers: &mut BTreeMap<String, String>,
+) -> anyhow::Result<Vec<String>> {
+    let mut parameters = vec![format!("ip={address}")];
+    for name in ["username", "password"] {
+        let value = match answers.get(name) {
+            Some(value) if reuses => value.clone(),
+            _ => question(name, name, answers)?,
+        };
+        parameters.push(format!("{name}={value}"));
+    }
+    Ok(parameters)
+}
+
+/// `None` if the agent cannot be used.
+fn ask_for_parameters(
+    session: &mut Session,
+    node: &str,
+    agent: &str,
+    answers: &mut BTreeMap<String, String>,
+) -> anyhow::Result<Option<Vec<String>>> {
+    let names = match metadata(agent).and_then(|text| needed(&text)) {
+        Ok(names) => names,
+        Err(error) => {
+            errln!("{error:#}. 'systole resource agents stonith' lists the installed agents.");
+            return Ok(None);
+        }
+    };
+    if crm_fencer::is_bmc_agent(agent) && !answers.contains_key("ip") {
+        propose_address(node, &bmc_addresses(session)?, answers);
+    }
+
+    let mut given = Vec::new();
+    for name in names {
+        let value = question(&name, &name, answers)?;
+        given.extend((!value.is_empty()).then(|| format!("{name}={value}")));
+    }
+    let more =
+        question(&format!("Additional parameters, as NAME=VALUE …, or '{NONE}'"), "more", answers)?;
+    if more != NONE {
+        given.extend(split(&more)?);
+    }
+    Ok(Some(given))
 }
 
 /// What the nodes have read from their own BMCs.
@@ -294,8 +468,15 @@ fn propose_address(node: &str, reported: &BmcAddresses, answers: &mut BTreeMap<S
 
 fn keep_shared(answers: &mut BTreeMap<String, String>) {
     let mut more = answers.get("more").and_then(|text| split(text).ok()).unwrap_or_default();
-    more.retain(|word| edit::pair(word).is_ok_and(|(name, _)| SHARED_PARAMETERS.contains(&name)));
-    answers.retain(|key, _| SHARED.contains(&key.as_str()));
+    more.retain(|word| is_shared(word));
+    // The first answer may be the address of a BMC.
+    answers.retain(|key, answer| {
+        SHARED.contains(&key.as_str())
+            && (key != "agent"
+                || is_agent(answer)
+                || answer == NONE
+                || Method::named(answer).is_some())
+    });
     if !more.is_empty() {
         answers.insert("more".to_owned(), admin_ops::text::for_shell(&more));
     }
@@ -359,12 +540,23 @@ fn read_hidden() -> anyhow::Result<String> {
     let stdin = std::io::stdin();
     let before = tcgetattr(stdin.as_fd())?;
     let mut hidden = before.clone();
-    hidden.local_flags.remove(LocalFlags::ECHO);
+    hidden.local_flags.remove(LocalFlags::ECHO | LocalFlags::ISIG);
+    hidden.control_chars[SpecialCharacterIndices::VEOL as usize] = INTERRUPT;
     tcsetattr(stdin.as_fd(), SetArg::TCSANOW, &hidden)?;
-    let line = read_line();
+
+    // A terminal returns one line for each read. Ctrl-C would leave it without echo, so that only ends the line.
+    let mut input = stdin.lock();
+    let line = input.fill_buf().map(<[u8]>::to_vec);
     tcsetattr(stdin.as_fd(), SetArg::TCSANOW, &before)?;
     errln!("");
-    line
+
+    let line = line.context("cannot read the answer")?;
+    input.consume(line.len());
+    ensure!(
+        !line.is_empty() && !line.contains(&INTERRUPT),
+        "no answer; run the same command again to continue"
+    );
+    String::from_utf8(line).context("the answer is not UTF-8")
 }
 
 #[cfg(test)]

@@ -3,10 +3,12 @@
 use std::io::Write;
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
+use admin_bootstrap::firewall::{self, Role};
 use admin_bootstrap::invitation::{Channel, Invitation, TokenUses};
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::Args;
 
 use crate::note;
@@ -14,6 +16,7 @@ use crate::session::Session;
 
 /// TCP port on which new nodes fetch their files. The ring uses the same UDP port.
 pub(super) const PORT: u16 = 5405;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Options for serving the files to a new node.
 #[derive(Args)]
@@ -38,22 +41,26 @@ impl InvitationOptions {
                 invitation.token
             ),
         }
-        self.accept(&invitation)
+        self.accept(&invitation, &Logins::none())
     }
 
     /// Like [`InvitationOptions::wait`], but enters the token over ssh.
     pub(super) fn log_in(&self, session: &mut Session, host: &str) -> anyhow::Result<Channel> {
         let invitation = open(session, self.port, TokenUses::One)?;
-        let (hosts, token, json) =
-            (vec![host.to_owned()], invitation.token.to_string(), session.json);
-        std::thread::spawn(move || log_in(hosts, "systole cluster join --start", &token, json));
-        self.accept(&invitation)
+        let logins = Logins::start(
+            vec![host.to_owned()],
+            "systole cluster join --start",
+            &invitation,
+            session.json,
+        );
+        self.accept(&invitation, &logins)
     }
 
-    fn accept(&self, invitation: &Invitation) -> anyhow::Result<Channel> {
+    fn accept(&self, invitation: &Invitation, logins: &Logins) -> anyhow::Result<Channel> {
         let until = Instant::now() + Duration::from_secs(60 * self.expires);
-        let expired = "the token has expired, and nothing was changed; run the command again";
-        Ok(invitation.wait(until).context(expired)?.0)
+        logins
+            .wait(invitation, until)?
+            .context("the token has expired, and nothing was changed; run the command again")
     }
 }
 
@@ -78,31 +85,88 @@ pub(super) fn print_token(invitation: &Invitation, nodes: &[&str], minutes: u64)
     outln!("{}", serde_json::json!({ "token": token, "nodes": nodes, "minutes": minutes }));
 }
 
-/// Runs a command with the token on these hosts, sequentially because each may prompt for a password.
-pub(super) fn log_in(hosts: Vec<String>, command: &str, token: &str, json: bool) {
-    // Remote output appears locally, but must not be mistaken for this command's result.
-    let quiet = if json { " --json" } else { "" };
-    let command = format!("{command}{quiet}");
-    for host in hosts {
-        progress!(json, "Logging in to {host}.");
-        let out = if json { Stdio::null() } else { Stdio::inherit() };
-        let mut ssh = Command::new("ssh");
-        let ssh = ssh.args(["--", &host, &command]).stdin(Stdio::piped()).stdout(out).spawn();
-        let done = ssh.and_then(|mut ssh| {
-            if let Some(mut stdin) = ssh.stdin.take() {
-                writeln!(stdin, "{token}")?;
+/// The failures of the commands that ssh has run.
+pub(super) struct Logins(Receiver<String>);
+
+impl Logins {
+    /// For an operator who logs in.
+    pub(super) fn none() -> Logins {
+        Logins(channel().1)
+    }
+
+    /// Runs a command with the token on these hosts, sequentially because each may prompt for a password.
+    pub(super) fn start(
+        hosts: Vec<String>,
+        command: &str,
+        invitation: &Invitation,
+        json: bool,
+    ) -> Logins {
+        // Remote output appears locally, but must not be mistaken for this command's result.
+        let command = format!("{command}{}", if json { " --json" } else { "" });
+        let token = invitation.token.to_string();
+        let (failures, received) = channel();
+
+        std::thread::spawn(move || {
+            for host in hosts {
+                if !log_in(&host, &command, &token, json) {
+                    // The setup may have ended.
+                    let _ = failures.send(format!("'{command}' failed on {host}; see above"));
+                }
             }
-            ssh.wait()
         });
-        if !done.is_ok_and(|status| status.success()) {
-            let text = format!(
-                "{host} could not be set up with ssh. Run '{command}' there as root, with the token\n  \
-                 {token}"
-            );
-            match json {
-                true => note(json, &text),
-                false => errln!("{text}"),
+        Logins(received)
+    }
+
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        let Ok(failure) = self.0.try_recv() else { return Ok(()) };
+        bail!("{failure}.{} Correct that, and run the command again", firewall::advice(Role::Node))
+    }
+
+    /// Waits for a host that has the token. `None` if that has expired.
+    pub(super) fn wait(
+        &self,
+        invitation: &Invitation,
+        until: Instant,
+    ) -> anyhow::Result<Option<Channel>> {
+        while Instant::now() < until {
+            if let Some((channel, _)) = invitation.wait(Instant::now() + POLL_INTERVAL) {
+                return Ok(Some(channel));
             }
+            self.check()?;
+        }
+        Ok(None)
+    }
+}
+
+/// Returns false if the command has failed there. If ssh itself fails, the operator can still run it.
+fn log_in(host: &str, command: &str, token: &str, json: bool) -> bool {
+    const SSH_FAILED: i32 = 255;
+
+    progress!(json, "Logging in to {host}.");
+    let out = if json { Stdio::null() } else { Stdio::inherit() };
+    let mut ssh = Command::new("ssh");
+    ssh.args(["-o", "ConnectTimeout=10", "--", host, command]).stdin(Stdio::piped()).stdout(out);
+    let done = ssh.spawn().and_then(|mut ssh| {
+        if let Some(mut stdin) = ssh.stdin.take() {
+            // A command that has failed early reads nothing.
+            let _ = writeln!(stdin, "{token}");
+        }
+        ssh.wait()
+    });
+
+    match done.ok().and_then(|status| status.code()) {
+        Some(0) => true,
+        Some(code) if code != SSH_FAILED => false,
+        _ => {
+            let text = format!(
+                "{host} could not be set up with ssh. Run '{command}' there as root, with the token\n  {token}"
+            );
+            if json {
+                note(json, &text);
+            } else {
+                errln!("{text}");
+            }
+            true
         }
     }
 }

@@ -1,16 +1,17 @@
 //! `systole cluster join`: fetches the configuration and key from a member.
 
 use std::io::IsTerminal;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use admin_bootstrap::files;
-use admin_bootstrap::join::fetch_grant;
+use admin_bootstrap::join::fetch_probed_grant;
 use admin_bootstrap::service::{REMOTE_UNIT, start_remote};
+use admin_bootstrap::{files, host, links};
 use admin_ops::settings::CONF;
 use anyhow::{Context, ensure};
 use clap::Args;
-use membership_conf::Node;
+use membership_conf::{Node, parse_named};
 
+use super::destroy;
 use super::service::check_and_start;
 use crate::{doctor, note, print_done};
 
@@ -30,22 +31,55 @@ pub(crate) struct Join {
 }
 
 pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
-    let running = crm_ipc::Client::connect().is_ok();
-    ensure!(!running, "this node is already in a cluster: its daemon is running");
-    ensure_unused()?;
     let shown = verb.config.display();
-    ensure!(
-        verb.force || !files::belongs_to_a_cluster(&verb.config),
-        "{shown} exists, so this node may belong to another cluster; use --force to replace it and \
-         the key"
-    );
+    let is_running = crm_ipc::Client::connect().is_ok();
+    let has_files = files::belongs_to_a_cluster(&verb.config);
+    // It is not yet known whether that cluster is an earlier attempt at this one.
+    let may_be_unfinished = has_files && verb.config == Path::new(CONF) && destroy::is_unused();
+    let ensure_free = || {
+        ensure!(
+            !is_running,
+            "this node is already in a cluster: its daemon is running. 'systole cluster destroy' takes it out"
+        );
+        ensure!(
+            verb.force || !has_files,
+            "{shown} exists, so this node may belong to another cluster; use --force to replace it and the key"
+        );
+        Ok(())
+    };
+    if !may_be_unfinished {
+        ensure_free()?;
+    }
+    ensure_unused()?;
+
     let token = verb.token.clone().map_or_else(|| read_token(json), Ok)?;
-    let (grant, config) = fetch_grant(&token.parse()?, |grant| {
+    let (grant, config) = fetch_probed_grant(&token.parse()?, |grant, is_probed| {
         let key = grant.key.as_deref();
         let Some(conf) = &grant.conf else {
+            ensure_free()?;
             let key = key.context("the member did not send a key")?;
             return files::write_key(&files::remote_key_file()?, key).map(|()| None);
         };
+
+        let config = parse_named(CONF, conf)?;
+        let own = config.nodes.iter().find(|node| host::name(node) == grant.name);
+        // Otherwise the host may not have its addresses yet.
+        let own = own.filter(|_| verb.start);
+        if let Some(own) = own {
+            links::check_addresses(&config, own)?;
+        }
+
+        if may_be_unfinished && (verb.force || destroy::is_unfinished(&config.totem.cluster_name)) {
+            destroy::leave(json)?;
+        } else {
+            ensure_free()?;
+        }
+        if let Some(own) = own {
+            let sockets = links::bind(&config, own)?;
+            if is_probed {
+                links::await_probes(&sockets)?;
+            }
+        }
         files::install(&verb.config, conf, key, |text| note(json, text)).map(Some)
     })?;
     let Some(config) = config else { return finish_remote(&grant.name, verb.start, json) };

@@ -7,6 +7,7 @@ use admin_ops::settings::CONF;
 use clap::{Args, Subcommand};
 
 use super::conf;
+use super::destroy::{self, Destroy};
 use super::join::{self, Join};
 use super::service::{self, Service};
 use super::setup::{self, Setup};
@@ -15,10 +16,12 @@ use super::setup::{self, Setup};
 pub(crate) enum Verb {
     /// Create a new cluster; run this on one of its nodes
     ///
-    /// Writes corosync.conf and the key, starts this node, and distributes the files to the other nodes,
-    /// either through a command that you run on each or over ssh. It then prompts for a fence device for each
-    /// node and tests the devices. If interrupted, run the same command again to resume.
+    /// Checks the addresses, writes corosync.conf and the key, and distributes them to the other nodes,
+    /// either through a command that you run on each or over ssh. It then prompts for each node's BMC, and tests it.
+    /// After a mistake or Ctrl-C, run the corrected command.
     Setup(Setup),
+    /// Undo a setup: stop this node's daemon for good, and set its files aside
+    Destroy(Destroy),
     /// Show or validate this node's corosync.conf
     #[command(subcommand)]
     Config(ConfigVerb),
@@ -61,6 +64,7 @@ pub(crate) struct Place {
 pub(crate) fn run(verb: Verb, json: bool) -> anyhow::Result<()> {
     match verb {
         Verb::Setup(verb) => setup::run(&verb, json),
+        Verb::Destroy(verb) => destroy::run(&verb, json),
         Verb::Config(ConfigVerb::Show { place }) => conf::show(&place.file, json),
         Verb::Config(ConfigVerb::Validate { place }) => conf::validate(&place.file, json),
         Verb::Join(verb) => join::join(&verb, json),

@@ -90,10 +90,10 @@ pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()>
     if let Ok(after) = change::after(&before, &plan(&before)?) {
         session.check(&before, &after)?;
     }
-    let devices = devices_of(name, fence)?;
+    let mut devices = devices_of(name, fence)?;
     if !devices.is_empty() {
         session.must_not_preview()?;
-        fence_devices::test_all(session, &devices)?;
+        devices = fence_devices::test_all(session, &devices)?;
     }
 
     serve_key(session, offer, name, ssh.then(|| address.unwrap_or(name).as_str()))?;

@@ -38,8 +38,20 @@ fn outcome(action: Action) -> (&'static str, &'static str) {
     }
 }
 
-/// Runs the preflight checks and starts the daemon if they pass.
+/// Runs the preflight checks, and starts and enables the daemon if they pass.
 pub(super) fn check_and_start(json: bool) -> anyhow::Result<()> {
+    check_host(json)?;
+    apply(Action::Enable, json)?;
+    apply(Action::Start, json)
+}
+
+pub(super) fn apply(action: Action, json: bool) -> anyhow::Result<()> {
+    service::control(action, json)?;
+    progress!(json, "{}", outcome(action).1);
+    Ok(())
+}
+
+pub(super) fn check_host(json: bool) -> anyhow::Result<()> {
     // `doctor` needs daemon code, which only the binary links.
     let doctor = Command::new("/proc/self/exe").arg("doctor").output();
     let doctor = doctor.context("cannot check this machine")?;
@@ -51,9 +63,5 @@ pub(super) fn check_and_start(json: bool) -> anyhow::Result<()> {
         "this machine is not ready to be a node: see above. Once 'systole doctor' finds no errors, run \
          'systole cluster enable' and 'systole cluster start'"
     );
-    for action in [Action::Enable, Action::Start] {
-        service::control(action, json)?;
-        progress!(json, "{}", outcome(action).1);
-    }
     Ok(())
 }

@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use admin_bootstrap::conf::{self, NewNode};
+use admin_bootstrap::firewall::{self, Role};
 use admin_bootstrap::host::{self, Host};
 use admin_bootstrap::invitation::TokenUses;
-use admin_bootstrap::service::has_systemd;
-use admin_bootstrap::{files, join};
+use admin_bootstrap::service::{Action, has_systemd};
+use admin_bootstrap::{files, join, links};
 use admin_ops::property::set_defaults;
 use admin_ops::settings::CONF;
 use admin_ops::status;
@@ -27,11 +28,10 @@ use membership_conf::{Config, parse_named};
 
 use super::conf::print_copy_advice;
 use super::fence_devices::{self, Device, Source};
+use super::invitation::Logins;
 use super::join::ensure_unused;
-use super::service::check_and_start;
 use super::shared_disks::Method;
-use super::sites;
-use super::{invitation, witness};
+use super::{destroy, invitation, preflight, service, sites, witness};
 use crate::apply::prompt_yes_no;
 use crate::session::Session;
 use crate::{drill, note, pair, print_done, watchdog};
@@ -40,6 +40,8 @@ use crate::{drill, note, pair, print_done, watchdog};
 const START_TIME: Duration = Duration::from_secs(120);
 /// Timeout for the fence device tests.
 const TEST_TIME: Duration = Duration::from_secs(180);
+/// A daemon that has been started joins within this time, unless its packets are blocked.
+const JOIN_TIME: Duration = Duration::from_secs(25);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Args)]
@@ -49,7 +51,7 @@ pub(crate) struct Setup {
     /// The nodes, each as NAME=ADDRESS[,ADDRESS…] with an address for each link
     #[arg(required = true)]
     nodes: Vec<NewNode>,
-    /// A fence device, as 'NODE AGENT NAME=VALUE …'. Repeat for each node, or use @FILE to read one device
+    /// A fence device, as 'NODE ip=… username=… password=…' for a BMC, or as 'NODE AGENT NAME=VALUE …'. Repeat for each node, or use @FILE to read one device
     /// per line, which hides passwords from other users (default: prompt)
     #[arg(long, value_name = "DEVICE")]
     fence: Vec<Source>,
@@ -96,10 +98,11 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
         return write_only(verb, file, &text, json);
     }
     let config = parse_named(CONF, &text)?;
-    let own = Host::here().find_node(&config).map(host::name).with_context(|| {
+    let own_node = Host::here().find_node(&config).with_context(|| {
         "this host's name and addresses match none of the nodes; run the command on one of the nodes, or \
          use --config FILE to only write the file"
     })?;
+    let own = host::name(own_node);
     let devices =
         verb.fence.iter().map(Source::devices).collect::<anyhow::Result<Vec<_>>>()?.concat();
     check_devices(&devices, &config)?;
@@ -124,18 +127,27 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     {
         bail!("--watchdog cannot be used: {obstacle}");
     }
+    preflight::check(&config, own_node, witness.as_deref(), verb.ssh, json)?;
+    let devices = fence_devices::resolve_bmcs(&devices, own, can_ask(json))?;
+
     write_files(verb, &text, &config, json)?;
     if crm_ipc::Client::connect().is_err() {
-        match has_systemd() {
-            true => check_and_start(json)?,
-            false => note(
+        if has_systemd() {
+            service::check_host(json)?;
+            service::apply(Action::Start, json)?;
+        } else {
+            note(
                 json,
                 "This host does not run systemd: start 'systole daemon' with its service manager.",
-            ),
+            );
         }
     }
     let mut session = connect(json)?;
     gather(&mut session, verb, &config)?;
+    if has_systemd() {
+        service::apply(Action::Enable, json)?;
+    }
+
     wait_for_dc(&mut session)?;
     if let Some(defaults) = defaults(&session.cib()?)? {
         session.change_quietly(defaults)?;
@@ -167,7 +179,6 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     pair::state_recovery_time(&mut session);
     report_health(&mut session, &verb.name, own)?;
     offer_drills(&mut session, own)?;
-    offer_watchdog_drills(&mut session, own)?;
     pair::offer_margin(&mut session, can_ask(json))?;
 
     if !json && let Some(table) = crate::check::forecast(&mut session) {
@@ -223,7 +234,13 @@ fn check_devices(devices: &[Device], config: &Config) -> anyhow::Result<()> {
         cib.set_attr(node, "id", &known.id.to_string());
         cib.set_attr(node, "uname", host::name(known));
     }
-    fence_devices::ensure_distinct(&cib, devices)
+
+    // Any BMC agent shows whether two nodes have one address.
+    let named = |device: &Device| match device.agent.as_str() {
+        super::bmc::AUTO => device.with_agent("fence_systole_ipmi"),
+        _ => device.clone(),
+    };
+    fence_devices::ensure_distinct(&cib, &Vec::from_iter(devices.iter().map(named)))
 }
 
 fn write_only(verb: &Setup, file: &Path, text: &str, json: bool) -> anyhow::Result<()> {
@@ -270,16 +287,23 @@ fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow:
         }
         return Ok(());
     }
+    ensure_unused()?;
+    if destroy::is_unfinished(&verb.name) || (verb.force && file.exists() && destroy::is_unused()) {
+        progress!(json, "This host has an earlier setup without resources, which is replaced.");
+        destroy::leave(json)?;
+    }
     ensure!(
         crm_ipc::Client::connect().is_err(),
         "this node is in another cluster, and its daemon is running; to change that cluster, use \
-         'systole cluster node add' and 'systole cluster node remove'"
+         'systole cluster node add' and 'systole cluster node remove'. 'systole cluster destroy' undoes its setup"
     );
-    ensure_unused()?;
     ensure!(
         verb.force || !files::belongs_to_a_cluster(file),
         "{CONF} exists, so this node may belong to another cluster; use --force to replace it"
     );
+    if let Some(own) = Host::here().find_node(config) {
+        links::bind(config, own)?;
+    }
     files::install(file, text, Some(&files::new_key()?), |text| note(json, text))?;
     progress!(json, "Wrote {CONF} for {} nodes, and a new key.", verb.nodes.len());
     Ok(())
@@ -318,12 +342,13 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
     };
     let invitation = invitation::open(session, verb.port, TokenUses::Many)?;
     let token = invitation.token.to_string();
+    let mut logins = Logins::none();
     if verb.ssh {
         let hosts = config.nodes.iter().filter(|node| missing.contains(host::name(node)));
         let hosts = hosts.map(host::reachable_name).collect();
         let command =
             format!("systole cluster join --start{}", if verb.force { " --force" } else { "" });
-        std::thread::spawn(move || invitation::log_in(hosts, &command, &token, json));
+        logins = Logins::start(hosts, &command, &invitation, json);
     } else if json {
         let missing: Vec<&str> = missing.iter().map(String::as_str).collect();
         invitation::print_token(&invitation, &missing, verb.wait);
@@ -336,16 +361,34 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         );
     }
     let until = Instant::now() + Duration::from_secs(60 * verb.wait);
+    let mut granted_at = BTreeMap::new();
     while !missing.is_empty() {
         if let Some((mut guest, host)) = invitation.wait(Instant::now() + POLL_INTERVAL) {
             let granted = join::admit(&host, config, &missing);
             match join::send_grant(&mut guest, granted) {
-                Ok(()) => progress!(json, "{} received its files.", host.name),
-                Err(error) => {
-                    note(json, &format!("{} failed to join: {error:#}", host.name));
+                Ok(()) => {
+                    progress!(json, "{} received its files.", host.name);
+                    granted_at.insert(host.node_name(Some(config)).to_owned(), Instant::now());
                 }
+                Err(error) if verb.ssh => return Err(error),
+                Err(error) => note(json, &format!("{} failed to join: {error:#}", host.name)),
             }
         }
+        logins.check()?;
+
+        let is_late =
+            |name: &String, at: &mut Instant| missing.contains(name) && at.elapsed() > JOIN_TIME;
+        if let Some((name, _)) = granted_at.extract_if(.., is_late).next() {
+            let text = format!(
+                "{name} has its files, but has not joined. Check that its daemon runs, and that the firewall of this \
+                 host accepts UDP port {}.{}",
+                config.port(0),
+                firewall::advice(Role::Node)
+            );
+            ensure!(!verb.ssh, "{text} Then run the command again");
+            note(json, &text);
+        }
+
         let now = absent(session)?;
         for name in missing.difference(&now) {
             progress!(json, "{name} is online.");
@@ -411,8 +454,13 @@ fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow:
     if !can_ask(session.json) {
         return Ok(());
     }
-    let mut answers = BTreeMap::new();
-    for (_, name, _) in session.info()?.nodes {
+
+    // This node's BMC comes last: if it cannot be reached from here, it is taken to be like the others.
+    let mut names = Vec::from_iter(session.info()?.nodes.into_iter().map(|(_, name, _)| name));
+    names.sort_by_key(|name| name == own);
+
+    let mut answers = fence_devices::Answers::default();
+    for name in names {
         let target = Some(name.clone());
         let Response::Devices(devices) = session.ask(Request::FencingDevices { target })? else {
             bail!("unexpected response from the daemon");
@@ -522,50 +570,53 @@ fn report_health(session: &mut Session, cluster: &str, own: &str) -> anyhow::Res
     Ok(())
 }
 
-/// Offers to fence the other nodes that have not passed a drill.
+/// Offers to test the fence devices and watchdogs of the other nodes that have not passed a drill.
 fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
     if !can_ask(session.json) {
         return Ok(());
     }
-    let last = admin_ops::drill::last(&session.cib()?, admin_ops::drill::EVERY_DAYS);
-    let due = last.into_iter().filter(|last| last.overdue && last.node != own);
-    let due: Vec<String> = due.map(|last| last.node).collect();
-    if due.is_empty()
-        || !prompt_yes_no(&format!(
-            "\nRun the drills now? This restarts {}, one at a time.",
-            due.join(", ")
-        ))?
-    {
+    let cib = session.cib()?;
+    let last = admin_ops::drill::last(&cib, admin_ops::drill::EVERY_DAYS);
+    let fences = Vec::from_iter(
+        last.into_iter().filter(|last| last.overdue && last.node != own).map(|last| last.node),
+    );
+
+    let mut watchdogs = Vec::new();
+    if admin_ops::watchdog::are_relied_on(&cib) {
+        watchdogs.extend(session.info()?.nodes.into_iter().map(|(_, name, _)| name));
+        watchdogs.retain(|node| {
+            node != own && admin_ops::drill::has_watchdog_fired(&cib, node).is_none()
+        });
+    }
+
+    let restarted =
+        Vec::from_iter(BTreeSet::from_iter(fences.iter().chain(&watchdogs).map(String::as_str)));
+    let again = if watchdogs.is_empty() {
+        ""
+    } else {
+        " Its watchdog is tested too, by a further restart."
+    };
+    let question = format!(
+        "\nRun the drills now? This restarts {}, one at a time.{again}",
+        restarted.join(", ")
+    );
+    if restarted.is_empty() || !prompt_yes_no(&question)? {
         return Ok(());
     }
-    for node in &due {
+
+    for node in &fences {
         drill::confirmed(session, node, admin_ops::drill::DEFAULT_TIMEOUT)?;
     }
-    let drill = command!("systole stonith drill {}", own);
-    outln!("To test this node, run on another node:\n  {}", drill.bare());
-    Ok(())
-}
-
-fn offer_watchdog_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
-    let cib = session.cib()?;
-    let nodes = session.info()?.nodes.into_iter().map(|(_, name, _)| name);
-    let due =
-        Vec::from_iter(nodes.filter(|node| {
-            node != own && admin_ops::drill::has_watchdog_fired(&cib, node).is_none()
-        }));
-    if !can_ask(session.json) || due.is_empty() || !admin_ops::watchdog::are_relied_on(&cib) {
-        return Ok(());
+    for node in &watchdogs {
+        drill::of_watchdog(session, node, true, admin_ops::drill::DEFAULT_TIMEOUT)?;
     }
 
-    if prompt_yes_no(&format!(
-        "\nSome watchdogs never fire. Test them now? This restarts {}, one at a time.",
-        due.join(", ")
-    ))? {
-        for node in &due {
-            drill::of_watchdog(session, node, true, admin_ops::drill::DEFAULT_TIMEOUT)?;
-        }
-        let drill = command!("systole stonith watchdog drill {}", own);
-        outln!("To test this node, run on another node:\n  {}", drill.bare());
+    outln!("To test this node, run on another node:");
+    if !fences.is_empty() {
+        outln!("  {}", command!("systole stonith drill {}", own).bare());
+    }
+    if !watchdogs.is_empty() {
+        outln!("  {}", command!("systole stonith watchdog drill {}", own).bare());
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use admin_bootstrap::conf::{self, DEVICE, DeviceOption};
+use admin_bootstrap::firewall::{self, Role};
 use admin_bootstrap::host::{self, Host};
 use admin_bootstrap::invitation::TokenUses;
 use admin_bootstrap::service::has_systemd;
@@ -20,7 +21,7 @@ use crm_api::Request;
 use crm_api::secret::{Change, Place, Secret};
 use membership_conf::{Config, parse_named};
 
-use super::invitation;
+use super::invitation::{self, Logins};
 use super::join::read_token;
 use crate::session::Session;
 use crate::{note, print_done, watchdog};
@@ -29,6 +30,7 @@ const NET: &str = "quorum.device.net";
 const JOIN: &str = "systole witness --join";
 /// Without systemd, the operator starts the witness meanwhile.
 const START_TIME: Duration = Duration::from_secs(60);
+const FIREWALL_TIME: Duration = Duration::from_secs(8);
 /// Covers the connection's timeout, and the lease that a new witness waits for.
 const VOTE_TIME: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -75,6 +77,7 @@ pub(crate) fn join(json: bool) -> anyhow::Result<()> {
             command!("systole witness").with(witness::ARGUMENTS.split(' '))
         );
     }
+    text += &firewall::advice(Role::Witness);
     print_done(json, "configured", &[&cluster], &text);
     Ok(())
 }
@@ -175,9 +178,9 @@ fn fetch_credentials(session: &mut Session, verb: &Setup, cluster: &str) -> anyh
     let invitation = invitation::open(session, verb.port, TokenUses::One)?;
     let token = invitation.token.to_string();
 
+    let mut logins = Logins::none();
     if verb.ssh {
-        let hosts = vec![host.clone()];
-        std::thread::spawn(move || invitation::log_in(hosts, JOIN, &token, json));
+        logins = Logins::start(vec![host.clone()], JOIN, &invitation, json);
     } else if json {
         invitation::print_token(&invitation, &[host], *expires);
     } else {
@@ -187,25 +190,32 @@ fn fetch_credentials(session: &mut Session, verb: &Setup, cluster: &str) -> anyh
     }
 
     let until = Instant::now() + Duration::from_secs(60 * expires);
-    let (mut channel, _) =
-        invitation.wait(until).context("the token has expired; run the command again")?;
+    let mut channel =
+        logins.wait(&invitation, until)?.context("the token has expired; run the command again")?;
     let credentials = witness::apply(&mut channel, cluster)?;
     note(json, &format!("{host} has issued the cluster's certificate. Waiting for its witness."));
     Ok(credentials)
 }
 
 fn await_port(host: &str, port: u16) -> anyhow::Result<()> {
-    let until = Instant::now() + START_TIME;
-    let accepts = |address| TcpStream::connect_timeout(&address, Duration::from_secs(3)).is_ok();
-    while !(host, port).to_socket_addrs()?.any(accepts) {
+    let began = Instant::now();
+    loop {
+        let mut is_refused = false;
+        for address in (host, port).to_socket_addrs()? {
+            match TcpStream::connect_timeout(&address, Duration::from_secs(3)) {
+                Ok(_) => return Ok(()),
+                Err(error) => is_refused |= error.kind() == std::io::ErrorKind::ConnectionRefused,
+            }
+        }
+
+        // A witness that has not started yet would refuse the connection.
         ensure!(
-            Instant::now() < until,
+            began.elapsed() < if is_refused { START_TIME } else { FIREWALL_TIME },
             "nothing answers at TCP port {port} of {host}, so the cluster was not changed. Check that the witness runs \
              and that the firewalls allow that port, and repeat the command"
         );
         std::thread::sleep(POLL_INTERVAL);
     }
-    Ok(())
 }
 
 fn switch_to(

@@ -10,6 +10,7 @@ use std::time::Duration;
 use admin_base::agents::Agent;
 use admin_base::dates::Date;
 use admin_base::rules::{self, Finding, Input, Surroundings, Topic, Unasked};
+use admin_bootstrap::firewall::{Firewall, Role};
 use admin_ops::watchdog::is_on_corosync;
 use cib_model::{Model, ResourceDef, WATCHDOG_AGENT};
 use cib_xml::Doc;
@@ -63,7 +64,7 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, depth: Depth, probes: &Pro
         installed: probes.build,
         others: others(),
         on_corosync: is_on_corosync(),
-        firewall_allows: firewall_allows(),
+        firewall: Firewall::blocking(Role::Node),
         watchdog: watchdog(&environment),
         disks: separate_paths(Path::new(SYS), disks),
         has_multipathd: succeeds("pidof", &["multipathd"]),
@@ -149,7 +150,11 @@ fn links(config: &Config, node: &Node, is_free: bool) -> Vec<Link> {
     let link = |(number, address): (&u8, &String)| {
         let port = config.port(*number);
         let found = (address.as_str(), port).to_socket_addrs().into_iter().flatten();
-        let ips: Vec<IpAddr> = found.map(|address| address.ip()).collect();
+        let chosen = membership_conf::choose_address(
+            &Vec::from_iter(found),
+            config.totem.ip_version.as_deref(),
+        );
+        let ips = Vec::from_iter(chosen.map(|address| address.ip()));
         let own = ips.iter().find(|ip| ours.contains(ip));
         let is_taken = |ip: &IpAddr| {
             let bound = UdpSocket::bind((*ip, port));
@@ -253,14 +258,6 @@ pub(crate) fn running(programs: &[&str]) -> Vec<String> {
     };
     let found: BTreeSet<String> = processes.filter_map(program).collect();
     found.into_iter().collect()
-}
-
-/// Queries firewalld, if it is running.
-fn firewall_allows() -> Option<bool> {
-    // The second service ships with firewalld and has the same ports.
-    let services = ["--query-service=systole", "--query-service=high-availability"];
-    let is_running = succeeds("firewall-cmd", &["--state"]);
-    is_running.then(|| services.iter().any(|service| succeeds("firewall-cmd", &[service])))
 }
 
 /// The watchdog configured for SBD.

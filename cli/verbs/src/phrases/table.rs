@@ -36,7 +36,7 @@ pub(super) const ANSWERED: &[(&str, &str)] = &[
     ("cluster cib $FILE", "cib show' and redirect its output to the file"),
     ("cluster init|auth $REST*", "cluster setup"),
     ("host auth $REST*", "cluster setup"),
-    ("cluster destroy|kill $REST*", "cluster stop"),
+    ("cluster kill $REST*", "cluster stop"),
     ("config backup $FILE*", "cluster backup $FILE*"),
     ("config restore $FILE*", "cluster restore $FILE*"),
     ("config checkpoint $REST*", "history list"),

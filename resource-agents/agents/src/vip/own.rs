@@ -70,6 +70,20 @@ pub fn node_address(ip: IpAddr, nic: Option<&str>) -> Option<String> {
         .or_else(|| on_this_host(&default_context(), &wanted, &mut Network::read().ok()?))
 }
 
+/// Why `ip` should not become a virtual address, if it is this host's gateway or the cluster's witness. The agent does
+/// not refuse those, because a cluster may provide the gateway of other networks.
+pub fn needed_address(ip: IpAddr) -> Option<String> {
+    let routes = resource_agents_netlink::Netlink::open().and_then(|mut netlink| netlink.routes());
+    if routes.is_ok_and(|all| all.iter().any(|route| route.gateway == Some(ip))) {
+        return Some(format!("{ip} is a gateway of this node; {REMEDY}"));
+    }
+
+    let text = common_fs::read(Path::new(COROSYNC_CONF)).ok()?;
+    let witness = membership_conf::parse(&text).ok()?.quorum.device?.host;
+    let is_witness = cached(&witness, Instant::now() + RESOLVE_TIMEOUT).contains(&ip);
+    is_witness.then(|| format!("{ip} is the address of the witness; {REMEDY}"))
+}
+
 /// Like [`node_address`], for an agent action.
 pub(super) fn reason(
     context: &Context,

@@ -1,0 +1,128 @@
+//! `systole cluster destroy`: undoes a setup.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use admin_bootstrap::host::{self, Host};
+use admin_bootstrap::{files, service};
+use admin_ops::edit::refusal;
+use admin_ops::settings::CONF;
+use anyhow::{Context, ensure};
+use cib_xml::Doc;
+use clap::Args;
+use crm_api::{Request, exit};
+
+use crate::cib::read_cib;
+use crate::print_done;
+use crate::session::Session;
+
+/// For a daemon that systemd does not run.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1800);
+
+#[derive(Args)]
+pub(crate) struct Destroy {
+    /// Also do so on the other nodes, by logging in to them with ssh
+    #[arg(long)]
+    ssh: bool,
+    /// Do so although the cluster has resources. They are stopped, and their data stays
+    #[arg(long)]
+    force: bool,
+}
+
+pub(super) fn run(verb: &Destroy, json: bool) -> anyhow::Result<()> {
+    let name = files::local_node_name();
+    if !files::belongs_to_a_cluster(Path::new(CONF)) && crm_ipc::Client::connect().is_err() {
+        print_done(json, "unchanged", &[&name], "This host is in no cluster.");
+        return Ok(());
+    }
+    if !verb.force {
+        let resources = resources()?;
+        if let Some(first) = resources.first() {
+            let reason = format!(
+                "the cluster has resources, such as {first}; use --force to stop them and destroy it anyway. To take out \
+                 only this node, run 'systole cluster node remove' on another"
+            );
+            return Err(refusal(exit::UNSAFE, reason));
+        }
+    }
+
+    let others = other_nodes();
+    let mut left = Vec::new();
+    for other in others {
+        if !verb.ssh || !destroy_on(&other, verb.force, json) {
+            left.push(other);
+        }
+    }
+    leave(json)?;
+
+    let mut text = "This host is no longer in a cluster.".to_owned();
+    if !left.is_empty() {
+        text += &format!(" Run the same command on {}, if it was set up there.", left.join(", "));
+    }
+    print_done(json, "destroyed", &[&name], &text);
+    ensure!(!verb.ssh || left.is_empty(), "it could not be done with ssh on {}", left.join(", "));
+    Ok(())
+}
+
+fn other_nodes() -> Vec<String> {
+    let Ok((_, config)) = files::read(Path::new(CONF)) else { return Vec::new() };
+    let own = Host::here().find_node(&config).map(|node| node.id);
+    config.nodes.iter().filter(|node| Some(node.id) != own).map(host::reachable_name).collect()
+}
+
+fn destroy_on(host: &str, is_forced: bool, json: bool) -> bool {
+    progress!(json, "Logging in to {host}.");
+    let command =
+        if is_forced { "systole cluster destroy --force" } else { "systole cluster destroy" };
+    let mut ssh = Command::new("ssh");
+    ssh.args(["-o", "ConnectTimeout=10", "--", host, command]).stdout(std::process::Stdio::null());
+    ssh.status().is_ok_and(|status| status.success())
+}
+
+/// The resources of this host's cluster, apart from its fence devices.
+fn resources() -> anyhow::Result<Vec<String>> {
+    let stored = files::stored_cib();
+    let cib: Doc = match Session::connect(false) {
+        Ok(mut session) => session
+            .cib()
+            .context("cannot tell whether the cluster has resources; --force skips this")?,
+        Err(_) if stored.exists() => read_cib(&stored)?,
+        Err(_) => return Ok(Vec::new()),
+    };
+
+    let all = admin_ops::resource::resources(&cib).into_iter().flat_map(cib_xml::Node::children);
+    let services = all.filter(|resource| resource.attr("class") != Some("stonith"));
+    Ok(services.filter_map(|resource| resource.attr("id")).map(str::to_owned).collect())
+}
+
+/// Whether this host has only an earlier attempt at a cluster of this name, which nothing depends on yet.
+pub(super) fn is_unfinished(cluster: &str) -> bool {
+    let has_name =
+        files::read(Path::new(CONF)).is_ok_and(|(_, config)| config.totem.cluster_name == cluster);
+    has_name && is_unused()
+}
+
+pub(super) fn is_unused() -> bool {
+    resources().is_ok_and(|all| all.is_empty())
+}
+
+/// Stops the daemon, and sets the cluster's files aside.
+pub(super) fn leave(json: bool) -> anyhow::Result<()> {
+    if service::has_systemd() {
+        service::stop_for_good()?;
+    }
+    if let Ok(mut session) = Session::connect(json) {
+        session.ask(Request::Shutdown)?;
+        let until = Instant::now() + STOP_TIMEOUT;
+        while crm_ipc::Client::connect().is_ok() {
+            ensure!(Instant::now() < until, "the daemon has not stopped; see 'systole status'");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+
+    if let Some(directory) = files::uninstall()? {
+        progress!(json, "The CIB is kept in {}.", directory.display());
+    }
+    Ok(())
+}
