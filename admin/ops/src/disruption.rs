@@ -269,6 +269,23 @@ pub fn begin_to_leave(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Resu
     Ok(false)
 }
 
+/// Checks that all these members may leave. That stops the replicated services, so their copies do not matter.
+///
+/// # Errors
+/// Lists the objections.
+pub fn ensure_all_may_leave(cluster: &mut Cluster, members: &[String]) -> anyhow::Result<()> {
+    let (cib, info) = (cluster.cib()?, cluster.info()?);
+    let mut stopped = cib.clone();
+    for name in members {
+        let stop = node::recorded(&stopped, &info, name, &[node::shutdown(name)])?;
+        stopped = after(&stopped, &stop).map_err(crate::edit::refused)?;
+    }
+
+    let mut found = objections(cluster, &cib, &stopped)?;
+    found.retain(|objection| !matches!(objection.rule, Rule::Copies { .. } | Rule::Replication));
+    if found.is_empty() { Ok(()) } else { Err(refusal(&found)) }
+}
+
 /// Returns [`Leaving::shutdown`] once there is no objection.
 fn wait_for_leave(
     cluster: &mut Cluster,

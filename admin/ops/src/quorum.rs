@@ -44,7 +44,7 @@ fn objection_to_leaving(ring: &Membership, node: &str, leaving: &[&str]) -> Opti
     };
     Some(format!(
         "without {node}, {} would have fewer than the {} votes that quorum needs. {CONSEQUENCE}. {repair}, or use \
-         --force, as for a shutdown of the whole cluster",
+         --force. To shut down the whole cluster, use 'systole cluster stop --all'",
         staying.join(", "),
         ring.quorum
     ))

@@ -93,6 +93,8 @@ pub struct Model {
     pub have_quorum: bool,
     /// Whether `no-quorum-policy=fence` applies although the partition has no quorum.
     pub no_quorum_panic: bool,
+    /// Whether the members that are shutting down take quorum with them.
+    pub is_quorum_ending: bool,
     /// Id of the DC.
     pub dc_uuid: Option<Str>,
     /// Shared, because successive CIBs usually have the same configuration.
@@ -213,6 +215,7 @@ impl Model {
             feature_set: owned("crm_feature_set"),
             have_quorum: is_true(root.attr("have-quorum")),
             no_quorum_panic: root.attr("no-quorum-panic").and_then(scan_int).unwrap_or(0) != 0,
+            is_quorum_ending: crate::write::is_quorum_ending(root),
             dc_uuid: owned("dc-uuid"),
             notes: configuration.notes.clone(),
             configuration,

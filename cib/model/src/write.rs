@@ -130,6 +130,12 @@ pub enum Update {
         /// `None` if transitions are not blocked.
         reason: Option<String>,
     },
+    /// Whether the members that are shutting down take quorum with them.
+    QuorumEnding {
+        /// The DC's id.
+        dc: String,
+        is_ending: bool,
+    },
     /// Sets or clears a node's standby mode.
     Standby { node: NodeIdentity, standby: bool },
 }
@@ -232,6 +238,15 @@ pub fn blocked<'a>(cib: cib_xml::Node<'a>, dc: &str) -> Option<&'a str> {
     element.attr("reason").filter(|_| element.attr("dc") == Some(dc))
 }
 
+/// The element in the status for [`Update::QuorumEnding`].
+const ENDING_QUORUM: &str = "ending_quorum";
+
+/// Whether the current DC has recorded in a `<cib>` element that [quorum is ending](Update::QuorumEnding).
+pub fn is_quorum_ending(cib: cib_xml::Node<'_>) -> bool {
+    let element = cib.child("status").and_then(|status| status.child(ENDING_QUORUM));
+    element.is_some_and(|element| element.attr("dc") == cib.attr("dc-uuid"))
+}
+
 impl Update {
     /// Whether the update affects the status rather than the configuration or the partition.
     pub fn is_status(&self) -> bool {
@@ -315,6 +330,12 @@ impl Update {
                 let doc =
                     Doc::with_attrs(BLOCKED, &[("id", BLOCKED), ("dc", dc), ("reason", reason)]);
                 vec![status(doc)]
+            }
+            Update::QuorumEnding { is_ending: false, .. } => {
+                vec![Edit::Delete { xpath: format!("/cib/status/{ENDING_QUORUM}") }]
+            }
+            Update::QuorumEnding { dc, is_ending: true } => {
+                vec![status(Doc::with_attrs(ENDING_QUORUM, &[("id", ENDING_QUORUM), ("dc", dc)]))]
             }
             Update::Standby { node, standby } => standby_edits(node, &[], *standby),
             Update::RemoteStandby(name, standby) => {

@@ -114,10 +114,7 @@ struct LinkOutput {
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Status => status(session).map(|_| ()),
-        Verb::Stop(args) => {
-            service::refuse_all(args.all)?;
-            stop::run(session, &args, &crm_ipc::socket_path())
-        }
+        Verb::Stop(args) => stop::run(session, &args, &crm_ipc::socket_path()),
         Verb::Reload => conf::reload(session, None, false, ""),
         Verb::Backup(args) => backup::save(session, &args),
         Verb::Restore(_) => anyhow::bail!("a restore cannot be combined with other commands"),

@@ -10,6 +10,7 @@ mod edits;
 mod effects;
 mod emergency_stop;
 mod fence_waits;
+mod full_stop;
 mod health;
 mod incidents;
 mod jobs;
@@ -145,6 +146,8 @@ pub struct Node {
     waiting_replies: VecDeque<(u64, u64, Response)>,
     /// A plan that the controller has requested.
     plan_wanted: Option<u32>,
+    /// The last plan before which [`Node::record_ending_quorum`] has written.
+    ending_quorum_recorded_for: Option<u32>,
     config_seen: bool,
     /// Read from the configuration when needed.
     monitor_timeouts: Option<timeouts::Timeouts>,
@@ -248,6 +251,7 @@ impl Node {
             own_delivered: 0,
             own_sent: 0,
             plan_wanted: None,
+            ending_quorum_recorded_for: None,
             config_seen: false,
             monitor_timeouts: None,
             monitor_retries: None,
@@ -786,6 +790,7 @@ impl Node {
                     self.observations.is_stale = true;
                     self.may_inherit_waits = true;
                     self.note_questions(now);
+                    self.join_full_stop(now);
                 }
             }
             Ok(Message::Fencer(message)) => {
@@ -911,6 +916,7 @@ impl Node {
             } else if !self.with_watchdogs(now, Watchdogs::check)
                 && !self.alerts_effect()
                 && !self.exchange_disk_facts(now)
+                && !self.record_ending_quorum(now)
             {
                 break;
             }

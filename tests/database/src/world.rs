@@ -358,6 +358,7 @@ impl World {
     fn finish_writes(&mut self) {
         for mut write in std::mem::take(&mut self.writes) {
             let is_possible = self.accepts_writes() && self.hosts[write.host].is_member();
+            let lacks_quorum = !self.has_quorum();
             let times_out = self.rng.chance(if is_possible { self.timeouts } else { 50 });
             let is_due = is_possible && self.rng.chance(if write.is_abandoned { 30 } else { 600 });
             let succeeds = is_due && self.record == write.expected;
@@ -373,6 +374,9 @@ impl World {
                 self.hosts[write.host].instance.as_mut().filter(|i| i.number == write.instance);
             if let Some(writer) = writer.filter(|_| !write.is_abandoned && (is_due || times_out)) {
                 writer.member.write_ended(self.now - writer.began, succeeds && !times_out);
+                if lacks_quorum {
+                    writer.member.write_lacked_quorum(self.now - writer.began);
+                }
                 write.is_abandoned = true;
             }
             // A message of a node that has left is not delivered any more.

@@ -231,7 +231,7 @@ fn the_operator_controls_the_cluster_and_its_configuration() {
     the_cib_as_a_whole(&cluster);
 
     // The daemon's service.
-    let text = cluster.must_fail("node2", "cluster stop --all");
+    let text = cluster.must_fail("node2", "cluster start --all");
     assert!(text.contains("run this command on each"), "{text}");
     cluster.must("node2", "cluster stop");
     cluster.wait("the daemon has left", || {

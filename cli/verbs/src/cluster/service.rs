@@ -16,7 +16,7 @@ pub(crate) struct Service {
 }
 
 /// Rejects `--all`, which other tools support.
-pub(super) fn refuse_all(all: bool) -> anyhow::Result<()> {
+fn refuse_all(all: bool) -> anyhow::Result<()> {
     ensure!(!all, "Systole does not log in to other nodes; run this command on each node");
     Ok(())
 }

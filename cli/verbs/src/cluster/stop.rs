@@ -32,15 +32,35 @@ pub(crate) struct Args {
     /// Return as soon as the shutdown has begun
     #[arg(long, conflicts_with = "wait")]
     no_wait: bool,
-    #[arg(long, hide = true)]
-    pub(super) all: bool,
+    /// Stop the whole cluster: all resources stop where they run, and then all members leave
+    #[arg(long)]
+    all: bool,
 }
 
 /// Stops the session's daemon, which listens on `socket`.
 pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::Result<()> {
     let daemon = Daemon::at(socket);
-    let has_begun = begin_to_leave(session, None)?;
+    let has_begun = if args.all { stop_all(session)? } else { begin_to_leave(session, None)? };
     request_and_wait(session, args, &daemon, has_begun)
+}
+
+/// Asks all members to leave, in one message so that nothing moves. Returns true, because their shutdown has begun.
+fn stop_all(session: &mut Session) -> anyhow::Result<bool> {
+    let (mut members, mut absent) = (Vec::new(), Vec::new());
+    for (_, name, is_member) in session.info()?.nodes {
+        if is_member { &mut members } else { &mut absent }.push(name);
+    }
+    if !session.force {
+        disruption::ensure_all_may_leave(session, &members)?;
+    }
+
+    let updates = members.iter().map(|name| admin_ops::node::shutdown(name)).collect();
+    session.ask(Request::UpdateAttributes(updates))?;
+    progress!(session.json, "Stopping all resources, and then {}.", members.join(", "));
+    for name in absent {
+        session.warn(&format!("{name} is not a member, so this command does not stop it"));
+    }
+    Ok(true)
 }
 
 /// If the shutdown `has_begun`, an idle node may have left before it gets the request.

@@ -78,6 +78,32 @@ impl Scheduled {
         if let Some(down) = dc_down {
             self.order_dc_last(down, &fencing_ops, &shutdown_ops);
         }
+        if self.config.production_mode && self.is_full_stop() {
+            self.order_after_all_stops(&shutdown_ops);
+        }
+    }
+
+    fn is_full_stop(&self) -> bool {
+        let mut members = self
+            .node_order
+            .iter()
+            .filter(|node| !self.is_remote_kind(**node) && self[**node].online);
+        members.all(|node| self[*node].shutdown)
+    }
+
+    /// Keeps quorum until everything has stopped. A stop may need it, and so does the fence after a failed stop.
+    fn order_after_all_stops(&mut self, shutdowns: &[ActionIx]) {
+        for down in shutdowns {
+            for stop in (0..self.actions.len()).map(|at| ActionIx(at as u32)) {
+                let action = &self[stop];
+                let Some(node) = action.node.filter(|_| action.task == task::STOP) else {
+                    continue;
+                };
+                if self[node].online && !self[node].unclean && self[*down].node != Some(node) {
+                    self.order_actions(Some(stop), Some(*down), OrderFlags::ORDERED);
+                }
+            }
+        }
     }
 
     fn order_dc_last(&mut self, down: ActionIx, fencing: &[ActionIx], shutdowns: &[ActionIx]) {

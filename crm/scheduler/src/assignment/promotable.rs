@@ -260,9 +260,9 @@ impl Assigned {
         } else {
             None
         };
+        let is_frozen = !self.config.quorate && self.config.no_quorum == NoQuorumPolicy::Freeze;
         let frozen = self[instance].orig_role < Role::Promoted
-            && !self.config.quorate
-            && self.config.no_quorum == NoQuorumPolicy::Freeze;
+            && (is_frozen || self.config.is_quorum_ending);
         let Some(node) = chosen.filter(|_| !frozen) else {
             self.next_unpromoted(instance);
             return;

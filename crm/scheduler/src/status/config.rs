@@ -21,6 +21,8 @@ pub struct PlanFlags {
     ///   even if it stays unreachable.
     /// - No node is unfenced without quorum.
     /// - No instance is promoted until all connected nodes have been probed for a promoted instance.
+    /// - No instance is promoted while the nodes that are shutting down take quorum with them.
+    /// - If all nodes are shutting down, none leaves before the resources of all have stopped.
     pub production_mode: bool,
     /// Record where each score and each blocked action comes from. This does not change the plan.
     pub keep_origins: bool,
@@ -52,6 +54,8 @@ pub(crate) enum Placement {
 pub(crate) struct Config {
     pub(crate) now: Time,
     pub(crate) quorate: bool,
+    /// The partition is about to lose quorum, and does not ignore that.
+    pub(crate) is_quorum_ending: bool,
     pub(crate) fencing_enabled: bool,
     /// Whether there is any fencing device.
     pub(crate) have_fencing: bool,
@@ -111,6 +115,9 @@ pub(super) fn read_config(model: &Model, now: Time, flags: PlanFlags) -> Config 
     Config {
         now,
         quorate: model.have_quorum,
+        is_quorum_ending: flags.production_mode
+            && model.is_quorum_ending
+            && no_quorum != NoQuorumPolicy::Ignore,
         fencing_enabled,
         have_fencing: o.flag("have-watchdog"),
         watchdog_fencing: flags.production_mode && o.has_watchdog_fencing(),

@@ -16,7 +16,7 @@
 //! - `location ID RESOURCE NODE SCORE`, `colocation ID RESOURCE WITH SCORE [NAME=VALUE ...]`,
 //!   `order ID FIRST THEN [NAME=VALUE ...]`
 //! - `ticket ID [granted] [standby]`
-//! - `option NAME=VALUE`, `no-quorum`, `lost-quorum` (it was there before)
+//! - `option NAME=VALUE`, `no-quorum`, `lost-quorum` (it was there before), `ending-quorum`
 //! - `fencing`: a device, and fencing switched on
 
 use std::fmt::Write;
@@ -58,6 +58,7 @@ struct Small<'a> {
     tickets: String,
     quorum: bool,
     had_quorum: bool,
+    is_quorum_ending: bool,
     fencing: bool,
 }
 
@@ -179,6 +180,7 @@ impl<'a> Small<'a> {
             }
             ["option", pair] => self.options.extend(pair.split_once('=')),
             ["no-quorum"] => self.quorum = false,
+            ["ending-quorum"] => self.is_quorum_ending = true,
             ["lost-quorum"] => (self.quorum, self.had_quorum) = (false, true),
             ["fencing"] => self.fencing = true,
             _ if ["<bundle ", "<primitive ", "<clone ", "<group "]
@@ -296,6 +298,9 @@ impl<'a> Small<'a> {
                 "<node_state id=\"{id}\" uname=\"{name}\" {membership}>{attrs}<lrm id=\"{id}\">\
                  <lrm_resources>{history}</lrm_resources></lrm></node_state>"
             );
+        }
+        if self.is_quorum_ending {
+            states += "<ending_quorum id=\"ending_quorum\" dc=\"0\"/>";
         }
         if !self.tickets.is_empty() {
             states = format!("<tickets>{}</tickets>{states}", self.tickets);

@@ -108,6 +108,11 @@ pub(super) fn swap(id: &str, old: Option<&str>, new: &Record) -> anyhow::Result<
     Ok(connect()?.ask(&Request::Cib { operation, force: false }).map(drop)?)
 }
 
+/// Whether [`swap`] has failed because the partition has no quorum.
+pub(super) fn is_lack_of_quorum(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(crm_ipc::Error::Failed { code: exit::QUORUM, .. }))
+}
+
 /// The values that were last sent.
 struct Published {
     at: Instant,

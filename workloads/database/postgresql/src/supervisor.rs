@@ -377,6 +377,9 @@ impl Supervisor {
                 }
                 self.cluster.forget();
                 self.member.write_ended(now, result.is_ok());
+                if result.is_err_and(|error| super::cluster::is_lack_of_quorum(&error)) {
+                    self.member.write_lacked_quorum(now);
+                }
             }
             Event::JobEnded(result) => {
                 let Some((job, _)) = self.job.take() else { return };

@@ -330,6 +330,9 @@ impl Member {
     pub fn write_ended(&mut self, now: Duration, succeeded: bool) {
         let record = self.writing.take();
         self.is_in_doubt = !succeeded;
+        if succeeded {
+            self.promotion.without_quorum_since = None;
+        }
 
         if !succeeded {
             self.write_after = now + WRITE_PAUSE;
@@ -338,6 +341,11 @@ impl Member {
         } else {
             self.written = None;
         }
+    }
+
+    /// Reports, in addition to [`Member::write_ended`], that the write was refused for lack of quorum.
+    pub fn write_lacked_quorum(&mut self, now: Duration) {
+        self.promotion.without_quorum_since.get_or_insert(now);
     }
 
     /// Reports the result of [`Action::Begin`].
@@ -434,7 +442,14 @@ impl Member {
         let mut action = None;
         let mut problem = None;
         match next {
-            Next::Do(wanted) => action = self.began(now, self.signed(wanted, local)),
+            Next::Do(wanted) => {
+                // A problem that ended with each retry would cause a new plan each time.
+                let is_retry = self.is_in_doubt && matches!(wanted, Action::Write(_));
+                if is_retry && self.waiting_since.is_some() {
+                    problem = self.note_wait(now, self.waiting_for.clone());
+                }
+                action = self.began(now, self.signed(wanted, local));
+            }
             Next::Steady => self.waiting_since = None,
             Next::Wait(reason) | Next::Stuck(reason) => problem = self.note_wait(now, reason),
         }
@@ -443,7 +458,7 @@ impl Member {
         }
 
         self.score = self.score(view);
-        let is_steady = is_idle || problem.is_some();
+        let is_steady = is_idle || (problem.is_some() && !self.is_in_doubt);
         if !self.progress.is_kept {
             problem = self.stall_problem(local).or(problem).or_else(|| self.readiness_problem());
         }

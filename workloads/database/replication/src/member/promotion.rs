@@ -26,6 +26,9 @@ const OPTIONAL_STALL_TIME: Duration = Duration::from_secs(3);
 const BOOT_TIME: Duration = Duration::from_secs(10);
 /// How long such an election waits for members whose servers are recovering.
 const RECOVERY_TIME: Duration = Duration::from_secs(30);
+/// How long a promotion waits for quorum to return: the default token timeout of a few nodes. The cluster then wants
+/// to stop this instance, and has to wait for the promotion to end.
+const QUORUM_TIME: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Default)]
 pub(super) struct Promotion {
@@ -35,6 +38,8 @@ pub(super) struct Promotion {
     /// The position while catching up, and when it last advanced.
     catching_up: Option<(Position, Duration)>,
     has_told_server: bool,
+    /// Since when writes of the record have been refused for lack of quorum.
+    pub(super) without_quorum_since: Option<Duration>,
 }
 
 impl Promotion {
@@ -61,6 +66,10 @@ fn unused_timeline(record: &Record, reports: &Reports) -> u32 {
 
 impl Member {
     pub(super) fn promote(&mut self, view: View<'_>) -> Next {
+        if self.promotion.without_quorum_since.is_some_and(|since| view.now >= since + QUORUM_TIME)
+        {
+            return self.fail("this partition has no quorum".to_owned());
+        }
         if self.promotion.has_told_server {
             return self.finish_promotion(view);
         }
