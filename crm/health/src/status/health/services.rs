@@ -72,6 +72,15 @@ fn way_to_resume(cluster: &ClusterState, problem: &Problem) -> Option<Command> {
                 }
             })
         }
+        Code::InstancesMissing if !cluster.view.in_maintenance => {
+            let hosts = parts().into_iter().flat_map(|rsc| &rsc.nodes);
+            let hosts: Vec<&str> = hosts.map(|at| &*cluster.view.nodes[*at].name).collect();
+            let mut idle = unbanned_nodes(cluster, id);
+            idle.retain(|node| cluster.is_present(node) && !hosts.contains(&&*node.name));
+
+            let node = idle.into_iter().find(|node| node.maintenance && !node.standby)?;
+            Some(Command::EndNodeMaintenance { node: node.name.to_string() })
+        }
         Code::ServiceDown | Code::FenceDeviceStopped => {
             let mut online = unbanned_nodes(cluster, id);
             online.retain(|node| cluster.is_present(node));
