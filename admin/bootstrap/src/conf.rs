@@ -1,5 +1,7 @@
 //! Creates `corosync.conf`, and adds or removes nodes. The rest of the file is preserved verbatim.
 
+mod abandon;
+
 use std::fmt::Write;
 use std::ops::Range;
 
@@ -8,6 +10,7 @@ use admin_ops::edit::refusal;
 use anyhow::{Context, bail, ensure};
 use membership_conf::{Config, Node, parse_named};
 
+pub use self::abandon::{Witness, with_abandoned};
 use crate::host;
 
 /// A new node, as `NAME=ADDRESS[,ADDRESS…]`; the address defaults to the name.
@@ -112,13 +115,16 @@ pub fn with_node(text: &str, config: &Config, node: &NewNode) -> anyhow::Result<
         node.name,
         node.addresses.len()
     );
-    let id = config.nodes.iter().map(|known| known.id.0).max().unwrap_or(0) + 1;
+    // The members tell a node with an abandoned id to stop.
+    let abandoned = config.abandoned.iter().map(|former| former.id.0);
+    let id = config.nodes.iter().map(|known| known.id.0).chain(abandoned).max().unwrap_or(0) + 1;
     let lines: Vec<&str> = text.lines().collect();
     let list = section(&lines, 0, "nodelist").context("the file has no nodelist")?;
     let before = lines[..list.end - 1].join("\n");
     let after = lines[list.end - 1..].join("\n");
     let text = format!("{before}\n{}{after}\n", block(node, id));
-    settle(&text, has_no_witness(config) && config.nodes.len() == 1)
+    let has_tie_breaker = config.quorum.auto_tie_breaker.is_some();
+    settle(&text, has_no_witness(config) && !has_tie_breaker && config.nodes.len() == 1)
 }
 
 /// Removes a node from `text`.

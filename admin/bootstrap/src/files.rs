@@ -26,6 +26,16 @@ pub fn key_of(file: &Path, config: &Config) -> PathBuf {
     config.totem.keyfile.as_ref().map_or_else(|| file.with_file_name("authkey"), PathBuf::from)
 }
 
+/// The cluster's key; `None` if encryption is off.
+pub fn read_key(file: &Path, config: &Config) -> anyhow::Result<Option<Vec<u8>>> {
+    if !config.totem.encrypted {
+        return Ok(None);
+    }
+    let path = key_of(file, config);
+    let key = common_fs::bounded::read(&path, common_fs::SETTINGS_MAX);
+    key.map(Some).with_context(|| format!("cannot read {}", path.display()))
+}
+
 /// The local node name, determined without the daemon.
 pub fn local_node_name() -> String {
     let config = read(Path::new(CONF)).ok().map(|(_, config)| config);
@@ -103,7 +113,7 @@ pub fn install(
 
 /// Backs up the CIB if it may belong to another cluster. If that cluster had more views, the members would
 /// adopt its CIB and start its resources, even while they still run there. A host that already has the key
-/// belonged to this cluster. The configuration is written last, so an interrupted run can be repeated.
+/// belonged to this cluster, but an abandoned one may have gone on without it. The configuration is written last, so an interrupted run can be repeated.
 fn replace_files(
     file: &Path,
     cib: Option<&Path>,
@@ -117,12 +127,14 @@ fn replace_files(
     }
     let path = key_of(file, &config);
     let was_in_it = key.is_some() && std::fs::read(&path).ok().as_deref() == key;
-    if let Some(cib) = cib.filter(|_| !was_in_it) {
+    if let Some(cib) = cib.filter(|_| !was_in_it || may_be_abandoned(file, &config)) {
         let kept = move_to_backup(cib);
         let kept = kept.with_context(|| format!("cannot move the CIB in {}", cib.display()))?;
         if let Some(kept) = kept {
             let kept = kept.display();
-            note(&format!("This host had the CIB of another cluster. It is now in {kept}."));
+            note(&format!(
+                "This host had the CIB of another cluster, or of an abandoned node. It is now in {kept}."
+            ));
         }
     }
     if let Some(key) = key {
@@ -130,6 +142,12 @@ fn replace_files(
     }
     write(file, conf)?;
     Ok(config)
+}
+
+/// Whether this host may have been one of the nodes that the cluster has abandoned, according to its present `file`.
+fn may_be_abandoned(file: &Path, cluster: &Config) -> bool {
+    let own = read(file).ok().and_then(|(_, own)| Some(Host::here().find_node(&own)?.id));
+    own.map_or(!cluster.abandoned.is_empty(), |id| cluster.has_abandoned(id))
 }
 
 /// Moves a CIB with its journal and backups to a new directory and returns that path; `None` if there is no

@@ -2,7 +2,7 @@
 //! has written its files.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use admin_ops::settings::CONF;
 use anyhow::{Context, anyhow, bail, ensure};
@@ -15,12 +15,8 @@ use crate::invitation::{Channel, Grant, Token};
 /// Bundles `conf` and its key for the node.
 pub fn grant(node: &str, conf: String) -> anyhow::Result<Grant> {
     let config = parse_named(CONF, &conf)?;
-    let key = config.totem.encrypted.then(|| files::key_of(Path::new(CONF), &config));
-    let read = |key: PathBuf| {
-        common_fs::bounded::read(&key, common_fs::SETTINGS_MAX)
-            .with_context(|| format!("cannot read {}", key.display()))
-    };
-    Ok(Grant { name: node.to_owned(), conf: Some(conf), key: key.map(read).transpose()? })
+    let key = files::read_key(Path::new(CONF), &config)?;
+    Ok(Grant { name: node.to_owned(), conf: Some(conf), key })
 }
 
 /// Sends a new node its files, or the reason for refusal.

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
+pub mod abandon;
 pub mod addition;
 pub mod agent_state;
 pub mod agents;

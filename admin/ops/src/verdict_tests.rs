@@ -229,7 +229,11 @@ fn a_node_that_never_heard_its_peers_names_only_known_causes() {
     let unheard = remedy("never heard");
     assert!(unheard.contains("from n2, n3") && !unheard.contains("key"), "{unheard}");
     assert!(remedy("incompatible").contains("n2 runs, but its release cannot form a cluster"));
-    assert_eq!(remedy("lost"), "Restore nodes or network links.");
+    assert!(!remedy("incompatible").contains("abandon"));
+    assert_eq!(
+        remedy("lost"),
+        "Restore nodes or network links. Only if n2 and n3 will never return, run 'systole node abandon n2 n3'."
+    );
 }
 
 #[test]

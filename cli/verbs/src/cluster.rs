@@ -1,5 +1,6 @@
 //! `systole cluster`: membership, quorum, setup and the daemon's life cycle.
 
+pub(crate) mod abandon;
 mod conf;
 pub(crate) mod device;
 mod fence_devices;

@@ -35,6 +35,7 @@ pub(crate) fn described(parent: Command) -> Command {
             ("sbd", "create" | "enable") => force.help("Overwrite other data on the disks"),
             ("ticket" | "quorum" | "sbd", _)
             | ("volume", "resize" | "promote" | "reclaim")
+            | ("node", "abandon")
             | ("procedure", "follow")
             | ("stonith", "history" | "confirm") => force.hide(true),
             (_, name) if UNUSED.split(' ').any(|unused| unused == name) => force.hide(true),

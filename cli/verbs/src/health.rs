@@ -81,6 +81,7 @@ mod tests {
             Command::Unblock,
             Command::ExpectVotes(1),
             Command::ConfirmDown { node: name() },
+            Command::Abandon { nodes: vec![name(), name()] },
         ] {
             if let Err(error) = crate::command().try_get_matches_from(remedy.words()) {
                 panic!("{remedy}: {error}");

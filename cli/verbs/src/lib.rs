@@ -477,6 +477,9 @@ pub fn run(
             None => sbd::run(args, cli.json, cli.force).map(|()| 0),
         },
         Noun::Node(node::Verb::Reboot(args)) => reboot::run(&args, &options),
+        Noun::Node(node::Verb::Abandon(args)) => {
+            open().and_then(|mut s| cluster::abandon::run(&mut s, &args))
+        }
         Noun::Cluster(cluster::Verb::Restore(args)) => backup::restore(&args, &options),
         Noun::Cluster(cluster::Verb::Status) => open().and_then(|mut s| cluster::status(&mut s)),
         Noun::Cluster(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Cluster)),

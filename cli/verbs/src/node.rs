@@ -37,6 +37,10 @@ pub(crate) enum Verb {
     ///
     /// The nodes carry out the reboot themselves, so it continues if this command is interrupted.
     Reboot(crate::reboot::Args),
+    /// Give up nodes that will never return, so that the others continue without them
+    ///
+    /// This works without quorum. It shows what may be lost, and asks for confirmation.
+    Abandon(crate::cluster::abandon::Args),
     /// Stop managing all resources on a node
     Maintenance {
         /// The node (default: the local one)
@@ -85,6 +89,7 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::List => list(session),
         Verb::Reboot(_) => bail!("a reboot cannot be combined with other commands"),
+        Verb::Abandon(_) => bail!("abandoning nodes cannot be combined with other commands"),
         Verb::Standby { node, or_undo } => standby(session, node, or_undo),
         Verb::Unstandby { node } => act(session, node, NodeAction::Unstandby),
         Verb::Maintenance { node } => act(session, node, NodeAction::Maintenance),

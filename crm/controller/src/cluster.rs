@@ -36,7 +36,7 @@ pub(crate) struct Cluster {
     /// The cluster no longer waits for nodes that have not started.
     pub(crate) started: bool,
     fates: BTreeMap<NodeId, Fate>,
-    /// Nodes that were removed while this node was running.
+    /// Nodes that were abandoned, or removed while this node was running.
     pub(crate) removed: BTreeSet<NodeId>,
     /// The last known load of each node.
     pub(crate) loads: BTreeMap<NodeId, Load>,
@@ -131,6 +131,11 @@ impl Cluster {
         self.removed.extend(old.into_keys());
         self.removed.retain(|node| !self.setup.nodes.contains_key(node));
         self.note_complete();
+    }
+
+    /// Those that are still configured are noted once they are removed.
+    pub(crate) fn abandon(&mut self, nodes: Vec<NodeId>) {
+        self.removed.extend(nodes.into_iter().filter(|node| !self.setup.nodes.contains_key(node)));
     }
 
     pub(crate) fn fate(&self, node: NodeId) -> Fate {

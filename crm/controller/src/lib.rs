@@ -518,6 +518,8 @@ pub enum Input {
     VoterLost,
     /// The current view has no quorum after all, because its CIB may be stale. Precedes [`Input::Synced`].
     QuorumWithheld,
+    /// An operator has declared these former nodes to be gone for good, so the CIB must not list them.
+    Abandoned(Vec<NodeId>),
     /// Nodes were added or removed, or the grace period has changed.
     Configured {
         /// The new value of [`Setup::nodes`].

@@ -125,6 +125,7 @@ impl Controller {
             Input::Disks(disks) => self.set_own_disks(disks),
             Input::FencedUnawares(reason) => self.react_to_own_fence(reason),
             Input::VoterLost => self.cluster.lose_voter(now),
+            Input::Abandoned(nodes) => self.cluster.abandon(nodes),
             Input::Configured { nodes, grace_period } => {
                 self.cluster.configure(nodes, grace_period);
                 // A DC that is elected later records the nodes anyway.

@@ -190,6 +190,8 @@ pub enum Input {
         /// The new value of [`Setup::grace_period`].
         grace_period: Duration,
     },
+    /// The nodes that `corosync.conf` lists as abandoned. Precedes the [`Input::Configured`] that removes them.
+    Abandoned(Vec<NodeId>),
     /// A request from a tool; answered with [`Effect::Reply`].
     Client {
         /// The client id assigned by the driver.

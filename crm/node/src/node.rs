@@ -125,6 +125,8 @@ pub struct Node {
     last_standing: last_standing::Memory,
     /// Nodes that were removed from the configuration or converted to vote-only, but may still run resources.
     removed: BTreeSet<NodeId>,
+    /// See [`Input::Abandoned`].
+    abandoned: Vec<NodeId>,
     store: Store,
     attributes: Attributes,
     alerts: Alerts,
@@ -229,6 +231,7 @@ impl Node {
             secrets: Secrets::default(),
             names,
             removed: voters.in_doubt(setup.local),
+            abandoned: Vec::new(),
             voters,
             vote_wait: None,
             silences: silences::Silences::default(),
@@ -348,6 +351,7 @@ impl Node {
                 self.configure_nodes(now, &nodes, unnamed);
                 self.review_watchdogs(now);
             }
+            Input::Abandoned(nodes) => self.abandon(now, nodes),
             Input::Client { id, who, request } => self.client(now, id, who, request),
             Input::AskedOfRing { who, request } => self.record_author(now, &who, &request),
             Input::Answered { id, answer } => self.answered(now, id, answer),

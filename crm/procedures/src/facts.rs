@@ -54,6 +54,8 @@ pub struct Facts {
     pub own_procedures: Vec<String>,
     /// The number of settings without effect in the node's files. Only clients read those.
     pub idle_settings: usize,
+    /// Whether Corosync provides the membership. Only clients know that.
+    pub is_on_corosync: bool,
     /// Only the DC knows these.
     pub pulls: Pulls,
     pub tasks: task::Results,
@@ -82,6 +84,7 @@ impl Facts {
             cib_problems: CibProblems::default(),
             own_procedures: Vec::new(),
             idle_settings: 0,
+            is_on_corosync: false,
             pulls: Pulls::new(),
             tasks: task::Results::new(),
         }

@@ -100,6 +100,9 @@ pub enum Command {
     ConfirmDown {
         node: String,
     },
+    Abandon {
+        nodes: Vec<String>,
+    },
     /// A verb of a workload, without the program's name.
     OfWorkload {
         words: Vec<String>,
@@ -159,6 +162,7 @@ impl Command {
             Command::ConfirmDown { node } => {
                 systole(&["stonith", "confirm", node, "--i-have-checked"])
             }
+            Command::Abandon { nodes } => [systole(&["node", "abandon"]), nodes.clone()].concat(),
             Command::OfWorkload { words, .. } => {
                 systole(&Vec::from_iter(words.iter().map(String::as_str)))
             }
@@ -169,7 +173,9 @@ impl Command {
     pub fn gives_up(&self) -> Option<Sacrifice> {
         match self {
             Command::Unblock => Some(Sacrifice::Data),
-            Command::ExpectVotes(_) | Command::ConfirmDown { .. } => Some(Sacrifice::Safety),
+            Command::ExpectVotes(_) | Command::ConfirmDown { .. } | Command::Abandon { .. } => {
+                Some(Sacrifice::Safety)
+            }
             Command::OfWorkload { gives_up, .. } => *gives_up,
             _ => None,
         }

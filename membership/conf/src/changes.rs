@@ -119,6 +119,11 @@ pub fn changes(running: &Config, new: &Config, me: NodeId) -> Result<Vec<Change>
     }
     let is_new = |id: NodeId| running.node(id).is_none();
     for node in new.nodes.iter().filter(|node| is_new(node.id)) {
+        if running.has_abandoned(node.id) {
+            let why =
+                "it belongs to an abandoned node; give the new node an id that has never been used";
+            refuse(format!("nodeid {}", node.id), why);
+        }
         found.push(Change::Added { node: node.id, name: name(new, node.id) });
     }
     for (name, from, to) in differences(&running.shared_settings(), &new.shared_settings()) {

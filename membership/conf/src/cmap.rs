@@ -48,7 +48,7 @@ fn walk(section: &Section, path: &str, prefix: &str, out: &mut Vec<CmapEntry>) {
     for child in &section.sections {
         let below = format!("{path}.{}", child.name);
         let name = match below.as_str() {
-            "nodelist.node" => {
+            "nodelist.node" | "abandoned.node" => {
                 position += 1;
                 format!("{prefix}.node.{}", position - 1)
             }

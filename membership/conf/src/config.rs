@@ -7,6 +7,7 @@ use std::time::Duration;
 use membership_base::NodeId;
 use membership_quorum::TieBreaker;
 
+use crate::abandoned::{self, Abandoned};
 use crate::cmap::{self, CmapEntry};
 use crate::device::{self, Device};
 use crate::keys;
@@ -116,6 +117,8 @@ pub struct Config {
     pub totem: TotemConfig,
     /// `nodelist {}`, in the file's order.
     pub nodes: Vec<Node>,
+    /// `abandoned {}`.
+    pub abandoned: Vec<Abandoned>,
     /// `quorum {}`.
     pub quorum: Quorum,
     /// `logging {}`.
@@ -150,6 +153,10 @@ impl Config {
 
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.iter().find(|n| n.id == id)
+    }
+
+    pub fn has_abandoned(&self, id: NodeId) -> bool {
+        self.abandoned.iter().any(|node| node.id == id)
     }
 
     /// Node names as shown by tools.
@@ -205,6 +212,7 @@ pub fn parse_named(file: &str, text: &str) -> Result<Config, ConfErrors> {
         check_section(section, &section.name, &mut found);
     }
     let nodes = nodes::read(&root, &mut found);
+    let abandoned = abandoned::read(&root, &nodes, &mut found);
     let totem = read_totem(&root, &nodes, &mut found);
     let mut quorum = read_quorum(&root, &nodes, &mut found);
     quorum.device = device::read(&root, &totem.cluster_name, &nodes, &mut found);
@@ -222,7 +230,18 @@ pub fn parse_named(file: &str, text: &str) -> Result<Config, ConfErrors> {
     found.warnings.sort_by_key(|w| w.line);
     let cmap = cmap::flatten(&root);
     let warnings = found.warnings;
-    Ok(Config { totem, nodes, quorum, logging, sched_rr, nice, watchdog, cmap, warnings })
+    Ok(Config {
+        totem,
+        nodes,
+        abandoned,
+        quorum,
+        logging,
+        sched_rr,
+        nice,
+        watchdog,
+        cmap,
+        warnings,
+    })
 }
 
 /// Recursively validates a section's keys against the key table.

@@ -55,6 +55,14 @@ impl Device {
     pub fn heartbeat(&self) -> Duration {
         (self.timeout * 4 / 5).clamp(HEARTBEAT_MIN, HEARTBEAT_MAX)
     }
+
+    /// The node that `net.tie_breaker` names by its id.
+    pub fn tie_breaker_node(&self) -> Option<NodeId> {
+        match self.tie_breaker {
+            TieBreaker::Node(id) => Some(id),
+            TieBreaker::Lowest | TieBreaker::Highest => None,
+        }
+    }
 }
 
 /// Commands that check a node's health.

@@ -117,6 +117,8 @@ pub(crate) const SECTIONS: &[&str] = &[
     "totem.interface",
     "nodelist",
     "nodelist.node",
+    "abandoned",
+    "abandoned.node",
     "quorum",
     "quorum.device",
     "quorum.device.net",

@@ -17,13 +17,14 @@
 //! | `heartbeat_confirm` | 100 | probing time before a suspect is evicted; if set, also applies with process groups |
 //!
 //! `votes_only: yes` in a `node {}` marks a node without a resource manager, like one that runs Corosync
-//! without Pacemaker.
+//! without Pacemaker. The section `abandoned {}` lists former nodes that are gone for good.
 //!
 //! Encryption is on unless explicitly disabled: `crypto_cipher: none` (with `crypto_hash` absent or `none`),
 //! or `secauth: off` without `crypto_*` keys.
 
 #![forbid(unsafe_code)]
 
+mod abandoned;
 pub mod agreement;
 mod changes;
 mod cmap;
@@ -36,6 +37,7 @@ mod tree;
 mod value;
 mod values;
 
+pub use abandoned::Abandoned;
 pub use changes::{Change, Fixed, Settings, changes, differences};
 pub use cmap::CmapEntry;
 pub use config::{Config, Quorum, TotemConfig, Transport, Watchdog, parse, parse_named};

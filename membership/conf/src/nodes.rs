@@ -11,7 +11,7 @@ use crate::values::Values;
 /// Maximum links per node.
 const LINKS: u8 = 8;
 /// Maximum nodes per ring.
-const NODES_MAX: usize = 256;
+pub(crate) const NODES_MAX: usize = 256;
 
 /// A configured node.
 #[derive(Clone, Debug, PartialEq, Eq)]

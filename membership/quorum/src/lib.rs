@@ -154,6 +154,8 @@ pub enum UnsafeChange {
     TooFewVotes { votes: u32, needed: u32 },
     /// Two disjoint partitions could both be quorate, one under the old rules and one under the new.
     TooLarge,
+    /// The members are no majority of the nodes that are not abandoned.
+    TooFewSurvivors { votes: u32, needed: u32 },
 }
 
 impl fmt::Display for UnsafeChange {
@@ -161,11 +163,12 @@ impl fmt::Display for UnsafeChange {
         match self {
             UnsafeChange::NoQuorum => f.write_str(
                 "this partition has no quorum; start more nodes, or stop all daemons, change the \
-                 file on all nodes, and start them again",
+                 file on all nodes, and start them again. For nodes that will never return, use \
+                 'systole node abandon'",
             ),
             UnsafeChange::NotExclusive => f.write_str(
                 "nodes outside the membership could also have quorum and would miss the change; start more \
-                 nodes first. If you have edited corosync.conf, restore the file, because a restarted daemon would use it",
+                 nodes first, or use 'systole node abandon' if they will never return. If you have edited corosync.conf, restore the file, because a restarted daemon would use it",
             ),
             UnsafeChange::TooEarly => f.write_str(
                 "this node has just joined and has not yet synchronized its quorum state; try again in a \
@@ -180,6 +183,11 @@ impl fmt::Display for UnsafeChange {
                 "the change in votes is too large for one step: a network failure during the change could \
                  leave two quorate partitions; add or remove one vote at a time, and enable or disable \
                  auto_tie_breaker separately",
+            ),
+            UnsafeChange::TooFewSurvivors { votes, needed } => write!(
+                f,
+                "the members would have {votes} of the remaining votes and need {needed}; start the other \
+                 absent nodes first, or abandon them too"
             ),
         }
     }
@@ -508,6 +516,36 @@ impl Votequorum {
         match two_node || old == rules || !may_split {
             true => Ok(()),
             false => Err(UnsafeChange::TooLarge),
+        }
+    }
+
+    /// Like [`Votequorum::may_adopt`], for `rules` without nodes that an operator has declared to be gone for good.
+    /// Those form no other partition, so the members need a majority of only the remaining votes.
+    ///
+    /// # Errors
+    /// If the other absent nodes may have continued without the members.
+    pub fn may_abandon(&self, rules: &Rules) -> Result<(), UnsafeChange> {
+        if self.outdated {
+            return Err(UnsafeChange::TooEarly);
+        }
+        if !rules.enabled {
+            return Ok(());
+        }
+
+        let mut rules = rules.clone();
+        if rules.replace_device_of(&self.rules) {
+            rules.device = None;
+        }
+        // `two_node` lets a node keep its quorum. It must not give quorum to one that the other has left behind.
+        rules.two_node &= self.known.quorate;
+
+        let new = Votequorum { rules, ..self.clone() };
+        let votes = new.total_votes();
+        let expected = new.rules.expected_votes.max(votes);
+        if new.is_enough_of(expected, &self.members, votes) {
+            Ok(())
+        } else {
+            Err(UnsafeChange::TooFewSurvivors { votes, needed: new.quorum(expected) })
         }
     }
 

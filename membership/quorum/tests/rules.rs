@@ -674,3 +674,37 @@ fn former_vote_only_node_waits_until_caught_up() {
     all.insert(3, Votequorum::new(Rules { me: NodeId(3), ..only(&[5]) }));
     assert!(!together(&mut all, &[3, 4, 5]));
 }
+
+#[test]
+fn a_survivor_gets_quorum_by_abandoning_all_other_nodes() {
+    let mut survivor = Votequorum::new(Rules { wait_for_all: true, ..rules(3) });
+    assert!(!see(&mut survivor, &[1]));
+
+    let alone = Rules { wait_for_all: true, ..rules(1) };
+    assert_eq!(survivor.may_adopt(&alone), Err(UnsafeChange::NoQuorum));
+    assert_eq!(survivor.may_abandon(&alone), Ok(()));
+    assert!(survivor.adopt(alone));
+}
+
+#[test]
+fn survivors_need_a_majority_of_the_nodes_that_are_not_abandoned() {
+    let mut counter = Votequorum::new(rules(5));
+    assert!(!see(&mut counter, &[1, 2]));
+
+    let too_few = UnsafeChange::TooFewSurvivors { votes: 2, needed: 3 };
+    assert_eq!(counter.may_abandon(&rules(4)), Err(too_few));
+    assert_eq!(counter.may_abandon(&rules(3)), Ok(()));
+}
+
+#[test]
+fn two_node_keeps_the_quorum_of_a_survivor_but_gives_it_none() {
+    let mut survivor = Votequorum::new(rules(3));
+    assert!(!see(&mut survivor, &[1]));
+
+    let pair = Rules { two_node: true, ..rules(2) };
+    let too_few = UnsafeChange::TooFewSurvivors { votes: 1, needed: 2 };
+    assert_eq!(survivor.may_abandon(&pair), Err(too_few));
+
+    survivor.control(NodeId(1), Control::ExpectedVotes(1));
+    assert_eq!(survivor.may_abandon(&pair), Ok(()));
+}

@@ -30,6 +30,7 @@ mod digest;
 mod link_watch;
 mod machine;
 mod neighbours;
+mod notice;
 mod outbox;
 mod seal;
 mod settings;
@@ -44,6 +45,7 @@ pub use machine::{
     RingView, Status, Totem,
 };
 pub use neighbours::{NEIGHBOURS, neighbours};
+pub use notice::{NoticeKey, notice_key};
 pub use seal::Reject;
 pub use settings::{LinkMode, NodeLinks, Settings, Timing};
 pub use wire::{Phase, RingId, WireError};

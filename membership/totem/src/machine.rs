@@ -1,5 +1,6 @@
 //! The state machine: inputs, effects and timers.
 
+mod abandoned;
 mod commit;
 mod configure;
 mod contact;
@@ -30,12 +31,14 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use membership_base::{Delivered, Guarantee, Incarnation, Instant, NodeId, Rng, Versions};
 
+use crate::notice::NoticeKey;
 use crate::outbox::{Assembler, Outbox};
 use crate::seal::{Keyring, OVERHEAD, Reject, Sealer};
 use crate::settings::Settings;
 use crate::store::Ring;
 use crate::wire::{ATTACHMENT_MAX, DATA_HEADER, Frame, NODES_MAX, Phase, RingId, Token};
 
+use abandoned::Abandoned;
 use commit::Forming;
 pub use configure::Configuration;
 use effects::Effects;
@@ -97,6 +100,8 @@ pub enum Input {
     Leave,
     /// The peer's host replied to a datagram with "port unreachable".
     PortClosed(NodeId),
+    /// Sets the nodes that the cluster has abandoned. None of them is configured.
+    Abandoned(BTreeMap<NodeId, NoticeKey>),
 }
 
 /// A new membership.
@@ -237,6 +242,10 @@ pub enum Effect {
     Ended(NodeId),
     /// A datagram was rejected.
     Rejected { link: u8, reject: Reject },
+    /// Send a datagram to the source of the last [`Input::Packet`], which came from this abandoned node.
+    Notice { to: NodeId, link: u8, bytes: Bytes },
+    /// The cluster has abandoned the local node. The machine leaves the ring.
+    Abandoned,
 }
 
 /// State of one peer, for tools.
@@ -334,6 +343,7 @@ pub struct Totem {
     /// Generates challenge nonces.
     rng: Rng,
     pub(crate) peers: BTreeMap<NodeId, Peer>,
+    abandoned: BTreeMap<NodeId, Abandoned>,
     /// The installed ring; before the first one, a ring of the local node alone with number 0.
     pub(crate) ring: Ring,
     /// The protocol versions that all members of this ring support.
@@ -432,6 +442,7 @@ impl Totem {
             sealer,
             rng: Rng::new(settings.salt),
             peers,
+            abandoned: BTreeMap::new(),
             ring: Ring::new(RingId { seq: 0, rep: me }, vec![me]),
             versions: settings.versions,
             forming: None,
@@ -496,6 +507,10 @@ impl Totem {
             Input::Leave => self.leave(),
             Input::PortClosed(_) if paused => {}
             Input::PortClosed(node) => self.on_port_closed(node),
+            Input::Abandoned(nodes) => {
+                self.abandoned =
+                    nodes.into_iter().map(|(node, key)| (node, Abandoned::new(key))).collect();
+            }
         }
         self.finish();
     }

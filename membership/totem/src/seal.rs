@@ -101,6 +101,18 @@ impl Keyring {
         if self.secret.is_some() { OVERHEAD } else { OVERHEAD - TAG }
     }
 
+    /// Without encryption, any host can derive this key, as it can forge any datagram.
+    pub(crate) fn notice_key(&self, node: NodeId) -> [u8; 16] {
+        let public = || Salt::new(HKDF_SHA256, &[]).extract(&self.cluster.to_le_bytes());
+        let secret = self.secret.clone().unwrap_or_else(public);
+
+        let parts = [b"systole abandoned node".as_slice(), &node.0.to_le_bytes()];
+        let okm = secret.expand(&parts, HKDF_SHA256).expect("32 bytes are a legal HKDF output");
+        let mut bytes = [0; 32];
+        okm.fill(&mut bytes).expect("the output has 32 bytes");
+        std::array::from_fn(|at| bytes[at])
+    }
+
     fn mode(&self) -> u8 {
         u8::from(self.secret.is_some())
     }

@@ -1,6 +1,7 @@
 //! The ring thread's loop: feeds datagrams, requests and timers to the state machines and executes their
 //! effects.
 
+mod abandoned;
 mod effects;
 mod reload;
 mod settings;
@@ -117,6 +118,7 @@ pub(crate) struct Driver {
     inbox: VecDeque<DriverRequest>,
     unresolved: Vec<Unresolved>,
     sink: Sink,
+    state_dir: PathBuf,
     saver: state::Writer,
     saved: Saved,
     /// The last ring.
@@ -133,7 +135,7 @@ pub(crate) struct Driver {
     answers: IcmpSockets,
     answered: bool,
     /// The source of the datagram that is being handled.
-    source: Option<IpAddr>,
+    source: Option<SocketAddr>,
     /// By source: the number of rejected datagrams, and when that was last logged.
     rejected: BTreeMap<Option<IpAddr>, (u64, Option<Instant>)>,
     /// The vote counter has a new attachment for the next view.
@@ -215,11 +217,13 @@ impl Driver {
         if was_last {
             views.resume();
         }
-        let saver = state::Writer::start(state_dir)?;
+        let machine = Totem::new(settings, realtime::now());
+        abandoned::ensure_not_recorded(&state_dir, machine.own_notice_key())?;
+        let saver = state::Writer::start(state_dir.clone())?;
         saver.save(saved);
         let mut driver = Driver {
             me,
-            machine: Totem::new(settings, realtime::now()),
+            machine,
             views,
             sockets,
             targets: BTreeMap::new(),
@@ -230,6 +234,7 @@ impl Driver {
             inbox: VecDeque::new(),
             unresolved,
             sink,
+            state_dir,
             saver,
             saved,
             ring: wire::RingId::default(),
@@ -307,6 +312,7 @@ impl Driver {
         self.prepare_thread();
         self.retry_resolution();
         let now = realtime::now();
+        self.machine.handle(now, self.abandoned_nodes());
         self.drain();
         self.machine.handle(now, Input::Start);
         self.drain();
@@ -472,12 +478,17 @@ impl Driver {
                 let Some(socket) = self.sockets.get_mut(at) else { break };
                 let link = socket.link;
                 let mut batch = Vec::new();
-                let known = &self.known_sources;
+                let (known, machine) = (&self.known_sources, &self.machine);
                 let take = |from: &SocketAddr, train: SegmentBatch<'_>| {
-                    if known.contains(&from.ip()) {
-                        let source = from.ip();
-                        batch.push(train.datagrams().map(move |bytes| (source, bytes)));
-                    }
+                    let count = if known.contains(&from.ip()) {
+                        usize::MAX
+                    } else if machine.is_from_abandoned(train.first()) {
+                        1
+                    } else {
+                        return;
+                    };
+                    let source = *from;
+                    batch.push(train.datagrams().take(count).map(move |bytes| (source, bytes)));
                 };
                 let more = match socket.receive(take) {
                     Ok(more) => more,
@@ -660,6 +671,7 @@ impl Driver {
             return Some(Input::Attach(self.attachment()));
         }
         if let Some(input) = self.configuration() {
+            self.machine.handle(realtime::now(), self.abandoned_nodes());
             return Some(input);
         }
         let bytes = self.own.pop_front()?;

@@ -137,6 +137,16 @@ pub enum StartError {
         path: PathBuf,
         source: io::Error,
     },
+    /// A member has told this node that the cluster has abandoned it.
+    #[error(
+        "the cluster has abandoned this node, so it must run nothing. To use the host again, add it with \
+         'systole cluster node add' on a member. Only if that cluster no longer exists, delete {path}",
+        path = path.display()
+    )]
+    Abandoned {
+        /// The record of the notice.
+        path: PathBuf,
+    },
     /// A thread or eventfd cannot be created.
     #[error("cannot create a thread or file descriptor: {0}")]
     System(#[from] io::Error),

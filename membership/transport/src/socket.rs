@@ -67,6 +67,10 @@ pub(crate) struct SegmentBatch<'a> {
 }
 
 impl SegmentBatch<'_> {
+    pub(crate) fn first(&self) -> &[u8] {
+        self.bytes.get(..self.size).unwrap_or(self.bytes)
+    }
+
     /// Copies of the datagrams, which share one allocation.
     pub(crate) fn datagrams(&self) -> impl Iterator<Item = BytesMut> + use<> {
         let (mut rest, size) = (BytesMut::from(self.bytes), self.size);

@@ -85,6 +85,8 @@ pub struct World {
     pub saved_entries: usize,
     /// The nodes from this index on stand in a second site. Set it before the first step.
     pub second_site: Option<usize>,
+    /// The nodes that an operator has declared to be gone for good.
+    pub(crate) abandoned: BTreeSet<String>,
     /// Whether to print what happens.
     pub trace: bool,
 }
@@ -140,6 +142,7 @@ impl World {
             repairs: Vec::new(),
             saved_entries: 0,
             second_site: None,
+            abandoned: BTreeSet::new(),
             trace: false,
         }
     }

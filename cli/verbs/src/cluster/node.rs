@@ -12,6 +12,7 @@ use anyhow::ensure;
 use clap::{Args, Subcommand};
 use crm_api::Request;
 
+use super::abandon::Plan;
 use super::conf::{change_file, reload};
 use super::invitation::InvitationOptions;
 use super::remote::{self, AddGuest, AddRemote};
@@ -206,7 +207,10 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
             std::thread::sleep(AGENT_GRACE_PERIOD);
         }
     }
-    reload(session, Some(text), false, "")?;
+    match reload(session, Some(text), false, "") {
+        Err(_) if session.force && is_down_by_order(session, name)? => abandon(session, name)?,
+        result => result?,
+    }
     remote::purge(session, name)?;
 
     let state = admin_ops::facts::state(session)?;
@@ -222,6 +226,28 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
         "{name} is no longer part of the cluster. Run 'systole cluster disable' on it to prevent its \
          daemon from starting again."
     );
+    Ok(())
+}
+
+/// Whether a node is known to be down, while the members have quorum only because an operator has lowered the votes.
+fn is_down_by_order(session: &mut Session, name: &str) -> anyhow::Result<bool> {
+    let ring = session.membership()?;
+    let view = view_of(session.cib()?);
+    let is_down =
+        view.nodes.iter().any(|node| *node.name == *name && !node.online && !node.unclean);
+    Ok(is_down && ring.quorate && ring.expected_votes < ring.highest_expected)
+}
+
+/// The absent nodes have a majority of the old votes, so a mere removal would leave them a cluster of their own.
+fn abandon(session: &mut Session, name: &str) -> anyhow::Result<()> {
+    let plan = Plan::new(session, &[name.to_owned()])?;
+    session.warn(&format!("{name} is abandoned, as by 'systole node abandon'"));
+    plan.consequences(session)?.iter().for_each(|line| session.warn(line));
+    plan.carry_out(session)?;
+
+    if session.json {
+        crate::print_json(&serde_json::json!({ "changes": [format!("node {name} is abandoned")] }));
+    }
     Ok(())
 }
 

@@ -120,6 +120,7 @@ impl Daemon {
             version: options.build.to_owned(),
         })
         .with_attributes(attributes)
+        .with_abandoned(config.abandoned.iter().map(|node| node.id).collect())
         .with_last_standing(was_last)
         .with_grace_extension(config.totem.grace_extension)
         .with_voting(crate::ring::voting::voting(config, prepared.local, options.on_corosync))

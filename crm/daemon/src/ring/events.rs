@@ -114,6 +114,8 @@ impl Translator {
                 let is_explicit = device.is_some_and(|device| device.has_tie_breaker);
                 sink(RingEvent::Node(Input::TieBreaker { is_explicit }));
                 sink(RingEvent::Node(Input::GraceExtension(config.totem.grace_extension)));
+                let abandoned = config.abandoned.iter().map(|node| node.id).collect();
+                sink(RingEvent::Node(Input::Abandoned(abandoned)));
                 sink(RingEvent::Node(Input::Configured {
                     nodes: config.names(),
                     unnamed: config.unnamed(),

@@ -3,6 +3,7 @@
 //! One fault is one problem: a failed operation that explains an outage is part of that outage.
 //! Front ends display this list, and decide by its codes, severities and subjects, never by its text.
 
+mod abandon;
 pub mod causes;
 mod cluster;
 mod configuration;

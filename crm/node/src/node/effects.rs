@@ -122,7 +122,8 @@ impl Node {
                 let internal = asked.as_ref().is_none_or(|asked| asked.who.internal);
                 let (cib, nodes) = (self.store.doc().root(), &self.setup.nodes);
                 let mut change = cib::classify(patch.root(), cib, nodes, config_changed, internal);
-                change.maintained_changed |= config_changed && !internal && self.lists_voters();
+                change.maintained_changed |=
+                    config_changed && !internal && (self.lists_voters() || self.lists_abandoned());
                 // The DC re-reads the devices with each plan, but other members do not plan.
                 if change.attributes && self.devices_have_rules {
                     self.configure(now);

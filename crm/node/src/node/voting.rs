@@ -131,6 +131,7 @@ impl Node {
             | Input::ChecksListed(_)
             | Input::Checked(..)
             | Input::Clock { .. }
+            | Input::Abandoned(_)
             | Input::Configured { .. }
             | Input::Shutdown
             | Input::Fail { .. } => return Some(input),

@@ -75,3 +75,26 @@ fn unseen_removed_node_is_forgotten_only_by_an_operator() {
     cluster.run(300);
     assert!(!has_third(&cluster));
 }
+
+#[test]
+fn an_abandoned_node_is_forgotten_without_a_fence_and_also_in_a_restored_configuration() {
+    let mut cluster = started();
+    cluster.fence_works = false;
+    cluster.crash(3);
+    cluster.view(&[1, 2]);
+    cluster.run(10_000);
+    assert!(has_third(&cluster));
+
+    for n in [1, 2] {
+        cluster.input(NodeId(n), Input::Abandoned(vec![NodeId(3)]));
+    }
+    remove_third(&mut cluster);
+    assert!(!has_third(&cluster));
+
+    let target = cib_store::Target::Section("nodes".to_owned());
+    let xml = "<node id='3' uname='n3'/>".to_owned();
+    cluster.input(NodeId(2), root(cib_store::Operation::Create { target, xml }));
+    let until = cluster.now + 300;
+    cluster.run(until);
+    assert!(!has_third(&cluster));
+}

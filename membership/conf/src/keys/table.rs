@@ -218,6 +218,11 @@ pub const KEYS: &[Key] = &[
         .about("The node's address or host name on link 6"),
     key("nodelist.node", "ring7_addr", Kind::Text, "")
         .about("The node's address or host name on link 7"),
+    key("abandoned.node", "nodeid", SOME, "")
+        .about("The id of a node that `systole node abandon` has given up; no node gets it again"),
+    key("abandoned.node", "name", Kind::Text, "").about("That node's name"),
+    key("abandoned.node", "notice_key", Kind::Text, "")
+        .about("Lets the members tell that node, if it returns, that it was abandoned"),
     key("quorum", "provider", Kind::Word(&["corosync_votequorum"]), "")
         .about("corosync_votequorum; without it, every partition has quorum"),
     key("quorum", "expected_votes", SOME, "")

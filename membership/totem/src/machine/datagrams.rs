@@ -19,7 +19,7 @@ const FEW: usize = 16;
 
 impl Totem {
     pub(super) fn on_packet(&mut self, link: u8, bytes: BytesMut) {
-        if matches!(self.phase, Phase::Idle | Phase::Left) {
+        if matches!(self.phase, Phase::Idle | Phase::Left) || self.on_abandonment(link, &bytes) {
             return;
         }
         let sender = seal::claimed_sender(&bytes);

@@ -88,6 +88,8 @@ impl Driver {
                     self.rejected(0, &text);
                 }
                 Effect::Rejected { link, reject } => self.rejected(link, &reject.to_string()),
+                Effect::Notice { to, link, bytes } => self.send_notice(to, link, bytes),
+                Effect::Abandoned => self.end_as_abandoned(),
             }
         }
     }
@@ -229,16 +231,19 @@ impl Driver {
         }
     }
 
-    fn rejected(&mut self, link: u8, reject: &str) {
+    pub(super) fn rejected(&mut self, link: u8, reject: &str) {
         let now = realtime::now();
-        let (count, logged_at) = self.rejected.entry(self.source).or_default();
+        // Unknown addresses share one entry, because a sender can forge any number of them.
+        let source = self.source.map(|source| source.ip());
+        let source = source.filter(|source| self.known_sources.contains(source));
+        let (count, logged_at) = self.rejected.entry(source).or_default();
         *count += 1;
         if logged_at.is_some_and(|at| now.since(at) < REJECT_LOG) {
             return;
         }
         *logged_at = Some(now);
 
-        let place = self.places.iter().find(|(_, place)| Some(place.ip()) == self.source);
+        let place = self.places.iter().find(|(_, place)| Some(place.ip()) == source);
         let sender = match place {
             Some(((node, _), place)) => {
                 format!("node {} ({})", self.config.node_name(*node).unwrap_or("?"), place.ip())

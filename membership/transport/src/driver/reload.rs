@@ -371,7 +371,7 @@ impl Driver {
                     "node {name} is still a member; run `systole cluster stop` on it before you {what}"
                 ));
             }
-            if lost.contains(&node) {
+            if lost.contains(&node) && !read.config.has_abandoned(node) {
                 return Err(format!(
                     "node {name} is lost and may still run resources; fence it, or confirm that it \
                      is down (stonith_admin --confirm {name}), before you {what}"
@@ -379,7 +379,10 @@ impl Driver {
             }
         }
         let new = rules(&read.config, self.me);
-        self.views.quorum().may_adopt(&new).map_err(|reason| reason.to_string())
+        let quorum = self.views.quorum();
+        let abandons = self.config.nodes.iter().any(|node| read.config.has_abandoned(node.id));
+        let verdict = if abandons { quorum.may_abandon(&new) } else { quorum.may_adopt(&new) };
+        verdict.map_err(|reason| reason.to_string())
     }
 
     /// Executes the agreement's effects.

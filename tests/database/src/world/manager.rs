@@ -25,8 +25,27 @@ impl World {
     /// One of two nodes, or one of two sites with their witness, has quorum alone once the other is fenced.
     pub(crate) fn has_quorum(&self) -> bool {
         let members = self.hosts.iter().filter(|host| host.is_member()).count();
-        let may_be_half = self.hosts.len() == 2 || self.second_site.is_some();
-        2 * members > self.hosts.len() || (may_be_half && 2 * members == self.hosts.len())
+        let nodes = self.hosts.len() - self.abandoned.len();
+        let may_be_half = nodes == 2 || self.second_site.is_some();
+        2 * members > nodes || (may_be_half && 2 * members == nodes)
+    }
+
+    /// Declares that nodes which are off will never return. An empty list stands for their replacement.
+    pub fn set_abandoned(&mut self, nodes: &[usize]) {
+        self.abandoned = nodes.iter().map(|at| self.names[*at].clone()).collect();
+        for instance in self.hosts.iter_mut().filter_map(|host| host.instance.as_mut()) {
+            instance.member.set_abandoned(self.abandoned.clone());
+        }
+    }
+
+    /// Whether a monitor would find the instance failed.
+    pub fn has_failed(&self, at: usize) -> bool {
+        matches!(self.hosts[at].status(self.now), Some(Status::Failed { .. }))
+    }
+
+    /// Stops checking that acknowledged commits are kept.
+    pub fn allow_loss(&mut self) {
+        self.may_lose = true;
     }
 
     pub(crate) fn accepts_writes(&self) -> bool {
@@ -99,6 +118,7 @@ impl World {
         }
         let mut member = Member::new(&host.name, self.policy.clone(), host.progress.clone());
         member.set_hands_off(Duration::ZERO, self.is_hands_off);
+        member.set_abandoned(self.abandoned.clone());
         if let Some(border) = self.second_site {
             let distant = if at < border { &self.names[border..] } else { &self.names[..border] };
             member.set_distant(distant.iter().cloned().collect());

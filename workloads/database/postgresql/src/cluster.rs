@@ -200,6 +200,10 @@ pub(super) struct Cluster {
     pub(super) is_hands_off: bool,
     /// All configured nodes.
     pub(super) nodes: Vec<String>,
+    /// The abandoned nodes, except those whose names configured nodes have taken.
+    pub(super) abandoned: BTreeSet<String>,
+    /// The number of nodes that run resources, unless `clone-max` sets the number of instances.
+    pub(super) default_instances: Option<usize>,
     sites: Sites,
     /// This node's first address.
     pub(super) address: String,
@@ -228,6 +232,8 @@ impl Cluster {
             record: None,
             is_hands_off: false,
             nodes,
+            abandoned: BTreeSet::new(),
+            default_instances: None,
             sites: Sites::default(),
             address,
             amender: Amender { id: id.to_owned(), published: Arc::default() },
@@ -272,6 +278,7 @@ impl Cluster {
             self.record = self.read_record()?;
             self.is_hands_off = self.read_hands_off()?;
             self.read_nodes()?;
+            self.abandoned = self.read_abandoned()?;
             let nodes = self.query("/cib/configuration/nodes".to_owned())?;
             self.sites = nodes.map(|nodes| Sites::in_section(nodes.root())).unwrap_or_default();
             self.read_at = Some(Instant::now());
@@ -329,10 +336,32 @@ impl Cluster {
         else {
             bail!("unexpected response to the node query");
         };
+        let is_full = |id| ring.votes_only.iter().all(|(voter, _)| *voter != id);
+        let full_nodes = info.nodes.iter().filter(|(id, ..)| is_full(*id)).count();
+        self.default_instances = (!self.has_clone_max()?).then_some(full_nodes);
+
         self.nodes = info.nodes.into_iter().map(|(_, name, _)| name).collect();
         let own = ring.members.into_iter().find(|(id, ..)| *id == ring.local);
         own.into_iter().for_each(|(.., address)| self.address = address);
         Ok(())
+    }
+
+    fn has_clone_max(&mut self) -> anyhow::Result<bool> {
+        let limit = "meta_attributes/nvpair[@name='clone-max']";
+        let clone = format!("/cib/configuration/resources/*[primitive/@id='{}']", self.id);
+        let xpath = format!("{clone}/{limit} | /cib/configuration/rsc_defaults/{limit}");
+        Ok(self.query(xpath)?.is_some())
+    }
+
+    fn read_abandoned(&mut self) -> anyhow::Result<BTreeSet<String>> {
+        let keys = match self.ask(&Request::Cmap { prefix: "abandoned.node.".to_owned() }) {
+            Ok(Response::Cmap(keys)) => keys,
+            // A remote node of a Pacemaker cluster cannot read corosync.conf.
+            Err(crm_ipc::Error::Failed { .. }) => Vec::new(),
+            other => bail!("unexpected response: {:?}", other?),
+        };
+        let names = keys.into_iter().filter(|(key, ..)| key.ends_with(".name"));
+        Ok(names.map(|(.., name)| name).filter(|name| !self.nodes.contains(name)).collect())
     }
 
     /// Takes an operator's request, deleting it so that it is processed only once.

@@ -131,6 +131,7 @@ impl Outside {
 pub(super) struct Config {
     pub(super) place: Place,
     pub(super) policy: Policy,
+    pub(super) has_default_durability: bool,
     pub(super) password: String,
     pub(super) bin_dir: Option<PathBuf>,
     pub(super) version: Option<u32>,
@@ -194,6 +195,7 @@ impl Config {
         let options = context.parameter("initdb_options").unwrap_or_default();
         Ok(Config {
             policy,
+            has_default_durability: durability.is_none(),
             password,
             bin_dir: path(context, "bin_dir")?,
             version: context.parsed("version", "a major version")?,

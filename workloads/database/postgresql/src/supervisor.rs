@@ -463,6 +463,8 @@ impl Supervisor {
         if shared.is_some() {
             self.member.set_hands_off(self.now(), self.cluster.is_hands_off);
             self.member.set_distant(self.cluster.distant_from(&self.node));
+            self.member.set_abandoned(self.cluster.abandoned.clone());
+            self.follow_added_nodes();
             self.take_request().unwrap_or_else(|error| self.failed(&error));
         }
 

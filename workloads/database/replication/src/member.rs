@@ -3,6 +3,7 @@
 //! It is level-triggered: each step compares the desired role with the observed state and returns at most one
 //! action. The driver steps it again after that action, after any event, and periodically.
 
+mod abandoned;
 mod commit_waits;
 mod flow;
 mod hand_back;
@@ -195,6 +196,9 @@ pub struct Member {
     voters: Voters,
     /// The nodes in other sites.
     distant: BTreeSet<String>,
+    abandoned: BTreeSet<String>,
+    /// The last result of [`Member::is_best_survivor`].
+    succeeds_abandoned: bool,
     flow: flow::Flow,
     commit_waits: CommitWaits,
     relief: relief::Relief,
@@ -243,6 +247,8 @@ impl Member {
             confirmed_at: None,
             voters: Voters::default(),
             distant: BTreeSet::new(),
+            abandoned: BTreeSet::new(),
+            succeeds_abandoned: false,
             flow: flow::Flow::default(),
             commit_waits: CommitWaits::default(),
             relief: relief::Relief::default(),
@@ -290,9 +296,10 @@ impl Member {
         self.recovery = Recovery::default();
 
         // Every promotion has its own election, and an operator's consent to a loss covers only one.
-        let is_forced = self.bids(now, Request::AcceptDataLoss);
+        let is_forced = self.accepts_loss(now);
         self.promotion = promotion::Promotion::new(now, is_forced);
         self.bid = None;
+        self.succeeds_abandoned = false;
         self.written = None;
 
         // A demotion keeps the term until the server has stopped.
@@ -435,6 +442,7 @@ impl Member {
         }
 
         let view = View { now, local, shared: shared.as_ref() };
+        self.succeeds_abandoned = self.is_best_survivor(view);
         let next = self.decide(view);
         self.track_poolers(view);
 
@@ -586,6 +594,11 @@ impl Member {
 
     fn bids(&self, now: Duration, request: Request) -> bool {
         self.bid.is_some_and(|(own, end)| own == request && now < end)
+    }
+
+    /// Whether an operator has agreed that a promotion of this member loses commits.
+    fn accepts_loss(&self, now: Duration) -> bool {
+        self.succeeds_abandoned || self.bids(now, Request::AcceptDataLoss)
     }
 
     fn stop_if_primary(&self, local: &Local) -> Next {

@@ -77,6 +77,17 @@ impl Record {
         [&self.primary].into_iter().chain(&self.quorum.voters)
     }
 
+    /// The recorded number of copies, as far as the recorded nodes that are not abandoned can give it to `primary`.
+    /// Strict commits would otherwise wait for ever.
+    pub(crate) fn attainable_copies(&self, primary: &str, abandoned: &BTreeSet<String>) -> u32 {
+        if !self.primary_and_voters().any(|node| abandoned.contains(node)) {
+            return self.quorum.copies;
+        }
+        let left =
+            self.primary_and_voters().filter(|node| *node != primary && !abandoned.contains(*node));
+        self.quorum.copies.min(u32::try_from(left.count()).unwrap_or(u32::MAX))
+    }
+
     /// Whether this is the first record of a database that has followed an outside primary. Its `primary` has not
     /// written the timeline, so other members may have more of it.
     pub(crate) fn is_from_outside(&self) -> bool {

@@ -46,6 +46,7 @@ pub(crate) struct Observed<'a> {
     pub(crate) has_job: bool,
     /// The nodes in other sites than the primary's.
     pub(crate) distant: &'a BTreeSet<String>,
+    pub(crate) abandoned: &'a BTreeSet<String>,
 }
 
 #[derive(Clone, Default)]
@@ -175,7 +176,8 @@ impl Voters {
             self.spares.retain(is_healthy);
         }
 
-        let copies = policy.copies_with(voters.len(), record.quorum.copies);
+        let before = record.attainable_copies(&record.primary, server.abandoned);
+        let copies = policy.copies_with(voters.len(), before);
         if voters.len() < copies as usize {
             // Commits block until any of them returns.
             voters.extend(recorded.iter().cloned());

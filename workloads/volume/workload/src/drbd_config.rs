@@ -29,12 +29,16 @@ pub fn handler_path(name: &str) -> String {
 /// It repeats the call only while there is no constraint. The handler would take one from a failed write for stored,
 /// although the peer may not have it.
 ///
+/// The handler takes a peer without a state in the CIB for one that is about to be fenced. That never happens to a
+/// node that was abandoned or removed, so the handler must not wait then.
+///
 /// DRBD 8.4's handler compares constraints as text, and calls the role `Master`. So it gets a second call for the
 /// constraint that `volume promote` has placed.
 pub fn handler(volume: &Definition, is_drbd_9: bool) -> String {
     let Definition { name, minor, .. } = volume;
     let clone = clone_id(&drbd_id(name));
     let suffix = handler_suffix(is_drbd_9);
+    let [one, other] = volume.nodes();
     let is_frozen = if is_drbd_9 {
         format!(
             "drbdsetup events2 --now {name} | grep -q '^exists resource .* suspended:[^ ]*fencing'"
@@ -46,7 +50,11 @@ pub fn handler(volume: &Definition, is_drbd_9: bool) -> String {
     format!(
         r#"# Written by Systole, which overwrites any change.
 fence() {{
-    /usr/lib/drbd/crm-fence-peer.{suffix} --master-id {clone} --timeout {FENCE_TIMEOUT_S} --dc-timeout {FENCE_TIMEOUT_S} "$@"
+    timeout={FENCE_TIMEOUT_S}
+    if nodes=$(crm_node --list) && [ "$(echo "$nodes" | grep -cF -e ' {one} ' -e ' {other} ')" = 1 ]; then
+        timeout=0
+    fi
+    /usr/lib/drbd/crm-fence-peer.{suffix} --master-id {clone} --timeout $timeout --dc-timeout {FENCE_TIMEOUT_S} "$@"
     status=$?
     [ $status = 1 ] || exit $status
 }}

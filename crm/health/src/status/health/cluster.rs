@@ -2,6 +2,7 @@
 
 use common_text::command;
 
+use super::abandon::or_abandon_all;
 use super::{Code, Command, Problem, Remedy, links, partial};
 use crate::state::ClusterState;
 use crate::status::{Node, NodeFlag, Status, Witness};
@@ -61,14 +62,9 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         ));
     }
     if let Some(wait) = &cluster.cib_problems.wait {
-        found.push(Problem::new(
-            Code::NoQuorum,
-            wait,
-            Remedy::after_repair(
-                "Start the absent nodes. Only if they are lost, run",
-                Command::Unblock,
-            ),
-        ));
+        let lead = "Start the absent nodes. To continue without their changes, run";
+        let remedy = or_abandon_all(cluster, Remedy::after_repair(lead, Command::Unblock));
+        found.push(Problem::new(Code::NoQuorum, wait, remedy));
     } else if !info.quorate {
         let mut problem = waiting_for_all(cluster).unwrap_or_else(|| no_quorum(cluster, status));
         // The other nodes may be serving, so this node must not be told to continue without them.
@@ -177,7 +173,7 @@ fn waiting_for_all(cluster: &ClusterState) -> Option<Problem> {
     let price =
         format!(": that leads to a fence of {absent}, and loses changes that were made only there");
     let remedy = Remedy::after_repair(&lead, Command::Unblock).followed_by(&price);
-    Some(Problem::new(Code::NoQuorum, cause, remedy))
+    Some(Problem::new(Code::NoQuorum, cause, or_abandon_all(cluster, remedy)))
 }
 
 fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
@@ -211,7 +207,7 @@ fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
             );
         }
         let remedy = Remedy::after_repair(lead, Command::ExpectVotes(online)).followed_by(&price);
-        return Problem::new(Code::NoQuorum, cause, remedy);
+        return Problem::new(Code::NoQuorum, cause, or_abandon_all(cluster, remedy));
     }
 
     let lost = if missing.is_empty() {
@@ -224,7 +220,8 @@ fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
     let unheard = peers.filter(|peer| peer.state == "never heard");
     let unheard: Vec<&str> = unheard.map(|peer| peer.name.as_str()).collect();
     if unheard.is_empty() {
-        return Problem::new(Code::NoQuorum, cause, Remedy::repair(format!("Restore {lost}")));
+        let remedy = Remedy::repair(format!("Restore {lost}"));
+        return Problem::new(Code::NoQuorum, cause, or_abandon_all(cluster, remedy));
     }
 
     let remedy = format!(
@@ -232,5 +229,5 @@ fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
          there, open the ring's UDP ports in the firewalls, and compare corosync.conf. Otherwise, restore {lost}",
         unheard.join(", ")
     );
-    Problem::new(Code::NoQuorum, cause, Remedy::repair(remedy))
+    Problem::new(Code::NoQuorum, cause, or_abandon_all(cluster, Remedy::repair(remedy)))
 }

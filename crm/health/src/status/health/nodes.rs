@@ -10,11 +10,14 @@ use crm_graph::NODE_UNFENCED;
 use crm_history::Absence;
 use crm_scheduler::overview::{NodeSort, NodeView, Overview};
 
+use super::abandon::or_abandon_node;
 use super::{Code, Command, Problem, Remedy, links, partial};
 use crate::outage::Outage;
 use crate::state::ClusterState;
 use crate::status::{FenceState, Fencing, Node, NodeFlag, Status, last_of_each};
 use crate::{fates, time};
+
+const START: &str = "Start the node and its daemon";
 
 pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
     let mut found = Vec::new();
@@ -50,6 +53,8 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
                 "Start the node and its daemon, and run",
                 cleanup,
             ));
+        } else if is_merely_offline(node) {
+            problem.set_remedy(or_abandon_node(cluster, Remedy::repair(START), &node.name));
         }
         found.push(problem);
     }
@@ -76,12 +81,19 @@ fn is_expected(cluster: &ClusterState, status: &Status, name: &str) -> bool {
     }
 }
 
+fn has_left_for_disk(node: &Node) -> bool {
+    node.absence.as_ref().is_some_and(|away| away.disk_fault.is_some())
+}
+
+fn is_merely_offline(node: &Node) -> bool {
+    node.state.has(NodeFlag::Offline) && !has_left_for_disk(node)
+}
+
 pub(super) fn out_of_service(node: &Node) -> Option<Problem> {
-    let left_for_disk = node.absence.as_ref().is_some_and(|away| away.disk_fault.is_some());
-    let (code, remedy) = if left_for_disk {
+    let (code, remedy) = if has_left_for_disk(node) {
         (Code::NodeOffline, Remedy::repair(partial::DISK_REMEDY))
     } else if node.state.has(NodeFlag::Offline) {
-        (Code::NodeOffline, Remedy::repair("Start the node and its daemon"))
+        (Code::NodeOffline, Remedy::repair(START))
     } else if node.state.has(NodeFlag::Joining) {
         (Code::NodeOffline, Remedy::wait("If this persists, see its log"))
     } else if node.state.has(NodeFlag::StandbyAfterFailure) {
@@ -152,6 +164,7 @@ fn lost(cluster: &ClusterState, node: &NodeView, fence: Option<&Fencing>) -> Opt
         );
         let lead = "Repair its fence device. If you have verified that the node is down, run";
         let remedy = Remedy::after_repair(lead, Command::ConfirmDown { node: name.to_owned() });
+        let remedy = or_abandon_node(cluster, remedy, name);
         return Some(Problem::new(Code::FencingFailed, cause, remedy).on(name));
     }
 

@@ -26,6 +26,22 @@ impl Supervisor {
         self.apply_settings();
     }
 
+    /// The cluster does not tell a running instance that it has more nodes. A survivor that was started alone would
+    /// otherwise keep the weaker default durability for good.
+    pub(super) fn follow_added_nodes(&mut self) {
+        let policy = &mut self.config.policy;
+        let Some(instances) = self.cluster.default_instances else { return };
+        if instances <= policy.instances {
+            return;
+        }
+
+        policy.instances = instances;
+        if self.config.has_default_durability {
+            policy.durability = database_replication::Durability::default_for(instances);
+        }
+        self.member.configure(policy.clone());
+    }
+
     /// Keeps the previous `settings` and `hba` if a server could not run with the present ones.
     pub(super) fn apply_settings(&mut self) {
         self.poolers.configure(&self.config);

@@ -109,8 +109,9 @@ impl Member {
         let lagging = &self.flow.lagging;
         let has_job = local.job.is_some();
         let distant = &self.distant;
+        let abandoned = &self.abandoned;
         let flushed = log.position.offset;
-        let server = Observed { flushed, enforced, links, lagging, has_job, distant };
+        let server = Observed { flushed, enforced, links, lagging, has_job, distant, abandoned };
         match self.voters.step(now, &self.policy, &written, reports, &server) {
             Step::Write { quorum, is_async } => {
                 Next::Do(Action::Write(Record { serial, quorum, is_async, ..written }))

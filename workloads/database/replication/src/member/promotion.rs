@@ -326,7 +326,8 @@ impl Member {
                 quorum.voters.insert(node.to_owned());
             }
         }
-        quorum.copies = self.policy.copies_with(quorum.voters.len(), record.quorum.copies);
+        let before = record.attainable_copies(&self.name, &self.abandoned);
+        quorum.copies = self.policy.copies_with(quorum.voters.len(), before);
 
         // Only the former primary can tell where its timeline ends.
         let former_primary = reports.get(&record.primary);

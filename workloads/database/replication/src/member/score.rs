@@ -45,7 +45,7 @@ impl Member {
 
         // A forced promotion needs only a server that answers.
         let primary = election::running_primary(record, reports);
-        if self.bids(now, Request::AcceptDataLoss) && primary.is_none() {
+        if self.accepts_loss(now) && primary.is_none() {
             return if local.server.log().is_some() { Some(REQUESTED) } else { None };
         }
 
