@@ -399,6 +399,11 @@ impl Checker {
         Checker { rules: Some(rules), ..Checker::default() }
     }
 
+    /// The node list has changed.
+    pub fn set_rules(&mut self, rules: Rules) {
+        self.rules = Some(rules);
+    }
+
     fn fail(&mut self, text: String) {
         self.violation.get_or_insert(text);
     }

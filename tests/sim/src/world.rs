@@ -26,6 +26,7 @@ mod orders;
 mod past;
 mod procedures;
 mod randomness;
+mod reconfiguration;
 mod recorded;
 mod recorder;
 mod recovery;
@@ -193,6 +194,7 @@ struct World {
     hosts: BTreeMap<NodeId, Host>,
     names: BTreeMap<NodeId, String>,
     rules: Rules,
+    losses: reconfiguration::Losses,
     network: Network,
     /// Whether the daemons use Corosync for membership.
     on_corosync: bool,
@@ -376,6 +378,7 @@ impl World {
             hosts: names.keys().map(|id| (*id, Host::new(*id, secrets::first()))).collect(),
             checker: Checker::new(rules.clone()),
             rules,
+            losses: reconfiguration::Losses::default(),
             names,
             network,
             on_corosync,
@@ -576,11 +579,15 @@ impl World {
     }
 
     fn boot(&mut self, id: NodeId) {
+        if self.losses.destroyed.contains(&id) {
+            return;
+        }
         let (now, names, rules) = (self.now, self.names.clone(), self.rules.clone());
         let (network, grace_period) = (self.network, self.grace_period());
         let watchdog = self.own_watchdog(id);
         let self_fencing = self.self_fencing();
         let has_disks = self.workload.has_disks();
+        let abandoned = self.abandoned_nodes();
         self.faults.dumps.remove(&id);
         self.host(id).bmc.is_unplugged = false;
         if !std::mem::replace(&mut self.host(id).power, true) {
@@ -598,7 +605,7 @@ impl World {
         if host.disk.full || host.disk.hangs {
             return self.after(1000, 3000, What::Boot(id));
         }
-        host.boot(now, &names, &rules, network, (grace_period, watchdog, self_fencing));
+        host.boot(now, &names, &rules, network, (grace_period, watchdog, self_fencing), abandoned);
         let continues = !host.started.is_empty() || !host.running.is_empty();
         if let Some(daemon) = host.daemon.as_mut().filter(|_| has_disks) {
             daemon.watcher = Some(disks::watcher(continues));
@@ -723,10 +730,9 @@ impl World {
     /// Whether all nodes are in one view and all resources run where they should.
     fn is_well(&self) -> bool {
         let all = self.names.len();
-        let together = self
-            .hosts
-            .values()
-            .all(|h| h.daemon.as_ref().is_some_and(|d| d.view.members.len() == all));
+        let mut hosts = self.names.keys().map(|id| &self.hosts[id]);
+        let together =
+            hosts.all(|h| h.daemon.as_ref().is_some_and(|d| d.view.members.len() == all));
         let homes = |r: &str| self.checker.active(r);
         let workers = all - self.rules.votes_only.len();
         // Nothing else runs in a bundle.

@@ -104,7 +104,8 @@ impl World {
     }
 
     fn derived_keys(&self, node: NodeId) -> DerivedKeys {
-        let position = (u64::from(node.0) + self.array.renumbered_by) % self.names.len() as u64;
+        let number = self.names.range(..=node).count() as u64;
+        let position = (number + self.array.renumbered_by) % self.names.len() as u64;
         DerivedKeys { by_position: 0x100 + position, by_name: 0x200 + u64::from(node.0) }
     }
 

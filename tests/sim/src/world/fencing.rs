@@ -183,7 +183,7 @@ impl World {
         }
         let has_failed = |node: &String| {
             let mut failed = self.once_dead_bmcs.iter();
-            failed.any(|id| self.names[id] == *node)
+            failed.any(|id| self.names[id] == *node) || self.had_namesake(node)
         };
         // A BMC fails for all nodes, a disk only for the node that has lost its path to it.
         let mut users = readiness.problems.iter().flat_map(|problem| &problem.members);

@@ -241,6 +241,7 @@ impl Host {
         rules: &Rules,
         network: Network,
         (grace_period, watchdog, self_fencing): (Duration, Option<Duration>, SelfFencing),
+        abandoned: Vec<NodeId>,
     ) {
         let incarnation = self.next_incarnation(now);
         let cib = self.disk.load();
@@ -274,6 +275,7 @@ impl Host {
             version: "sim".to_owned(),
         })
         .with_attributes(self.attributes.clone())
+        .with_abandoned(abandoned)
         .with_last_standing(self.last_standing.take().map(
             |(record, stopped_at)| match stopped_at {
                 Some(at) => (record, Restart::AfterShutdown { ago: now.since(at) }),

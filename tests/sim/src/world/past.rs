@@ -1,8 +1,10 @@
 //! A cluster with a past: one long sequence of faults and routine work. Checks invariants 15 to 17.
 //!
 //! Events follow each other without waiting for a recovery, and broken hardware stays broken. Now and then, and in the
-//! end, an [`operator`] repairs the hardware, and otherwise does only what the health says.
+//! end, an [`operator`] repairs the hardware that is not [destroyed](disasters), and otherwise does only what the
+//! health says.
 
+mod disasters;
 mod events;
 mod forecasts;
 mod operator;
@@ -25,7 +27,7 @@ pub use self::forecasts::{Tally, forecasts};
 pub use self::splits::splits;
 use super::host::TIME_LIMIT;
 use super::resources::{self, Workload};
-use super::{Network, Report, Scenario, What, World, votes};
+use super::{Network, Report, Scenario, What, World, recorded, votes};
 use crate::check::Checker;
 
 /// A history has so many periods of so many events, each followed by the operator's work.
@@ -56,6 +58,8 @@ const SHAPES: [Shape<'_>; 10] = [
 struct Past {
     world: World,
     rng: Rng,
+    /// The names of the abandoned nodes that have no replacement yet.
+    unreplaced: Vec<String>,
     /// Earlier configurations, the oldest first.
     backups: Vec<Doc>,
     /// Since when each verdict has been wrong, by its description.
@@ -63,18 +67,34 @@ struct Past {
 }
 
 pub fn past(scenario: &Scenario) -> Report {
-    let mut past = Past::boot(scenario, SHAPES[scenario.seed as usize % SHAPES.len()], |_| ());
+    let has_disasters = !recorded::HISTORIES.contains(&scenario.seed);
+    let (nodes, has_witness, parts) = SHAPES[scenario.seed as usize % SHAPES.len()];
+    let mut parts = parts.to_vec();
+    // A full stop must promote nothing.
+    if has_disasters && scenario.seed.is_multiple_of(3) {
+        parts.push("pg");
+    }
+
+    let mut past = Past::boot(scenario, (nodes, has_witness, &parts), |_| ());
     past.load(|xml| xml);
     for _ in 0..PERIODS {
         for _ in 0..EVENTS {
             if past.has_failed() {
                 break;
             }
+            if has_disasters {
+                past.risk_disaster();
+            }
             past.cause_event();
             let pause_ms = past.pick(&[300, 1000, 3000, 3000, 6000, 15_000]);
             past.watch(pause_ms);
         }
         past.recover();
+
+        if has_disasters && !past.has_failed() {
+            past.bring_back_abandoned();
+            past.stop_and_start_all();
+        }
     }
     past.world.report()
 }
@@ -107,7 +127,13 @@ impl Past {
         world.until(3000);
 
         let rng = Rng::new(scenario.seed ^ 0x7061_7374);
-        Past { world, rng, backups: Vec::new(), wrong_since_ms: BTreeMap::new() }
+        Past {
+            world,
+            rng,
+            unreplaced: Vec::new(),
+            backups: Vec::new(),
+            wrong_since_ms: BTreeMap::new(),
+        }
     }
 
     /// Loads the workload's configuration, as changed by `adapt`.

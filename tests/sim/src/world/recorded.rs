@@ -10,6 +10,9 @@ const FROM_CLOCK: Range<u64> = 1_798_000_000_000..1_798_600_000_000;
 /// The other recorded seeds of runs with random faults. They have BMCs, and none of the other additions.
 const CHOSEN: [u64; 1] = [110_053];
 
+/// The recorded seeds of histories, which had no disasters.
+pub(super) const HISTORIES: [u64; 5] = [264, 330, 644, 868, 888];
+
 /// What a recorded seed may lack.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Addition {

@@ -10,13 +10,16 @@ use membership_quorum::{Report, Rules, Views};
 use membership_totem::{self as totem, NodeLinks, Settings, Totem};
 
 use super::groups::{Programs, message_of};
+use super::reconfiguration::RELOAD;
 use super::witness::{client_of, control_of};
 use super::{What, World};
 
 /// A host's ring member and vote counter.
 pub(crate) struct Ring {
     pub(crate) totem: Totem,
-    pub(crate) views: Views,
+    pub(crate) views: Views<()>,
+    /// The nodes in the configuration that this member has adopted.
+    pub(crate) nodes: Vec<NodeId>,
     /// Programs that are in process groups.
     pub(crate) programs: Programs,
     /// The connection to the witness, if there is one.
@@ -54,6 +57,18 @@ impl Ring {
 }
 
 impl World {
+    /// The settings of a host's ring that follow from `corosync.conf`.
+    pub(super) fn ring_settings(&self, id: NodeId) -> Settings {
+        let network = self.network;
+        let links = |id: &NodeId| NodeLinks { node: *id, links: (0..network.links).collect() };
+        let mut settings = Settings::new(id, self.names.keys().map(links).collect());
+        settings.key = network.encrypted.then(|| vec![7; 128]);
+        settings.timing.tolerated = network.tolerated;
+        settings.timing.token = settings.timing.token.max(network.tolerated);
+        settings.timing.grace = self.grace_period() + network.grace_extension;
+        settings
+    }
+
     /// Creates a ring member for a host, without starting it.
     pub(super) fn new_ring(
         &self,
@@ -61,16 +76,10 @@ impl World {
         incarnation: Incarnation,
         versions: Versions,
     ) -> Ring {
-        let network = self.network;
-        let links = |id: &NodeId| NodeLinks { node: *id, links: (0..network.links).collect() };
-        let mut settings = Settings::new(id, self.names.keys().map(links).collect());
-        settings.key = network.encrypted.then(|| vec![7; 128]);
+        let mut settings = self.ring_settings(id);
         settings.incarnation = incarnation;
         settings.versions = versions;
         settings.salt = incarnation.0.wrapping_mul(0x9e37_79b9);
-        settings.timing.tolerated = network.tolerated;
-        settings.timing.token = settings.timing.token.max(network.tolerated);
-        settings.timing.grace = self.grace_period() + network.grace_extension;
         settings.ring_seq = self.hosts[&id].disk.ring_seq;
 
         let mut views = Views::new(Rules { me: id, ..self.rules.clone() });
@@ -80,6 +89,7 @@ impl World {
         Ring {
             totem: Totem::new(settings, self.now),
             views,
+            nodes: self.names.keys().copied().collect(),
             programs: Programs::new(id),
             device: client_of(id, &self.rules),
             id: RingId::default(),
@@ -93,7 +103,9 @@ impl World {
     }
 
     pub(super) fn start_ring(&mut self, id: NodeId) {
+        let abandoned = self.notice_keys();
         self.ring(id, |ring, now| {
+            ring.totem.handle(now, totem::Input::Abandoned(abandoned));
             ring.attach(now);
             ring.totem.handle(now, totem::Input::Start);
         });
@@ -156,7 +168,12 @@ impl World {
     fn ring_effect(&mut self, id: NodeId, effect: totem::Effect) {
         match effect {
             totem::Effect::Transmit { to, link, bytes }
-            | totem::Effect::Probe { to, link, bytes } => self.transmit(id, to, link, bytes),
+            | totem::Effect::Probe { to, link, bytes }
+            | totem::Effect::Notice { to, link, bytes } => self.transmit(id, to, link, bytes),
+            totem::Effect::Abandoned => {
+                self.input(id, Input::Fail { reason: "this node was abandoned".to_owned() });
+            }
+            totem::Effect::Deliver(delivered) if delivered.bytes == RELOAD => self.adopt(id),
             totem::Effect::Deliver(Delivered { sender, bytes }) if message_of(&bytes).is_some() => {
                 let bytes = message_of(&bytes).unwrap_or_default().to_vec();
                 self.group_message(id, Delivered { sender, bytes });
@@ -249,11 +266,12 @@ impl World {
     }
 
     /// Forwards the ring's reports, with the quorum decisions.
-    fn pass_on(&mut self, id: NodeId, report: Report) {
+    fn pass_on(&mut self, id: NodeId, report: Report<()>) {
         let now = self.now;
         let view = match report {
             Report::View(view) => view,
             Report::Delivered(delivered) => return self.delivered(id, delivered),
+            Report::Configured(()) => return self.tell_configuration(id),
         };
         let Some(ring) = &mut self.host(id).ring else { return };
         let transitional = ring.transitional == view.id;
@@ -261,7 +279,10 @@ impl World {
             device.handle(now, client::Input::Quorate(view.quorate));
         }
         ring.totem.handle(now, totem::Input::Quorate(view.quorate));
-        self.checker.votes(&view);
+        // A returning node counts by its old file.
+        if self.names.contains_key(&id) {
+            self.checker.votes(&view);
+        }
         if !self.on_corosync {
             self.install(id, view.id, view, transitional);
         } else if !transitional {

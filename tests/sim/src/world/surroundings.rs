@@ -175,6 +175,7 @@ impl Driver for Surroundings<'_> {
     /// A start waits until pending secrets have been written.
     fn run_agent(&mut self, run: crm_executor::RunId, operation: crm_executor::Operation) {
         let (host, incarnation) = (self.id, self.incarnation);
+        self.world.check_not_abandoned(host, &operation.action);
         if operation.agent.is_remote_connection() {
             return self.world.run_connection((host, incarnation), run, operation);
         }
@@ -215,6 +216,9 @@ impl Driver for Surroundings<'_> {
         options: Vec<(String, String)>,
         timeout_ms: u64,
     ) {
+        for (_, action) in options.iter().filter(|(name, _)| name == "action") {
+            self.world.check_not_abandoned(self.id, action);
+        }
         if agent == FABRIC {
             return self.world.run_fabric_agent(self.id, self.incarnation, run, &options);
         }

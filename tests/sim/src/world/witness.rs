@@ -247,11 +247,12 @@ impl World {
         if !may_be_few || self.votes_linger() {
             return;
         }
-        let daemons = self.hosts.values().filter_map(|host| Some((host, host.daemon.as_ref()?)));
+        let hosts = || self.names.keys().map(|id| &self.hosts[id]);
+        let daemons = hosts().filter_map(|host| Some((host, host.daemon.as_ref()?)));
         let knows = |(host, _): &(&super::Host, _)| {
             let Some(ring) = &host.ring else { return false };
             let members = &ring.views.view().members;
-            let others = self.hosts.values().filter(|other| other.daemon.is_some());
+            let others = hosts().filter(|other| other.daemon.is_some());
             let reached = |other: &&super::Host| !self.faults.are_apart(host.id, other.id);
             let settled =
                 self.now > ring.installed + NOTICE && self.now > host.paused_until + AWAKE;

@@ -171,7 +171,7 @@ impl Past {
                 crate::world::resources::move_to(
                     self.world.workload,
                     self.pick(&[0, 2, 3]),
-                    node.0.into(),
+                    name.trim_start_matches("node").parse().unwrap_or_default(),
                 )
                 .1
             }

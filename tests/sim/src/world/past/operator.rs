@@ -1,4 +1,5 @@
-//! An operator who repairs the hardware, and otherwise runs only the safe commands that the health names.
+//! An operator who repairs the hardware, and otherwise runs only the safe commands that the health names. Destroyed
+//! nodes are abandoned if the health names that, and then replaced.
 
 use crm_api::Request;
 use crm_health::ClusterState;
@@ -19,7 +20,7 @@ impl Past {
     pub(super) fn repair_networks(&mut self) {
         self.world.strike(&Fault::Heal);
         self.world.strike(&Fault::WitnessStarts);
-        for node in self.nodes() {
+        for node in self.intact() {
             self.world.strike(&Fault::LiveDevice(node));
         }
     }
@@ -41,7 +42,14 @@ impl Past {
             };
             let status = Status::of(&cluster);
             let problems = &status.health.problems;
-            if problems.is_empty() && status.failures.is_empty() && self.world.is_well() {
+            if self.abandons_destroyed(at, problems) || self.replaces_abandoned(at) {
+                continue;
+            }
+            if problems.is_empty()
+                && self.unreplaced.is_empty()
+                && status.failures.is_empty()
+                && self.world.is_well()
+            {
                 return;
             }
             if self.world.now.as_millis() > give_up_ms {
@@ -57,7 +65,14 @@ impl Past {
             let causes = problems.iter().filter(|problem| problem.caused_by.is_none());
             let steps =
                 causes.flat_map(|problem| &problem.steps).filter(|step| step.gives_up.is_none());
-            let commands: Vec<&Command> = steps.filter_map(|step| step.typed.as_ref()).collect();
+            let mut commands: Vec<&Command> =
+                steps.filter_map(|step| step.typed.as_ref()).collect();
+
+            // A standby that the operator has ordered is no problem, but it leaves a clone without an instance.
+            let unstandbys = self.unstandbys(&cluster);
+            if problems.is_empty() {
+                commands.extend(&unstandbys);
+            }
             if is_formed && !commands.is_empty() {
                 let command = self.pick(&commands);
                 self.follow(at, &cluster, command);
@@ -65,9 +80,15 @@ impl Past {
         }
     }
 
+    fn unstandbys(&self, cluster: &ClusterState) -> Vec<Command> {
+        let has_clones = self.world.workload.cloned().next().is_some();
+        let resting = cluster.view.nodes.iter().filter(|node| has_clones && node.standby);
+        resting.map(|node| Command::Unstandby { node: node.name.to_string() }).collect()
+    }
+
     /// A fence that was still due may switch a host off again.
     pub(super) fn start_hosts(&mut self) {
-        let mut down = self.nodes();
+        let mut down = self.intact();
         down.retain(|node| self.world.hosts[node].daemon.is_none());
         if !down.is_empty() {
             self.world.checker.fault();
