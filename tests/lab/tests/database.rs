@@ -5,6 +5,7 @@ mod adoption;
 mod aftermath;
 mod archive;
 mod commits;
+mod destroyed_nodes;
 mod failures;
 mod forgetting;
 mod laggards;
