@@ -10,6 +10,7 @@ mod edits;
 mod effects;
 mod emergency_stop;
 mod fence_waits;
+mod full_stop;
 mod health;
 mod incidents;
 mod jobs;
@@ -126,6 +127,8 @@ pub struct Node {
     last_standing: last_standing::Memory,
     /// Nodes that were removed from the configuration or converted to vote-only, but may still run resources.
     removed: BTreeSet<NodeId>,
+    /// See [`Input::Abandoned`].
+    abandoned: Vec<NodeId>,
     store: Store,
     attributes: Attributes,
     alerts: Alerts,
@@ -147,6 +150,8 @@ pub struct Node {
     waiting_replies: VecDeque<(u64, u64, Response)>,
     /// A plan that the controller has requested.
     plan_wanted: Option<u32>,
+    /// The last plan before which [`Node::record_ending_quorum`] has written.
+    ending_quorum_recorded_for: Option<u32>,
     config_seen: bool,
     /// Read from the configuration when needed.
     monitor_timeouts: Option<timeouts::Timeouts>,
@@ -228,6 +233,7 @@ impl Node {
             secrets: Secrets::default(),
             names,
             removed: voters.in_doubt(setup.local),
+            abandoned: Vec::new(),
             voters,
             vote_wait: None,
             silences: silences::Silences::default(),
@@ -251,6 +257,7 @@ impl Node {
             own_delivered: 0,
             own_sent: 0,
             plan_wanted: None,
+            ending_quorum_recorded_for: None,
             config_seen: false,
             monitor_timeouts: None,
             monitor_retries: None,
@@ -347,6 +354,7 @@ impl Node {
                 self.configure_nodes(now, &nodes, unnamed);
                 self.review_watchdogs(now);
             }
+            Input::Abandoned(nodes) => self.abandon(now, nodes),
             Input::Client { id, who, request } => self.client(now, id, who, request),
             Input::AskedOfRing { who, request } => self.record_author(now, &who, &request),
             Input::Answered { id, answer } => self.answered(now, id, answer),
@@ -792,6 +800,7 @@ impl Node {
                     self.observations.is_stale = true;
                     self.may_inherit_waits = true;
                     self.note_questions(now);
+                    self.join_full_stop(now);
                 }
             }
             Ok(Message::Fencer(message)) => {
@@ -920,6 +929,7 @@ impl Node {
             } else if !self.with_watchdogs(now, Watchdogs::check)
                 && !self.alerts_effect()
                 && !self.exchange_disk_facts(now)
+                && !self.record_ending_quorum(now)
             {
                 break;
             }

@@ -121,6 +121,7 @@ impl Daemon {
         })
         .with_attributes(attributes)
         .with_library_clients(!options.on_corosync)
+        .with_abandoned(config.abandoned.iter().map(|node| node.id).collect())
         .with_last_standing(was_last)
         .with_grace_extension(config.totem.grace_extension)
         .with_voting(crate::ring::voting::voting(config, prepared.local, options.on_corosync))

@@ -377,6 +377,9 @@ impl Supervisor {
                 }
                 self.cluster.forget();
                 self.member.write_ended(now, result.is_ok());
+                if result.is_err_and(|error| super::cluster::is_lack_of_quorum(&error)) {
+                    self.member.write_lacked_quorum(now);
+                }
             }
             Event::JobEnded(result) => {
                 let Some((job, _)) = self.job.take() else { return };
@@ -460,6 +463,8 @@ impl Supervisor {
         if shared.is_some() {
             self.member.set_hands_off(self.now(), self.cluster.is_hands_off);
             self.member.set_distant(self.cluster.distant_from(&self.node));
+            self.member.set_abandoned(self.cluster.abandoned.clone());
+            self.follow_added_nodes();
             self.take_request().unwrap_or_else(|error| self.failed(&error));
         }
 
