@@ -50,6 +50,8 @@ pub struct Source {
     pub secrets: Vec<Change>,
     /// The changes in those secrets, one per line and without values.
     pub changes: Vec<String>,
+    /// The services whose changed environment or files are among those lines.
+    pub described: BTreeSet<String>,
     /// The services for whose images the registry is asked even if the name is unchanged.
     pub refreshed: BTreeSet<String>,
     /// The services whose images the file names with a digest.

@@ -1,5 +1,10 @@
 //! The parameters that `ocf:systole:container` and bundles share.
 
+mod options;
+mod pull;
+
+pub use self::options::{Flag, Mount, Occurrence, RunOptions};
+pub use self::pull::Pulled;
 use crate::ResourceDef;
 use crate::text::parse_ms;
 
@@ -140,8 +145,8 @@ pub fn stop_timeout_ms(bundle: &ResourceDef) -> u64 {
     let duration_ms = |text: Option<&str>| u64::try_from(parse_ms(text?)?).ok();
     let options = bundle.bundle.as_ref().and_then(|settings| settings.options.as_deref());
     let words: Vec<&str> = options.unwrap_or_default().split_whitespace().collect();
-    let grace_period =
-        parameter(bundle, STOP_TIMEOUT).or(option_values(&words, "--stop-timeout").pop());
+    let of_runtime = RunOptions::parse(&words).stop_timeout;
+    let grace_period = parameter(bundle, STOP_TIMEOUT).or(of_runtime.as_deref());
 
     let grace_period_ms = duration_ms(grace_period).unwrap_or(GRACE_PERIOD_MS);
     let drain_ms = duration_ms(parameter(bundle, DRAIN_PERIOD)).unwrap_or(0);
@@ -153,7 +158,7 @@ pub fn stop_timeout_ms(bundle: &ResourceDef) -> u64 {
 /// The default of [`STOP_TIMEOUT`] for a container that handles its stop signal.
 pub const GRACE_PERIOD_MS: u64 = 60_000;
 
-/// The values of an option among the arguments of `podman run`, written as `NAME=VALUE` or `NAME VALUE`.
+/// The values of any option, written as `NAME=VALUE` or `NAME VALUE`. For `podman run`, use [`RunOptions`].
 pub fn option_values<'a>(words: &'a [impl AsRef<str>], option: &str) -> Vec<&'a str> {
     let mut values = Vec::new();
     for (at, word) in words.iter().enumerate() {
@@ -166,22 +171,13 @@ pub fn option_values<'a>(words: &'a [impl AsRef<str>], option: &str) -> Vec<&'a 
     values
 }
 
-/// The paths on the host that these arguments of `podman run` mount or read.
+/// As [`RunOptions::host_paths`], but borrowed from the arguments.
 pub fn host_paths(words: &[impl AsRef<str>]) -> Vec<&str> {
-    let mut paths = Vec::new();
-    for volume in [option_values(words, "-v"), option_values(words, "--volume")].concat() {
-        paths.extend(volume.split_once(':').map(|(source, _)| source));
-    }
-    for mount in option_values(words, "--mount") {
-        let mut fields = mount.split(',');
-        paths.extend(
-            fields.find_map(|field| field.strip_prefix("source=").or(field.strip_prefix("src="))),
-        );
-    }
-    paths.extend(option_values(words, "--env-file"));
-
-    paths.retain(|path| path.starts_with('/'));
-    paths
+    let within = |path: &str| {
+        let mut words = words.iter().map(AsRef::as_ref);
+        words.find_map(|word| word.matches(path).next())
+    };
+    RunOptions::parse(words).host_paths().filter_map(within).collect()
 }
 
 /// The bundle's id, if `resource` is named like the container of a replica: `web-podman-0`.

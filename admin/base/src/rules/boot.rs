@@ -11,6 +11,7 @@ use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use cib_model::container::{RunOptions, option_values};
 use cib_model::known_agents::{self, AgentKind};
 use cib_model::{ResourceKind, is_true, unit_name};
 use cib_xml::Doc;
@@ -85,18 +86,10 @@ fn restart_option(resource: &Resource<'_>) -> Option<Starter> {
 
     let words = split(options, Dialect::Parameter)?;
     let policy =
-        option_values(&words, "--restart").last().filter(|policy| restarts_at_boot(policy))?;
+        RunOptions::parse(&words).restart.filter(|policy| restarts_at_boot(policy))?;
     Some(Starter {
         how: format!("with --restart={policy}, the container engine starts it at boot"),
         remedy: Remedy::repair("remove that option, because the cluster restarts the container"),
-    })
-}
-
-/// The values of an option, whether they follow it after `=` or as the next word.
-fn option_values<'a>(words: &'a [String], option: &'a str) -> impl Iterator<Item = &'a str> {
-    words.iter().enumerate().filter_map(move |(at, word)| match word.strip_prefix(option)? {
-        "" => words.get(at + 1).map(String::as_str),
-        rest => rest.strip_prefix('='),
     })
 }
 
@@ -290,7 +283,7 @@ impl<'a> Host<'a> {
                 .is_some_and(|program| matches!(file_name(program), "podman" | "docker"));
             let starts_existing = words.get(1).is_some_and(|verb| verb == "start")
                 && words.iter().any(|word| word == name);
-            is_engine && (starts_existing || option_values(words, "--name").any(|own| own == name))
+            is_engine && (starts_existing || option_values(words, "--name").contains(&name))
         };
         if let Some(unit) = self.units().running(starts_it) {
             return self.units().starter(unit);

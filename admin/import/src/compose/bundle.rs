@@ -69,7 +69,8 @@ pub(super) fn define(
 fn ensure_storable(service: &Service, parameters: &Parameters) -> anyhow::Result<()> {
     const TEXT_MAX: usize = 100 << 10;
 
-    let own = [joined(&service.options), joined(&service.command), service.binds.concat().concat()];
+    let mounts = service.binds.iter().map(ToString::to_string).collect();
+    let own = [joined(&service.options), joined(&service.command), mounts];
     for text in own.iter().chain(parameters.iter().map(|(_, value)| value)) {
         let has_control = text.contains(|c: char| c.is_control() && !c.is_ascii_whitespace());
         anyhow::ensure!(
@@ -364,9 +365,8 @@ impl Writer<'_> {
     fn mounts(&mut self, bundle: NodeId, service: &Service, options: &mut Vec<String>) {
         let mut storage = None;
         for (number, mount) in service.binds.iter().enumerate() {
-            let [source, target, settings] = mount;
-            let text = if settings.is_empty() { mount[..2].join(":") } else { mount.join(":") };
-            if !source.starts_with('/') || joined(&[&text]) != text {
+            let text = mount.to_string();
+            if !mount.is_from_host() || joined(&[&text]) != text {
                 options.push(format!("--volume={text}"));
                 continue;
             }
@@ -379,9 +379,9 @@ impl Writer<'_> {
                 "storage-mapping",
                 &[
                     ("id", &id),
-                    ("source-dir", source),
-                    ("target-dir", target),
-                    ("options", settings),
+                    ("source-dir", &mount.source),
+                    ("target-dir", &mount.target),
+                    ("options", &mount.options),
                 ],
             );
         }

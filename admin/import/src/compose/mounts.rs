@@ -3,6 +3,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{bail, ensure};
+use cib_model::container;
 
 use super::extension::{self, OfVolume};
 use super::options::{is_true, text};
@@ -35,6 +36,11 @@ pub(super) enum Origin {
 }
 
 impl Mount {
+    /// As the runtime gets it, once its source is known.
+    pub(super) fn bound_to(&self, source: String) -> container::Mount {
+        container::Mount { source, target: self.target.clone(), options: self.options.join(",") }
+    }
+
     pub(super) fn is_read_only(&self) -> bool {
         self.options.iter().any(|option| option == "ro")
     }

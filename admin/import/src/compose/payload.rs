@@ -30,7 +30,11 @@ pub(super) fn parameters(
     let stored = earlier_name.as_ref().and_then(|name| Payload::from_secrets(name, value_of));
 
     if let Some(stored) = &stored {
-        source.changes.extend(differences(&service.id, stored, &service.payload));
+        let lines = differences(&service.id, stored, &service.payload);
+        if !lines.is_empty() {
+            source.described.insert(service.id.clone());
+        }
+        source.changes.extend(lines);
     }
     if service.payload.is_empty() {
         return Ok(Vec::new());

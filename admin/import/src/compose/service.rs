@@ -55,8 +55,8 @@ pub(super) struct Service {
     pub(super) restart_limit: Option<u32>,
     pub(super) grace_period_s: Option<u64>,
     pub(super) extension: OfService,
-    /// Set by `storage`: the mounts as `[source, target, options]`, and what the agent prepares for them.
-    pub(super) binds: Vec<[String; 3]>,
+    /// Set by `storage`: the mounts as the runtime gets them, and what the agent prepares for them.
+    pub(super) binds: Vec<cib_model::container::Mount>,
     pub(super) volumes: Vec<Volume>,
     pub(super) uses: Vec<Use>,
     /// Set by `storage`: the resources that hold its data, and whether it has data on one node.

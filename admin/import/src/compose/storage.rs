@@ -177,7 +177,7 @@ fn data_of(
                 mount.line, service.name
             ));
         }
-        service.binds.push([path.clone(), mount.target.clone(), mount.options.join(",")]);
+        service.binds.push(mount.bound_to(path.clone()));
         return Ok(None);
     }
 
@@ -325,8 +325,7 @@ fn named_volume(
 
 /// Whether a volume's directory may have data already, or is on storage that other nodes can use.
 fn is_taken(project: &Project<'_>, path: &str) -> bool {
-    let mut earlier = project.previous.services.iter().flat_map(|service| service.mounts());
-    earlier.any(|[source, ..]| source == path)
+    project.previous.services.iter().any(|service| service.uses(path))
         || project.history.data.contains_key(path)
         || Path::new(path).exists()
         || detected_home(project, path).is_some()
@@ -438,7 +437,7 @@ fn node_with(
     }
 
     let mut users = project.previous.services.iter();
-    if let Some(user) = users.find(|user| user.mounts().iter().any(|[own, ..]| own == path)) {
+    if let Some(user) = users.find(|user| path.starts_with('/') && user.uses(path)) {
         return only(user.nodes())
             .or_else(|| only(admin_ops::application::nodes_running(project.cib, &user.id)));
     }
@@ -536,7 +535,7 @@ fn add(
     }
 
     service.volumes.push(volume);
-    service.binds.push([path, mount.target.clone(), mount.options.join(",")]);
+    service.binds.push(mount.bound_to(path));
     Ok(())
 }
 

@@ -7,10 +7,9 @@ use application_workload::application::{
     Definition, HostPort, LOCAL_IMAGE, Service, image_volumes,
 };
 use application_workload::deployment::{Goal, Order, Task};
-use cib_model::container::{PAYLOAD, SECRET_PREFIX, VOLUMES};
+use cib_model::container::{Mount, PAYLOAD, SECRET_PREFIX, VOLUMES};
 use cib_model::redaction;
-use cib_xml::{Doc, Node};
-use common_text::words::{Dialect, split};
+use cib_xml::Doc;
 use crm_procedures::update::image::without_digest;
 
 use super::Source;
@@ -28,7 +27,7 @@ pub(super) fn changes(previous: &Definition, wanted: &Definition, source: &Sourc
             Some(earlier) if earlier == service => {}
             Some(earlier) => {
                 let has_details =
-                    source.changes.iter().any(|line| line[2..].starts_with(&format!("{id}: ")));
+                    source.described.contains(id);
                 lines.extend(
                     differences(earlier, service, has_details)
                         .iter()
@@ -76,11 +75,9 @@ fn values(service: &Service) -> BTreeMap<String, String> {
             .map(|nodes| ("nodes".to_owned(), nodes)),
     );
 
-    let doc = service.doc();
-    let pairs = doc.root().child("bundle").into_iter().flat_map(Node::descendants);
-    for (name, value) in pairs.filter_map(|pair| pair.attr("name").zip(pair.attr("value"))) {
-        if !name.starts_with(SECRET_PREFIX) && ![PAYLOAD, VOLUMES].contains(&name) {
-            values.insert(name.to_owned(), value.to_owned());
+    for (name, value) in &service.settings().parameters {
+        if !name.starts_with(SECRET_PREFIX) && ![PAYLOAD, VOLUMES].contains(&name.as_str()) {
+            values.insert(name.clone(), value.clone());
         }
     }
     values
@@ -88,24 +85,14 @@ fn values(service: &Service) -> BTreeMap<String, String> {
 
 /// The settings that are elements of lists.
 fn items(service: &Service) -> BTreeSet<String> {
-    let options = split(&service.setting("options").unwrap_or_default(), Dialect::Parameter)
-        .unwrap_or_default();
-    let is_listed_otherwise =
-        |option: &String| option.starts_with("--publish=") || option.starts_with("--volume=/");
-    let mut items: BTreeSet<String> =
-        options.into_iter().filter(|option| !is_listed_otherwise(option)).collect();
+    let settings = service.settings();
+    let mut items = BTreeSet::from_iter(settings.other_options.iter().cloned());
+    items.extend(settings.ports.iter().map(|port| format!("port {port}")));
+    items.extend(settings.mounts.iter().map(|mount| format!("mount {mount}")));
+    items.extend(settings.needs.iter().map(|first| format!("order after {first}")));
 
-    items.extend(service.ports().iter().map(|port| format!("port {port}")));
-    items.extend(
-        service
-            .mounts()
-            .iter()
-            .map(|mount| format!("mount {}", mount.join(":").trim_end_matches(':'))),
-    );
-    items.extend(service.needs().iter().map(|first| format!("order after {first}")));
-
-    for (other, score) in service.colocations() {
-        let kind = if score < 0 { "separation from" } else { "colocation with" };
+    for (other, score) in &settings.colocations {
+        let kind = if *score < 0 { "separation from" } else { "colocation with" };
         items.insert(format!("{kind} {other}"));
     }
     items
@@ -251,12 +238,11 @@ fn data_mounts(service: &Service) -> BTreeMap<String, String> {
     let sources = service.data_sources();
     // The import of an earlier release has not listed them.
     let is_from_import = service.parameter(cib_model::container::APPLICATION).is_none();
-    let is_data = |[source, _, options]: &[String; 3]| {
-        sources.contains(source)
-            || (is_from_import && options.split(',').all(|option| option != "ro"))
+    let is_data = |mount: &&Mount| {
+        sources.contains(&mount.source) || (is_from_import && !mount.is_read_only())
     };
-    let mounts = service.mounts().into_iter().chain(service.runtime_mounts());
-    mounts.filter(is_data).map(|[source, target, _]| (target, source)).collect()
+    let mounts = service.settings().mounts.iter().filter(is_data);
+    mounts.map(|mount| (mount.target.clone(), mount.source.clone())).collect()
 }
 
 /// Describes the services that would no longer find their data.

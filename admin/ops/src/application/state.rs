@@ -2,6 +2,7 @@
 
 use application_workload::application::history::{self, History};
 use application_workload::application::{Definition, Service, address_id, exits, image_volumes};
+use cib_model::container::Mount;
 use cib_model::redaction;
 use cib_xml::Doc;
 use common_text::command;
@@ -228,11 +229,12 @@ fn service_state(cib: &Doc, view: &Overview, application: &str, service: &Servic
         "healthy"
     };
 
-    let volume = |[source, target, options]: [String; 3]| Volume {
-        source,
-        target,
-        read_only: options.split(',').any(|option| option == "ro"),
+    let volume = |mount: &Mount| Volume {
+        source: mount.source.clone(),
+        target: mount.target.clone(),
+        read_only: mount.is_read_only(),
     };
+    let mounts = service.settings().mounts.iter().filter(|mount| mount.is_from_host());
     ServiceState {
         name: short_name(application, &service.id).to_owned(),
         id: service.id.clone(),
@@ -243,7 +245,7 @@ fn service_state(cib: &Doc, view: &Overview, application: &str, service: &Servic
         wanted,
         replicas,
         ports: service.ports(),
-        volumes: service.mounts().into_iter().map(volume).collect(),
+        volumes: mounts.map(volume).collect(),
         address,
         address_node,
         nodes: image_volumes::node_of(cib, &service.id)

@@ -1,9 +1,9 @@
 //! The container images of an update or deployment. Each eligible node pulls them, and reports the result in a
-//! private node attribute: the image's id, its digests if it is from a registry, and warnings.
+//! private node attribute: see [`Pulled`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::container::{APPLICATION, BUNDLE, REGISTRY_CREDENTIALS};
+use cib_model::container::{APPLICATION, BUNDLE, Pulled, REGISTRY_CREDENTIALS};
 use cib_xml::{Doc, Node};
 use crm_api::secret::MARK;
 use serde::{Deserialize, Serialize};
@@ -13,11 +13,6 @@ use crate::task::{Call, FAILED, Reply, Task};
 
 /// The action of the container agent.
 pub const PULL: &str = "pull";
-
-/// Precedes each warning in a result.
-const WARNING: &str = " ; ";
-/// Begins a part of a result that is no warning, but the path of a volume on which nothing is mounted.
-const VOLUME: &str = "volume=";
 
 /// Identifies the `index`th image of an update or deployment.
 pub fn key(update: &str, index: usize) -> String {
@@ -106,10 +101,10 @@ impl Image {
 
     /// The warnings in the nodes' results, each with the nodes that have it.
     pub fn warnings(&self, key: &str, pulls: &Pulls) -> Vec<String> {
-        let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        let mut nodes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for node in &self.nodes {
             let Some(result) = pulls.get(&(node.clone(), key.to_owned())) else { continue };
-            for warning in result.split(WARNING).skip(1).filter(|part| !part.starts_with(VOLUME)) {
+            for warning in Pulled::parse(result).warnings {
                 nodes.entry(warning).or_default().push(node);
             }
         }
@@ -125,14 +120,14 @@ impl Image {
 
     /// Once the pulls are done: the id of the image, unless no node was asked.
     pub fn id<'a>(&self, key: &str, pulls: &'a Pulls) -> Option<&'a str> {
-        self.first_result(key, pulls)?.split_whitespace().next()
+        let result = self.first_result(key, pulls)?;
+        result.matches(&Pulled::parse(result).id).next().filter(|id| !id.is_empty())
     }
 
     /// Once the pulls are done: the volumes of the image on which its service mounts nothing.
     pub fn unmounted_volumes(&self, key: &str, pulls: &Pulls) -> BTreeSet<String> {
-        let parts =
-            self.first_result(key, pulls).into_iter().flat_map(|result| result.split(WARNING));
-        parts.filter_map(|part| part.strip_prefix(VOLUME)).map(str::to_owned).collect()
+        let result = self.first_result(key, pulls);
+        result.into_iter().flat_map(|result| Pulled::parse(result).volumes).collect()
     }
 
     pub fn progress(&self, key: &str, pulls: &Pulls) -> Progress {
@@ -151,19 +146,18 @@ impl Image {
                 };
                 return Progress::Failed(format!("{node} cannot {what}: {reason}"));
             }
-            let identity = result.split(WARNING).next().unwrap_or_default();
-            found.push((node, identity.split_whitespace().collect::<Vec<_>>()));
+            found.push((node, Pulled::parse(result)));
         }
         if let Some(node) = missing {
             return Progress::Waiting(node.clone());
         }
-        let Some((one, words)) = found.first() else { return Progress::Done(None) };
+        let Some((one, first)) = found.first() else { return Progress::Done(None) };
         // Nodes of different architectures have different ids, but share the digest of the image index.
-        let is_common = |digest: &&&str| found.iter().all(|(_, words)| words.contains(digest));
-        if let Some(digest) = words.iter().skip(1).find(is_common) {
-            return Progress::Done(Some((*digest).to_owned()));
+        let is_common = |digest: &&String| found.iter().all(|(_, own)| own.digests.contains(digest));
+        if let Some(digest) = first.digests.iter().find(is_common) {
+            return Progress::Done(Some(digest.clone()));
         }
-        match found.iter().find(|(_, theirs)| theirs.first() != words.first()) {
+        match found.iter().find(|(_, own)| own.id != first.id) {
             None => Progress::Done(None),
             Some((other, _)) => Progress::Failed(format!(
                 "{name} is a different image on {one} and {other}; use a registry, or load the same \

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use cib_model::container::{bundle_of, option_values};
+use cib_model::container::{RunOptions, bundle_of};
 use serde::{Deserialize, Serialize};
 
 use super::command::Command;
@@ -92,7 +92,7 @@ pub(super) fn remember(command: &Command, config: &Config) {
 }
 
 fn applies(command: &Command, config: &Config) -> bool {
-    let has_own = !option_values(&config.run_opts, "--mac-address").is_empty();
+    let has_own = RunOptions::parse(&config.run_opts).mac_address.is_some();
     config.is_service && !config.networks.is_empty() && command.is_podman() && !has_own
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cib_model::container::{
     APPLICATION, COMPLETION, DRAIN_PERIOD, JOB, MAY_COMPLETE, MAY_COMPLETE_EARLY, NETWORKS,
-    STOP_TIMEOUT, VOLUMES, option_values,
+    RunOptions, STOP_TIMEOUT, VOLUMES,
 };
 use cib_model::text::parse_ms;
 use serde::de::DeserializeOwned;
@@ -115,7 +115,7 @@ pub(super) fn completion(context: &Context) -> Result<Completion, Failure> {
 fn grace_period(context: &Context) -> Result<Option<Duration>, Failure> {
     let options = words(context, "run_opts").unwrap_or_default();
     let of_runtime =
-        option_values(&options, "--stop-timeout").pop().and_then(|text| text.parse().ok());
+        RunOptions::parse(&options).stop_timeout.and_then(|text| text.parse().ok());
     let seconds = context.parsed::<u32>(STOP_TIMEOUT, "a number of seconds")?.or(of_runtime);
     Ok(seconds.map(|seconds| Duration::from_secs(seconds.into())))
 }

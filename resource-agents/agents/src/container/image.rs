@@ -1,7 +1,7 @@
 //! The internal action `pull`, with which a node fetches the image of a rolling update or a deployment, or discards
 //! one that no revision needs.
 
-use cib_model::container::{APPLICATION, BUNDLE};
+use cib_model::container::{APPLICATION, BUNDLE, Pulled};
 
 use super::command::Command;
 use super::config::Config;
@@ -32,9 +32,8 @@ const UNREACHABLE: [&str; 7] = [
     "tls handshake timeout",
 ];
 
-/// Makes sure that the image is on this host. Prints its id and, if it is from a registry, its digests. For a
-/// service of an application, it then tries the container out, and prints after ` ; ` each warning, and
-/// `volume=PATH` for each volume of the image on which nothing is mounted.
+/// Makes sure that the image is on this host, and prints the [`Pulled`]. For a service of an application, it also
+/// tries the container out.
 pub(super) fn pull(context: &Context) -> Result<(), Failure> {
     let name = format!("{}-pull", context.parameter(BUNDLE).unwrap_or("image"));
     let config = Config::named(context, name)?;
@@ -42,19 +41,19 @@ pub(super) fn pull(context: &Context) -> Result<(), Failure> {
         return discard(context, &config);
     }
 
-    let identity = fetch(context, &config)?;
-    let mut result = vec![identity.join(" ")];
+    let mut identity = fetch(context, &config)?.into_iter();
+    let id = identity.next().unwrap_or_default();
+    let mut pulled = Pulled { id, digests: identity.collect(), ..Pulled::default() };
     if context.parameter(APPLICATION).is_some() {
         let command = config.command()?;
-        if let [id] = &identity[..] {
-            command.call_successfully(&["tag", id, &retaining_name(context, id)])?;
+        if pulled.digests.is_empty() {
+            command.call_successfully(&["tag", &pulled.id, &retaining_name(context, &pulled.id)])?;
         }
 
-        let volumes = image_volumes::unmounted(&command, &config)?;
-        result.extend(volumes.iter().map(|path| format!("volume={path}")));
-        result.extend(trial::try_out(&config)?);
+        pulled.volumes = image_volumes::unmounted(&command, &config)?;
+        pulled.warnings = trial::try_out(&config)?;
     }
-    crate::print(&format!("{}\n", result.join(" ; ")));
+    crate::print(&format!("{pulled}\n"));
     Ok(())
 }
 

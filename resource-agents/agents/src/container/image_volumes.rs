@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cib_model::container::option_values;
+use cib_model::container::RunOptions;
 
 use super::command::Command;
 use super::config::Config;
@@ -61,19 +61,7 @@ fn normal(path: &str) -> String {
 
 /// The paths in the container on which these arguments of `run` mount something.
 fn targets(options: &[String]) -> Vec<String> {
-    let mut found = Vec::new();
-    for volume in [option_values(options, "-v"), option_values(options, "--volume")].concat() {
-        found.push(volume.split(':').nth(1).unwrap_or(volume));
-    }
-    for tmpfs in option_values(options, "--tmpfs") {
-        found.extend(tmpfs.split(':').next());
-    }
-    for mount in option_values(options, "--mount") {
-        let fields = mount.split(',').filter_map(|field| field.split_once('='));
-        let targets = fields.filter(|(name, _)| ["target", "dst", "destination"].contains(name));
-        found.extend(targets.map(|(_, path)| path));
-    }
-    found.into_iter().map(normal).collect()
+    RunOptions::parse(options).mounts.iter().map(|mount| normal(&mount.target)).collect()
 }
 
 #[cfg(test)]
@@ -85,7 +73,7 @@ mod tests {
         let options =
             "--volume=/srv/a:/a/:ro -v /b --tmpfs=/c:size=1m --mount type=tmpfs,dst=/d -e X=/e";
         let options: Vec<String> = options.split(' ').map(str::to_owned).collect();
-        assert_eq!(targets(&options), ["/b", "/a", "/c", "/d"]);
+        assert_eq!(targets(&options), ["/a", "/b", "/c", "/d"]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::process::{Command as Process, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::time::{Duration, Instant};
 
-use cib_model::container::{BUNDLE, COMMAND_ID, command_output};
+use cib_model::container::{Flag, Occurrence, BUNDLE, COMMAND_ID, command_output};
 use common_fs::durable::{self, Access, Staged};
 
 use super::command::kill_marked;
@@ -177,12 +177,9 @@ fn withdraw_from_clients(config: &mut Config) {
         network.addresses.clear();
     }
 
-    let mut options = std::mem::take(&mut config.run_opts).into_iter();
-    while let Some(option) = options.next() {
-        if option == "-p" || option == "--publish" {
-            options.next();
-        } else if !option.starts_with("--publish=") && !option.starts_with("--mac-address=") {
-            config.run_opts.push(option);
+    for found in Occurrence::all(&config.run_opts).into_iter().rev() {
+        if matches!(found.flag, Flag::Publish | Flag::MacAddress) {
+            config.run_opts.drain(found.words);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::process::Command as Process;
 
 use cib_model::agent_log::WARNING;
-use cib_model::container::option_values;
+use cib_model::container::RunOptions;
 
 use super::config::Config;
 
@@ -77,16 +77,12 @@ pub(super) fn restore_forwarding(config: &Config) {
 }
 
 fn first_host_port(config: &Config) -> Option<u16> {
-    let options = &config.run_opts;
-    let mut networks =
-        ["--net", "--network"].into_iter().flat_map(|option| option_values(options, option));
-    if config.network.as_deref() == Some("host") || networks.any(|network| network == "host") {
+    let options = RunOptions::parse(&config.run_opts);
+    if config.network.iter().chain(&options.networks).any(|network| network == "host") {
         return None;
     }
 
-    let published =
-        ["-p", "--publish"].into_iter().flat_map(|option| option_values(options, option));
-    let mut ports = config.ports.iter().map(String::as_str).chain(published);
+    let mut ports = config.ports.iter().chain(&options.ports);
     ports.find_map(|port| port.rsplit(':').nth(1)?.parse().ok())
 }
 

@@ -5,6 +5,8 @@
 
 use std::path::Path;
 
+use cib_model::container::{Flag, Occurrence};
+
 const MOUNTS_MAX: u64 = 16 << 20;
 const PROPAGATIONS: [&str; 4] = ["private", "shared", "slave", "unbindable"];
 
@@ -16,13 +18,12 @@ pub(super) fn follow_host(options: &mut [String]) {
 }
 
 fn follow(options: &mut [String], table: &str) {
-    let mut is_value = false;
-    for option in options {
-        let bind = if is_value { Some(option.as_str()) } else { option.strip_prefix("--volume=") };
-        if let Some(suffix) = bind.and_then(|bind| suffix(bind, table)) {
-            option.push_str(suffix);
+    for found in Occurrence::all(options) {
+        if found.flag == Flag::Volume
+            && let Some(suffix) = suffix(&found.value, table)
+        {
+            found.set(options, &format!("{}{suffix}", found.value));
         }
-        is_value = option == "-v" || option == "--volume";
     }
 }
 

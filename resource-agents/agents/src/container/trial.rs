@@ -1,6 +1,8 @@
 //! Finds out whether a host would accept a container, without starting it. A deployment does that on every node
 //! before it changes anything.
 
+use cib_model::container::{Flag, Mount, Occurrence};
+
 use super::config::Config;
 use super::{health, host, networks, volumes};
 use crate::ocf::Failure;
@@ -43,17 +45,12 @@ pub(super) fn try_out(config: &Config) -> Result<Vec<String>, Failure> {
 
 /// Replaces the sources that only a start creates, or whose storage may be mounted on another node.
 fn without_data(config: &Config, arguments: &[String]) -> Vec<String> {
-    let replaced = |word: &String| {
-        let (option, mount) = word
-            .strip_prefix("--volume=")
-            .map_or(("", word.as_str()), |mount| ("--volume=", mount));
-        let mut fields = mount.split(':');
-        match (fields.next(), fields.next()) {
-            (Some(source), Some(target)) if config.creates(source) => {
-                format!("{option}/proc/fs:{target}")
-            }
-            _ => word.clone(),
+    let mut replaced = arguments.to_vec();
+    for found in Occurrence::all(arguments).iter().filter(|found| found.flag == Flag::Volume) {
+        let Mount { source, target, .. } = Mount::parse(&found.value);
+        if config.creates(&source) {
+            found.set(&mut replaced, &format!("/proc/fs:{target}"));
         }
-    };
-    arguments.iter().map(replaced).collect()
+    }
+    replaced
 }

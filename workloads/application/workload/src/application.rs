@@ -9,6 +9,7 @@ pub mod history;
 pub mod image_volumes;
 mod port;
 mod service;
+mod settings;
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::port::HostPort;
 pub use self::service::{CONSTRAINT_PREFIX, Service, address_id, delete, parameter};
+pub use self::settings::Settings;
 
 /// The parameter with `NAME=ID` of the deployed build of an image that is in no registry.
 pub const LOCAL_IMAGE: &str = "local_image";
@@ -68,7 +70,7 @@ impl Definition {
         let mut services = Vec::new();
         while !left.is_empty() {
             let is_free = |service: &Service| {
-                service.needs().iter().all(|id| left.iter().all(|other| other.id != *id))
+                service.settings().needs.iter().all(|id| left.iter().all(|other| other.id != *id))
             };
             // The reader refuses cycles, but an operator can add one.
             let next = left.iter().position(is_free).unwrap_or(0);

@@ -1,14 +1,16 @@
-//! One service of an application, as a copy of its elements.
+//! One service of an application, with a copy of its elements to store it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use cib_model::container::{COMPLETION, JOB, VOLUMES, host_paths, option_values};
+use cib_model::container::{COMPLETION, JOB, Mount};
 pub use cib_model::parameter;
 use cib_xml::{Doc, Node, NodeId};
 use crm_api::secret::{MARK, Place};
 use crm_procedures::edit::{self, set_in_resource};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+
+use super::settings::{Settings, runtime_element};
 
 /// The beginning of the ids of an application's constraints.
 pub const CONSTRAINT_PREFIX: &str = "app-";
@@ -16,12 +18,6 @@ pub const CONSTRAINT_PREFIX: &str = "app-";
 /// The id of a service's floating address.
 pub fn address_id(bundle: &str) -> String {
     format!("{bundle}-address")
-}
-
-fn pair<'a>(resource: Node<'a>, kind: &str, name: &str) -> Option<&'a str> {
-    let mut pairs =
-        resource.children().filter(|block| block.name() == kind).flat_map(Node::children);
-    pairs.find(|pair| pair.attr("name") == Some(name))?.attr("value")
 }
 
 fn constraints(cib: &Doc) -> impl Iterator<Item = Node<'_>> {
@@ -59,14 +55,42 @@ fn is_from_earlier_import(constraint: Node<'_>, services: &[&str]) -> bool {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Stored")]
 pub struct Service {
     /// The id of the bundle.
     pub id: String,
-    /// A `<service>` with the bundle, the address and the constraints.
+    /// A `<service>` with the bundle, the address and the constraints. A changed byte can restart containers, so it
+    /// is edited, and never written anew from the settings.
+    xml: String,
+    #[serde(skip_serializing)]
+    settings: Arc<Settings>,
+}
+
+/// A service in a revision, or in the record of a deployment.
+#[derive(Deserialize)]
+struct Stored {
+    id: String,
     xml: String,
 }
 
+impl From<Stored> for Service {
+    fn from(Stored { id, xml }: Stored) -> Service {
+        let settings = Arc::new(Settings::read(&id, parse(&xml).root()));
+        Service { id, xml, settings }
+    }
+}
+
+/// A damaged service has no elements.
+fn parse(xml: &str) -> Doc {
+    Doc::parse(xml).unwrap_or_else(|_| Doc::new("service"))
+}
+
 impl Service {
+    fn new(id: &str, doc: &Doc) -> Service {
+        let settings = Arc::new(Settings::read(id, doc.root()));
+        Service { id: id.to_owned(), xml: doc.to_compact_xml(), settings }
+    }
+
     /// `services` are the ids of all bundles of the application.
     pub(crate) fn of(cib: &Doc, id: &str, services: &[&str]) -> Option<Service> {
         let bundle = edit::resource(cib, id).filter(|found| found.name() == "bundle")?;
@@ -98,39 +122,37 @@ impl Service {
         for constraint in own {
             append_canonical(&mut doc, root, constraint);
         }
-        Some(Service { id: id.to_owned(), xml: doc.to_compact_xml() })
+        Some(Service::new(id, &doc))
+    }
+
+    pub fn settings(&self) -> &Settings {
+        &self.settings
     }
 
     /// The elements. A damaged service has none.
     pub fn doc(&self) -> Doc {
-        Doc::parse(&self.xml).unwrap_or_else(|_| Doc::new("service"))
-    }
-
-    fn read<T: Default>(&self, read: impl FnOnce(Node<'_>) -> T) -> T {
-        self.doc().root().child("bundle").map(read).unwrap_or_default()
+        parse(&self.xml)
     }
 
     /// An attribute of the bundle's `<podman>` or `<docker>`.
     pub fn setting(&self, name: &str) -> Option<String> {
-        self.read(|bundle| runtime_element(bundle)?.attr(name).map(str::to_owned))
+        self.settings.attributes.get(name).cloned()
     }
 
     pub fn parameter(&self, name: &str) -> Option<String> {
-        self.read(|bundle| parameter(bundle, name).map(str::to_owned))
+        self.settings.parameters.get(name).cloned()
     }
 
-    /// `podman` or `docker`.
     pub fn runtime(&self) -> String {
-        self.read(|bundle| runtime_element(bundle).map(|element| element.name().to_owned()))
-            .unwrap_or_default()
+        self.settings.runtime.clone()
     }
 
     pub fn image(&self) -> String {
-        self.setting("image").unwrap_or_default()
+        self.settings.image.clone()
     }
 
     pub fn replicas(&self) -> usize {
-        self.setting("replicas").and_then(|text| text.parse().ok()).unwrap_or(1)
+        self.settings.replicas
     }
 
     pub fn is_job(&self) -> bool {
@@ -143,85 +165,42 @@ impl Service {
     }
 
     pub fn is_disabled(&self) -> bool {
-        let is_stopped = |role: &str| role.eq_ignore_ascii_case("stopped");
-        self.read(|bundle| pair(bundle, "meta_attributes", "target-role").is_some_and(is_stopped))
+        self.settings.is_disabled
     }
 
-    /// The floating address.
     pub fn address(&self) -> Option<String> {
-        self.doc()
-            .root()
-            .child("primitive")
-            .and_then(|address| parameter(address, "ip"))
-            .map(str::to_owned)
+        self.settings.address.clone()
     }
 
-    /// The resources that start before this one.
     pub fn needs(&self) -> Vec<String> {
-        let doc = self.doc();
-        let orders = doc
-            .root()
-            .children_named("rsc_order")
-            .filter(|order| order.attr("then") == Some(&self.id));
-        orders.filter_map(|order| order.attr("first")).map(str::to_owned).collect()
+        self.settings.needs.clone()
     }
 
-    /// The only nodes that the service may run on; empty if there is no such limit.
     pub fn nodes(&self) -> Vec<String> {
-        let doc = self.doc();
-        let locations = doc.root().children_named("rsc_location");
-        let tests = locations
-            .flat_map(Node::descendants)
-            .filter(|test| test.attr("attribute") == Some("#uname"))
-            .filter(|test| test.attr("operation") == Some("ne"));
-        tests.filter_map(|test| test.attr("value")).map(str::to_owned).collect()
+        self.settings.nodes.clone()
+    }
+
+    pub fn ports(&self) -> Vec<String> {
+        self.settings.ports.clone()
+    }
+
+    pub fn colocations(&self) -> Vec<(String, i32)> {
+        self.settings.colocations.clone()
+    }
+
+    /// Whether it mounts this path, or this volume of the runtime.
+    pub fn uses(&self, source: &str) -> bool {
+        self.settings.mounts.iter().any(|mount| mount.source == source)
     }
 
     /// The source, target and options of each mount of a host's path.
     pub fn mounts(&self) -> Vec<[String; 3]> {
-        let mut mounts: Vec<[String; 3]> = self.read(|bundle| {
-            let mappings = bundle.children_named("storage").flat_map(Node::children);
-            let fields = ["source-dir", "target-dir", "options"];
-            mappings
-                .map(|mapping| fields.map(|name| mapping.attr(name).unwrap_or_default().to_owned()))
-                .collect()
-        });
-
-        let options = self.options();
-        let sources = host_paths(&options);
-        for volume in option_values(&options, "--volume") {
-            let mut fields = volume.splitn(3, ':');
-            let mount = [(); 3].map(|()| fields.next().unwrap_or_default().to_owned());
-            if sources.contains(&mount[0].as_str()) {
-                mounts.push(mount);
-            }
-        }
-        mounts
+        self.settings.mounts.iter().filter(|mount| mount.is_from_host()).map(fields).collect()
     }
 
     /// As [`Service::mounts`], for the volumes that the runtime manages.
     pub fn runtime_mounts(&self) -> Vec<[String; 3]> {
-        let options = self.options();
-        let volumes = option_values(&options, "--volume").into_iter();
-        let named = volumes.filter(|volume| volume.contains(':') && !volume.starts_with('/'));
-        named
-            .map(|volume| {
-                let mut fields = volume.splitn(3, ':');
-                [(); 3].map(|()| fields.next().unwrap_or_default().to_owned())
-            })
-            .collect()
-    }
-
-    /// The resources that it runs with or avoids, each with the score.
-    pub fn colocations(&self) -> Vec<(String, i32)> {
-        let doc = self.doc();
-        let all = doc.root().children_named("rsc_colocation");
-        let own = all.filter(|colocation| colocation.attr("rsc") == Some(&self.id));
-        own.filter_map(|colocation| {
-            let score = cib_model::parse_score(colocation.attr("score")?)?;
-            Some((colocation.attr("with-rsc")?.to_owned(), score))
-        })
-        .collect()
+        self.settings.mounts.iter().filter(|mount| !mount.is_from_host()).map(fields).collect()
     }
 
     /// The same service without its constraints on resources that `exists` does not accept.
@@ -239,65 +218,28 @@ impl Service {
         for constraint in dangling {
             doc.detach(constraint);
         }
-        Service { id: self.id.clone(), xml: doc.to_compact_xml() }
-    }
-
-    /// The published ports, as `[ADDRESS:]HOST:CONTAINER[/PROTOCOL]`.
-    pub fn ports(&self) -> Vec<String> {
-        let mut ports: Vec<String> = self.read(|bundle| {
-            let mappings = bundle.children_named("network").flat_map(Node::children);
-            let text = |mapping: Node<'_>| {
-                let host = mapping.attr("port").or(mapping.attr("range"))?;
-                Some(format!("{host}:{}", mapping.attr("internal-port").unwrap_or(host)))
-            };
-            mappings.filter_map(text).collect()
-        });
-        ports.extend(option_values(&self.options(), "--publish").into_iter().map(str::to_owned));
-        ports
-    }
-
-    fn options(&self) -> Vec<String> {
-        let text = self.setting("options").unwrap_or_default();
-        common_text::words::split(&text, common_text::words::Dialect::Parameter).unwrap_or_default()
+        Service::new(&self.id, &doc)
     }
 
     /// What no other service may use at the same time.
     pub(crate) fn exclusive_uses(&self) -> BTreeSet<String> {
-        let is_writable =
-            |[_, _, options]: &[String; 3]| options.split(',').all(|option| option != "ro");
-        let mounts = self.mounts().into_iter().chain(self.runtime_mounts());
-        let paths = mounts.filter(is_writable).map(|[source, ..]| source);
-        let ports =
-            self.ports().into_iter().filter_map(|port| Some(port.rsplit(':').nth(1)?.to_owned()));
+        let Settings { mounts, ports, .. } = self.settings();
+        let written = mounts.iter().filter(|mount| !mount.is_read_only());
+        let paths = written.map(|mount| mount.source.clone());
+        let ports = ports.iter().filter_map(|port| Some(port.rsplit(':').nth(1)?.to_owned()));
         let host_network = self.setting("network").filter(|mode| mode == "host");
         paths.chain(ports).chain(self.address()).chain(host_network).collect()
     }
 
-    /// The elements of the parameter `volumes`, each with its path or name.
-    fn volumes(&self) -> Vec<(String, Value)> {
-        let all: Vec<BTreeMap<String, Value>> = self
-            .parameter(VOLUMES)
-            .and_then(|json| serde_json::from_str(&json).ok())
-            .unwrap_or_default();
-        let settings = all.into_iter().flat_map(BTreeMap::into_values);
-        settings
-            .filter_map(|one| {
-                Some((one["path"].as_str().or(one["name"].as_str())?.to_owned(), one))
-            })
-            .collect()
-    }
-
     /// The paths, and the names of the runtime's volumes, that hold its data.
     pub fn data_sources(&self) -> BTreeSet<String> {
-        self.volumes().into_iter().map(|(source, _)| source).collect()
+        self.settings.data.keys().cloned().collect()
     }
 
     /// Those of the [`Service::data_sources`] that are on one node's disk, each with that node.
     pub fn data_nodes(&self) -> BTreeMap<String, String> {
-        let volumes = self.volumes().into_iter();
-        volumes
-            .filter_map(|(source, settings)| Some((source, settings["node"].as_str()?.to_owned())))
-            .collect()
+        let data = self.settings.data.iter();
+        data.filter_map(|(source, node)| Some((source.clone(), node.clone()?))).collect()
     }
 
     /// Whether the containers of this definition and another one differ.
@@ -311,10 +253,8 @@ impl Service {
 
     /// The secrets that the service refers to.
     pub fn secrets(&self) -> Vec<Place> {
-        self.read(|bundle| {
-            let marked = bundle.descendants().filter(|pair| pair.attr("value") == Some(MARK));
-            marked.filter_map(|pair| Place::new(&self.id, pair.attr("name")?).ok()).collect()
-        })
+        let marked = self.settings.parameters.iter().filter(|(_, value)| *value == MARK);
+        marked.filter_map(|(name, _)| Place::new(&self.id, name).ok()).collect()
     }
 
     /// The same service with another image.
@@ -324,7 +264,7 @@ impl Service {
         if let Some(element) = doc.root().child("bundle").and_then(runtime_element).map(Node::id) {
             doc.set_attr(element, "image", image);
         }
-        Service { id: self.id.clone(), xml: doc.to_compact_xml() }
+        Service::new(&self.id, &doc)
     }
 
     /// The same service with the location constraints of another version, unless it has its own.
@@ -336,7 +276,7 @@ impl Service {
                 doc.append_copy(root, location);
             }
         }
-        Service { id: self.id.clone(), xml: doc.to_compact_xml() }
+        Service::new(&self.id, &doc)
     }
 
     /// The same service, stopped or allowed to run.
@@ -362,7 +302,7 @@ impl Service {
         for element in self.doc().root().children().filter(|element| element.name() != "bundle") {
             doc.append_copy(root, element);
         }
-        Service { id: self.id.clone(), xml: doc.to_compact_xml() }
+        Service::new(&self.id, &doc)
     }
 
     /// Writes the service to a CIB, and deletes what only its other `versions` have.
@@ -436,8 +376,8 @@ fn append_canonical(doc: &mut Doc, parent: NodeId, element: Node<'_>) {
     }
 }
 
-fn runtime_element(bundle: Node<'_>) -> Option<Node<'_>> {
-    bundle.children().find(|child| matches!(child.name(), "podman" | "docker"))
+fn fields(mount: &Mount) -> [String; 3] {
+    [&mount.source, &mount.target, &mount.options].map(String::clone)
 }
 
 fn replace_or_append(doc: &mut Doc, parent: NodeId, element: Node<'_>) {
