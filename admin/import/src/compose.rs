@@ -7,6 +7,7 @@
 //! Source: the Compose Specification.
 
 mod bundle;
+mod engines;
 mod env_file;
 mod environment;
 mod extends;
@@ -19,11 +20,13 @@ mod names;
 mod networks;
 mod on_demand;
 mod options;
+mod origins;
 mod others;
 mod payload;
 mod pitfalls;
 mod placement;
 mod ports;
+mod relocation;
 mod replicated;
 mod resources;
 mod service;
@@ -42,13 +45,17 @@ use anyhow::{Context, bail, ensure};
 use application_workload::application::history::History;
 use application_workload::application::{self, Definition};
 use cib_model::container::APPLICATION;
+use cib_model::container::copy::Storage;
 use cib_xml::Doc;
 use common_text::command;
 use service::Service;
 pub use sources::compose_files;
 use variables::{Values, Variables};
 
+pub use self::engines::Engines;
 pub use self::on_demand::OneOff;
+use self::relocation::Relocator;
+pub use self::relocation::Replication;
 use super::file;
 use super::state::{ImportState, REPLICAS_MAX};
 use super::yaml::{self, YamlNode};
@@ -71,6 +78,10 @@ pub struct Options {
     /// The files that override the first one, in order; by default, the override file of one with a usual name.
     pub overrides: Option<Vec<PathBuf>>,
     pub one_off: Option<OneOff>,
+    /// Where the data goes that the file does not place; by default, where an earlier deployment has put it.
+    pub replicated: Option<Replication>,
+    /// Finds the containers and volumes that Compose has left on this host.
+    pub survey: Option<fn() -> Engines>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -117,11 +128,18 @@ struct Project<'a> {
     history: History,
     /// The services of the other applications.
     others: Vec<Service>,
+    /// The storage for the data that the file does not place.
+    replicated: Option<Storage>,
 }
 
 impl Project<'_> {
     fn id(&self, service: &str) -> String {
         xml_id(&format!("{}-{service}", self.name))
+    }
+
+    /// Whether a path is in the directory of the Compose file. `docker compose config` makes such paths absolute.
+    fn is_beside_file(&self, path: &str) -> bool {
+        self.directory.parent().is_some() && Path::new(path).starts_with(&self.directory)
     }
 
     /// The top-level definition of a network, volume, secret or config.
@@ -253,7 +271,7 @@ fn read_with(
     history.remember(&previous);
 
     let nodes = found.info.iter().flat_map(|info| &info.nodes).map(|(_, node, _)| node.clone());
-    let project = Project {
+    let mut project = Project {
         purpose: options.purpose,
         root: &root,
         directory,
@@ -273,15 +291,21 @@ fn read_with(
         nodes: nodes.collect(),
         history,
         others: others::read(&cib, &name, &ids),
+        replicated: None,
         previous,
         name,
     };
 
     let mut source = Source { name: project.name.clone(), ..Source::default() };
+    project.replicated =
+        relocation::choose(&project, options.replicated.as_ref(), &mut source, notes)?;
     let mut services = services(&project, listed, notes)?;
     on_demand::mark(&mut services, options.one_off.as_ref(), notes)?;
     service::link(&project, &mut services, notes)?;
-    storage::place(&project, &mut services, &mut source)?;
+    let storage = project.replicated.as_ref();
+    let mut relocator =
+        storage.map(|storage| Relocator::new(&project, storage, &services, options));
+    storage::place(&project, &mut services, relocator.as_mut(), &mut source, notes)?;
     for service in &mut services {
         names::publish_exposed(service);
     }
@@ -289,7 +313,10 @@ fn read_with(
     let mut links = sharing::links(&project, &services, notes)?;
     links.extend(names::connect(&mut services, &project.others));
     together::arrange(&project, &mut services, links, notes);
-    let definition = bundle::define(&project, &services, &mut source, notes)?;
+    let mut definition = bundle::define(&project, &services, &mut source, notes)?;
+    if let Some(relocator) = relocator {
+        relocator.finish(&mut definition, &mut source, notes)?;
+    }
 
     notes.extend(services.iter().flat_map(|service| &service.notes).cloned());
     notes.extend(warn_skipped(&root));

@@ -28,7 +28,9 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 
 use crate::agents::Agents;
-pub use crate::compose::{Engine, OneOff, Options as ComposeOptions, Purpose, compose_files};
+pub use crate::compose::{
+    Engine, Engines, OneOff, Options as ComposeOptions, Purpose, Replication, compose_files,
+};
 pub use crate::state::ImportState;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use application_workload::Deployment;
+use application_workload::application::relocation::Relocation;
 use application_workload::application::{self, Definition};
 use application_workload::deployment::Order;
 use cib_model::container::{COMPLETION, JOB};
@@ -62,6 +63,8 @@ pub struct Source {
     pub shared_directories: BTreeSet<String>,
     /// The replicated volumes. The definition is complete only if they exist.
     pub volumes: Vec<crate::volume::New>,
+    /// Set if the application keeps its data on one storage resource.
+    pub relocation: Option<Relocation>,
 }
 
 /// The names of the applications.

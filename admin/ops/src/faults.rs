@@ -7,6 +7,7 @@ mod partitions;
 mod recovery;
 pub mod resilience;
 mod scenarios;
+pub mod survival;
 #[cfg(test)]
 mod tests;
 

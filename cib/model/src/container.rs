@@ -1,5 +1,6 @@
 //! The parameters that `ocf:systole:container` and bundles share.
 
+pub mod copy;
 mod options;
 mod pull;
 

@@ -8,7 +8,7 @@ mod status;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use admin_import::{Format, ImportState, Purpose};
+use admin_import::{ComposeOptions, Format, ImportState, Purpose, Replication};
 use admin_ops::application::{self, Plan, Settings, Target};
 use admin_ops::transaction::Transaction;
 use admin_ops::volume;
@@ -43,6 +43,11 @@ pub(crate) enum Verb {
         files: Vec<PathBuf>,
         #[command(flatten)]
         compose: Compose,
+        /// Let the application fail over with its data: put all that the file does not place otherwise on a new
+        /// replicated volume of this size, such as 20G, or on this storage resource. Existing data is copied, and
+        /// later deployments remember the choice
+        #[arg(long, value_name = "SIZE|STORAGE", conflicts_with = "volumes")]
+        replicated: Option<Replication>,
         /// Ask the registry for all images, also if their names are unchanged
         #[arg(long)]
         pull: bool,
@@ -138,7 +143,7 @@ pub(crate) enum Verb {
     },
 }
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub(crate) struct Options {
     /// Go on without asking for confirmation
     #[arg(long, conflicts_with = "dry_run")]
@@ -170,9 +175,10 @@ impl Options {
 
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
     match verb {
-        Verb::Deploy { file, files, compose, pull, options } => {
+        Verb::Deploy { file, files, compose, replicated, pull, options } => {
             let settings = Settings { pull, ..options.settings(session) };
-            deploy(session, file, files, &compose, &settings, &options)
+            let reading = ComposeOptions { replicated, ..compose.options(Purpose::Deploy) };
+            deploy(session, file, files, reading, &settings, &options)
         }
         Verb::List => status::list(session),
         Verb::Status { name } => status::show(session, &name),
@@ -218,11 +224,10 @@ fn deploy(
     session: &mut Session,
     file: Option<PathBuf>,
     files: Vec<PathBuf>,
-    compose: &Compose,
+    mut reading: ComposeOptions,
     settings: &Settings,
     options: &Options,
 ) -> anyhow::Result<i32> {
-    let mut reading = compose.options(Purpose::Deploy);
     let file = match file {
         Some(file) => file,
         None => {
@@ -247,6 +252,7 @@ fn deploy(
         found.application.as_ref().map(|source| source.volumes.clone()).unwrap_or_default();
     let changes = volume::shortfalls(&before, &volumes);
     let mut warned = Vec::new();
+    let mut options = options.clone();
     if !changes.is_empty() {
         ensure_data_is_kept(&before, &mut found, settings)?;
         // Some of these notes are gone once a volume exists, such as the one on data that Compose has left.
@@ -255,9 +261,12 @@ fn deploy(
             session.warn(note);
         }
 
-        if let Some(status) = provide_volumes(session, &volumes, changes, options)? {
+        let preview = preview_volumes(session, &before, &mut found, changes, settings)?;
+        if let Some(status) = provide_volumes(session, &volumes, &preview, &options)? {
             return Ok(status);
         }
+        // If the preview has had the services, they are confirmed too.
+        options.yes |= !preview.effects.is_empty();
         (before, found) = read(session)?;
     }
 
@@ -268,7 +277,7 @@ fn deploy(
 
     let source = found.application.take().context("the file defines no application")?;
     let plan = Plan::deployment(&before, &imported, source, settings)?;
-    carry_out(session, &before, &plan, options)
+    carry_out(session, &before, &plan, &options)
 }
 
 /// The plan would refuse this too, but only after the volumes have been created.
@@ -290,24 +299,48 @@ fn ensure_data_is_kept(
     )))
 }
 
+/// The preview of a deployment whose volumes have yet to be created or grown.
+fn preview_volumes(
+    session: &mut Session,
+    before: &Doc,
+    found: &mut ImportState,
+    changes: Vec<String>,
+    settings: &Settings,
+) -> anyhow::Result<Preview> {
+    let mut preview = Preview { changes, outcome: Outcome::Outstanding, ..Preview::default() };
+    let source = found.application.clone().context("the file defines no application")?;
+    // The other volumes stop their users when they are created, which changes the plan.
+    if source.relocation.is_none() || source.volumes.len() > 1 {
+        preview
+            .warnings
+            .push("the services' changes are planned once the volumes exist".to_owned());
+        return Ok(preview);
+    }
+
+    let plan = Plan::deployment(before, &found.finish(Some(before))?, source, settings)?;
+    preview.warnings = session.check(before, &plan.after)?;
+    let forecast = plan.forecast(session);
+    preview.changes.extend(plan.changes);
+    preview.effects = plan.effects;
+    preview
+        .effects
+        .extend(forecast.iter().map(|line| format!("Forecast, if the volume is healthy: {line}")));
+    preview.warnings.extend(plan.warnings);
+    Ok(preview)
+}
+
 /// Returns an exit status if the deployment ends here.
 fn provide_volumes(
     session: &mut Session,
     volumes: &[volume::New],
-    changes: Vec<String>,
+    preview: &Preview,
     options: &Options,
 ) -> anyhow::Result<Option<i32>> {
-    let preview = Preview {
-        changes,
-        warnings: vec!["the services' changes are planned once the volumes exist".to_owned()],
-        outcome: Outcome::Outstanding,
-        ..Preview::default()
-    };
     if options.dry_run {
         preview.tell(session.json);
         return Ok(Some(CHANGES_PENDING));
     }
-    if !options.yes && !is_confirmed(session, &preview)? {
+    if !options.yes && !is_confirmed(session, preview)? {
         return Ok(Some(DECLINED));
     }
 
@@ -349,6 +382,11 @@ fn carry_out(
         );
     }
     preview.warnings.extend(session.check(before, &plan.after)?);
+    if !plan.changes.is_empty() {
+        preview
+            .effects
+            .extend(plan.forecast(session).iter().map(|line| format!("Forecast: {line}")));
+    }
 
     preview.outcome = Outcome::Outstanding;
     if options.dry_run {

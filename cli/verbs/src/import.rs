@@ -59,6 +59,8 @@ impl Compose {
             project: self.project.clone(),
             overrides: None,
             one_off: None,
+            replicated: None,
+            survey: Some(admin_import::Engines::of_this_host),
         }
     }
 }

@@ -39,6 +39,8 @@ features! {
     AUTHORS since 16;
     /// The witness is only told which of two nodes should lose a race, and larger clusters leave it to its tie-breaker.
     STAKES since 16;
+    /// No deployment puts the data of a whole application on one storage resource.
+    RELOCATION since 16;
 }
 
 /// An inclusive range of supported protocol versions.

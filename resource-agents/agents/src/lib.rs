@@ -19,6 +19,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
 mod container;
+mod data_copy;
 mod dummy;
 pub mod metadata;
 pub mod ocf;
@@ -38,6 +39,7 @@ pub use vip::watch::{Fault, Findings, Watcher};
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use cib_model::container::copy;
 use cib_model::not_ready::CHECK;
 use metadata::Metadata;
 use ocf::{Context, Failure};
@@ -68,8 +70,13 @@ const AGENTS: &[Agent] = &[
             CHECK,
             cib_model::container::COMMAND,
             container_spec::END_COMMANDS,
+            copy::ACTION,
         ],
-        act: container::act,
+        // The copy concerns no single container.
+        act: |context, action| match action {
+            copy::ACTION => data_copy::act(context),
+            _ => container::act(context, action),
+        },
     },
     Agent { metadata: &dummy::METADATA, internal: &[], act: dummy::act },
     Agent { metadata: &process::METADATA, internal: &[CHECK], act: process::act },

@@ -8,6 +8,7 @@ mod differential;
 mod logs;
 mod neighbours;
 mod recovery;
+mod relocation;
 mod updates;
 
 use std::net::{Ipv4Addr, SocketAddr};

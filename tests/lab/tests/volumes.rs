@@ -9,6 +9,7 @@ mod life_cycle;
 mod recipes;
 mod second_year;
 mod shared_disk;
+mod takeover;
 mod upgrade;
 mod watchdog;
 

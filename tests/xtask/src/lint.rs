@@ -21,6 +21,7 @@ const SCRIPTS: [&str; 17] = [
     "tests/lab/guests/host.sh",
     "tests/lab/guests/pacemaker.sh",
     "tests/lab/guests/server.sh",
+    "tests/lab/guests/postgresql_image.sh",
     "tests/lab/guests/shop_image.sh",
     "tests/lab/guests/start_corosync.sh",
     "tests/lab/tests/container/role.sh",

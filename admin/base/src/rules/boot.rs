@@ -85,8 +85,7 @@ fn restart_option(resource: &Resource<'_>) -> Option<Starter> {
     };
 
     let words = split(options, Dialect::Parameter)?;
-    let policy =
-        RunOptions::parse(&words).restart.filter(|policy| restarts_at_boot(policy))?;
+    let policy = RunOptions::parse(&words).restart.filter(|policy| restarts_at_boot(policy))?;
     Some(Starter {
         how: format!("with --restart={policy}, the container engine starts it at boot"),
         remedy: Remedy::repair("remove that option, because the cluster restarts the container"),

@@ -62,6 +62,8 @@ pub(super) struct Service {
     /// Set by `storage`: the resources that hold its data, and whether it has data on one node.
     pub(super) storage: BTreeSet<String>,
     pub(super) is_pinned: bool,
+    /// Those of its paths on one node that the file does not place there.
+    pub(super) stranded: Vec<String>,
     /// Set by `together`: the services on whose node it should run, and whether all its replicas do so.
     pub(super) stays_with: BTreeSet<String>,
     pub(super) is_gathered: bool,

@@ -3,6 +3,7 @@
 //! Unless the file or the cluster shows that a path moves or is shared, it is on one node's disk, and the service
 //! stays on that node.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use admin_ops::application::Source;
@@ -17,6 +18,7 @@ use super::extension::{self, Home};
 use super::mounts::{Mount, Origin};
 use super::networks::external_name;
 use super::options::text;
+use super::relocation::{self, Relocator};
 use super::service::{Service, as_options};
 use super::sharing::Use;
 use super::{Engine, Project, Purpose, files, others, replicated};
@@ -48,11 +50,32 @@ const SHARED: [&str; 9] =
     ["ceph", "cifs", "fuse.ceph-fuse", "fuse.glusterfs", "gfs2", "nfs", "nfs4", "ocfs2", "smb3"];
 
 /// A mount's data.
-struct Data {
+pub(super) struct Data {
     /// A path on the host, or the name of a volume of the runtime.
-    source: String,
-    volume: Volume,
-    home: Option<Home>,
+    pub(super) source: String,
+    pub(super) volume: Volume,
+    pub(super) home: Option<Home>,
+    pub(super) movable: Movable,
+}
+
+/// What `--replicated` can do with data that has no home.
+pub(super) enum Movable {
+    /// The file, or `--volumes`, says where it is.
+    No,
+    Path,
+    Volume(Named),
+}
+
+pub(super) struct Named {
+    /// Unique in the application.
+    pub(super) key: String,
+    /// Where the cluster keeps it otherwise; `None` if it is external.
+    pub(super) directory: Option<String>,
+    /// What Compose calls it; `None` if it is anonymous.
+    pub(super) runtime_name: Option<String>,
+    /// Empty, or with a leading slash.
+    pub(super) subpath: String,
+    pub(super) seed: Option<String>,
 }
 
 /// What decides the node of a service's data.
@@ -66,7 +89,9 @@ struct Nodes {
 pub(super) fn place(
     project: &Project<'_>,
     services: &mut [Service],
+    mut relocator: Option<&mut Relocator<'_>>,
     source: &mut Source,
+    notes: &mut Vec<String>,
 ) -> anyhow::Result<()> {
     let mounts =
         services.iter().flat_map(|service| &service.mounts).filter(|mount| !mount.is_read_only());
@@ -79,15 +104,19 @@ pub(super) fn place(
 
     let node_of_peers = node_of_peers(project, services);
 
-    for service in services {
+    for service in services.iter_mut() {
         let mut nodes = Nodes { of_data: None, of_peers: node_of_peers.clone() };
         for mount in std::mem::take(&mut service.mounts) {
             let place =
                 format!("line {}: the mount at {} of {}", mount.line, mount.target, service.name);
-            let Some(data) = data_of(project, service, &mount, &written).context(place.clone())?
+            let Some(mut data) =
+                data_of(project, service, &mount, &written).context(place.clone())?
             else {
                 continue;
             };
+            if let Some(relocator) = &mut relocator {
+                relocator.adopt(service, &mount, &mut data).context(place.clone())?;
+            }
             add(project, service, &mount, data, source, &mut nodes).context(place)?;
         }
 
@@ -110,7 +139,12 @@ pub(super) fn place(
             );
         }
     }
-    Ok(())
+
+    notes.extend(stranded(project, services));
+    match relocator {
+        Some(relocator) => relocator.gather(services),
+        None => Ok(()),
+    }
 }
 
 /// The node to which data binds a service of another application that shares a network with this one.
@@ -122,7 +156,7 @@ fn node_of_peers(project: &Project<'_>, services: &[Service]) -> Option<String> 
     peer.extension.nodes.first().cloned()
 }
 
-fn is_of_host(path: &str, mount: &Mount) -> bool {
+pub(super) fn is_of_host(path: &str, mount: &Mount) -> bool {
     let is_below = |roots: &[&str]| roots.iter().any(|root| Path::new(path).starts_with(root));
     if is_below(&RUNTIME_VOLUMES) && !RUNTIME_VOLUMES.contains(&path) {
         return false;
@@ -153,11 +187,20 @@ fn data_of(
         Origin::Anonymous if service.is_single() => {
             let name = format!("{}{}", service.name, mount.target.replace('/', "_"));
             let path = volume_path(project, &name);
-            return Ok(Some(host_data(
-                path,
-                Some(mount.target.clone()),
-                mount.extension.home.clone(),
-            )));
+            let seed = Some(mount.target.clone());
+            let mut data = host_data(path.clone(), seed.clone(), mount.extension.home.clone());
+            if is_unplaced(project, &path) {
+                let directory = Some(path);
+                let subpath = String::new();
+                data.movable = Movable::Volume(Named {
+                    key: name,
+                    directory,
+                    runtime_name: None,
+                    subpath,
+                    seed,
+                });
+            }
+            return Ok(Some(data));
         }
         Origin::Anonymous => {
             service.options.push(format!("--volume={}", mount.target));
@@ -169,7 +212,8 @@ fn data_of(
         }
     };
 
-    if mount.extension.home.is_none() && !is_relative && is_of_host(path, mount) {
+    let is_special = project.replicated.is_some() && relocation::is_special(mount);
+    if is_special || (mount.extension.home.is_none() && !is_relative && is_of_host(path, mount)) {
         if path.ends_with("/docker.sock") && project.engine == Engine::Podman {
             service.notes.push(format!(
                 "line {}: {} uses Docker's socket; enable podman.socket and install podman-docker on every node, or \
@@ -184,10 +228,7 @@ fn data_of(
     let overlaps =
         |other: &String| Path::new(other).starts_with(path) || Path::new(path).starts_with(other);
     let is_constant = mount.is_read_only() && !written.iter().any(overlaps);
-    // `docker compose config` makes the paths of the application's files absolute.
-    let is_beside_file =
-        project.directory.parent().is_some() && Path::new(path).starts_with(&project.directory);
-    if (is_relative || is_beside_file)
+    if (is_relative || project.is_beside_file(path))
         && is_constant
         && mount.extension.home.is_none()
         && detected_home(project, path).is_none()
@@ -202,15 +243,22 @@ fn data_of(
                 .push(format!("line {}: the cluster does not store {path}: {why:#}", mount.line)),
         }
     }
-    Ok(Some(host_data(path.clone(), None, mount.extension.home.clone())))
+    let data = host_data(path.clone(), None, mount.extension.home.clone());
+    Ok(Some(Data { movable: Movable::Path, ..data }))
 }
 
-fn host_data(path: String, seed: Option<String>, home: Option<Home>) -> Data {
+pub(super) fn host_data(path: String, seed: Option<String>, home: Option<Home>) -> Data {
     Data {
         source: path.clone(),
         volume: Volume::Host { path, shared: false, seed, node: None, since: None },
         home,
+        movable: Movable::No,
     }
+}
+
+/// Whether a volume has this directory only because nothing says otherwise.
+fn is_unplaced(project: &Project<'_>, path: &str) -> bool {
+    project.volumes.is_none() && detected_home(project, path).is_none()
 }
 
 /// The directory of a named volume without a `path` or `storage`. It stays where it is unless `--volumes` is given.
@@ -223,9 +271,12 @@ fn volume_path(project: &Project<'_>, name: &str) -> String {
     let mut sources =
         earlier.map(|[source, ..]| source).chain(project.history.data.keys().cloned());
     let ending = format!("/{}/{name}", project.name);
-    // A directory beside the Compose file can have the same ending.
-    let is_own =
-        |path: &String| path.ends_with(&ending) && !Path::new(path).starts_with(&project.directory);
+    // A directory beside the Compose file can have the same ending, and so can its copy.
+    let copies = project.replicated.iter().map(|storage| Path::new(&storage.directory));
+    let others = Vec::from_iter(copies.chain([project.directory.as_path()]));
+    let is_own = |path: &String| {
+        path.ends_with(&ending) && others.iter().all(|other| !Path::new(path).starts_with(other))
+    };
     sources.find(is_own).unwrap_or(format!("/srv{ending}"))
 }
 
@@ -252,6 +303,19 @@ fn named_volume(
         "the name of the volume {name} has a template, which only Swarm expands; write the name itself"
     );
 
+    let subpath_text = subpath.unwrap_or_default().trim_end_matches('/');
+    let seed = is_seeded.then(|| mount.target.clone());
+    let as_volume = |directory: Option<&str>, runtime_name: &str| {
+        Movable::Volume(Named {
+            key: name.to_owned(),
+            directory: directory.map(str::to_owned),
+            runtime_name: Some(runtime_name.to_owned()),
+            subpath: subpath_text.to_owned(),
+            seed: seed.clone(),
+        })
+    };
+
+    let mut movable = Movable::No;
     let mut path = extension.path;
     if let Some(declared) = declared {
         let settings = declared.get("driver_opts");
@@ -262,17 +326,22 @@ fn named_volume(
             settings.inspect(|all| all.accept());
             declared.get("driver").inspect(|driver| driver.expect(&["local"]));
             path = Some(super::mounts::absolute(&project.directory, device));
-        } else if let Some(data) =
+            movable = Movable::Path;
+        } else if let Some(mut data) =
             runtime_volume(name, runtime_name, declared, extension.home.clone())
         {
             ensure!(
                 path.is_none() && subpath.is_none(),
                 "the runtime manages the volume {name}, so it can have no path or subpath"
             );
+            if matches!(data.volume, Volume::Runtime { external: true, .. }) {
+                data.movable = as_volume(None, &data.source);
+            }
             return Ok(data);
         }
     }
 
+    let has_default_path = path.is_none() && extension.home.is_none();
     let has_own_path = path.is_some() || subpath.is_some() || project.volumes.is_some();
     let path = match (path, &extension.home) {
         (Some(path), _) => path,
@@ -292,6 +361,10 @@ fn named_volume(
         (None, _) => volume_path(project, name),
     };
 
+    if has_default_path && is_unplaced(project, &path) {
+        movable = as_volume(Some(&path), runtime_name);
+    }
+
     if let Some(declared) = declared.filter(|_| runtime_name != usual_name) {
         // Other applications, and programs that use the runtime's socket, find a volume by its name.
         let is_local = matches!(extension.home, None | Some(Home::Node(_) | Home::PerNode));
@@ -307,20 +380,21 @@ fn named_volume(
                 external: false,
                 node: None,
             };
-            return Ok(Data { source: name, volume, home: extension.home });
+            return Ok(Data { source: name, volume, home: extension.home, movable });
         }
         service.notes.push(format!(
             "line {}: the volume {name} is the directory {path}, so the runtime has no volume named {runtime_name}",
             declared.line
         ));
     }
-    service.notes.extend(earlier_data(runtime_name, name, &path));
+    if project.replicated.is_none() || matches!(movable, Movable::No) {
+        service.notes.extend(earlier_data(runtime_name, name, &path));
+    }
     if let Some(Home::Replicated(replicated)) = &mut extension.home {
         replicated.named = Some((name.to_owned(), path.trim_end_matches('/').to_owned()));
     }
 
-    let path = path + subpath.unwrap_or_default().trim_end_matches('/');
-    Ok(host_data(path, is_seeded.then(|| mount.target.clone()), extension.home))
+    Ok(Data { movable, ..host_data(path + subpath_text, seed, extension.home) })
 }
 
 /// Whether a volume's directory may have data already, or is on storage that other nodes can use.
@@ -340,7 +414,7 @@ fn runtime_volume(key: &str, name: &str, declared: &YamlNode, home: Option<Home>
             external: true,
             node: None,
         };
-        return Some(Data { source: name.to_owned(), volume, home });
+        return Some(Data { source: name.to_owned(), volume, home, movable: Movable::No });
     }
 
     let driver = text(declared, "driver").filter(|driver| *driver != "local");
@@ -356,7 +430,7 @@ fn runtime_volume(key: &str, name: &str, declared: &YamlNode, home: Option<Home>
         _ => None,
     };
     let volume = Volume::Runtime { name: name.to_owned(), options, external: false, node: None };
-    Some(Data { source: name.to_owned(), volume, home: home.or(implied) })
+    Some(Data { source: name.to_owned(), volume, home: home.or(implied), movable: Movable::No })
 }
 
 /// Warns if Compose has run the project on this host, so that the new volume would begin without its data.
@@ -365,15 +439,21 @@ fn earlier_data(runtime_name: &str, name: &str, path: &str) -> Option<String> {
         return None;
     }
 
-    let mut directories = RUNTIME_VOLUMES.iter().map(|root| format!("{root}/{runtime_name}/_data"));
-    let old = directories.find(|directory| Path::new(directory).is_dir())?;
+    let old = runtime_directory(runtime_name)?;
     Some(format!(
-        "the volume {name} begins empty, but this host has data in {old}; to keep that, first copy it to {path}"
+        "the volume {name} begins empty, but this host has data in {old}; to keep that, first copy it to {path}, \
+         or let --replicated place the volume"
     ))
 }
 
+/// Where a runtime with its default settings has the data of a volume on this host.
+pub(super) fn runtime_directory(name: &str) -> Option<String> {
+    let mut directories = RUNTIME_VOLUMES.iter().map(|root| format!("{root}/{name}/_data"));
+    directories.find(|directory| Path::new(directory).is_dir())
+}
+
 /// The resource with this id; `None` without a cluster.
-fn storage<'a>(project: &Project<'a>, id: &str) -> anyhow::Result<Option<Node<'a>>> {
+pub(super) fn storage<'a>(project: &Project<'a>, id: &str) -> anyhow::Result<Option<Node<'a>>> {
     let resources = cib_model::section(project.cib.root(), "resources");
     let found = resources
         .and_then(|all| all.find_id(id))
@@ -386,19 +466,19 @@ fn storage<'a>(project: &Project<'a>, id: &str) -> anyhow::Result<Option<Node<'a
 }
 
 /// The `Filesystem` resources in an element, with their directories.
-fn file_systems(within: Node<'_>) -> impl Iterator<Item = (Node<'_>, &str)> {
+pub(super) fn file_systems(within: Node<'_>) -> impl Iterator<Item = (Node<'_>, &str)> {
     let primitives =
         within.descendants().filter(|element| element.attr("type") == Some("Filesystem"));
     primitives.filter_map(|primitive| Some((primitive, parameter(primitive, "directory")?)))
 }
 
-fn enclosing_clone(resource: Node<'_>) -> Option<Node<'_>> {
+pub(super) fn enclosing_clone(resource: Node<'_>) -> Option<Node<'_>> {
     std::iter::successors(Some(resource), |inner| inner.parent())
         .find(|outer| matches!(outer.name(), "clone" | "master"))
 }
 
 /// Where a path is, as far as the cluster's resources or this host's mounts show it.
-fn detected_home(project: &Project<'_>, path: &str) -> Option<Home> {
+pub(super) fn detected_home(project: &Project<'_>, path: &str) -> Option<Home> {
     let resources = cib_model::section(project.cib.root(), "resources").into_iter();
     let managed = resources
         .flat_map(file_systems)
@@ -467,7 +547,7 @@ fn add(
     source: &mut Source,
     nodes: &mut Nodes,
 ) -> anyhow::Result<()> {
-    let Data { source: path, mut volume, home } = data;
+    let Data { source: path, mut volume, home, .. } = data;
     let is_path = path.starts_with('/');
     let detected = if is_path { detected_home(project, &path) } else { None };
     if let (Some(Home::Storage(id)), Some(Home::Node(_) | Home::PerNode)) = (&detected, &home) {
@@ -518,7 +598,7 @@ fn add(
                 bail!("{path} is on {node}, but the service has other data on {other}; name one node in x-systole.node");
             }
             if !is_chosen {
-                service.notes.push(pinned(service, mount, &path, &node));
+                service.stranded.push(path.clone());
             }
             set_node(project, &mut volume, &node);
             source.data.insert(path.clone(), node.clone());
@@ -539,13 +619,15 @@ fn add(
     Ok(())
 }
 
-fn use_storage(
+pub(super) fn use_storage(
     project: &Project<'_>,
     service: &mut Service,
     path: &str,
     id: &str,
 ) -> anyhow::Result<()> {
-    let resource = storage(project, id)?;
+    let is_replicated = project.replicated.as_ref().is_some_and(|storage| storage.id == id);
+    let is_planned = is_replicated && project.cib.root().find_id(id).is_none();
+    let resource = if is_planned { None } else { storage(project, id)? };
     let directories: Vec<&str> =
         resource.into_iter().flat_map(file_systems).map(|(_, directory)| directory).collect();
     ensure!(
@@ -560,10 +642,14 @@ fn use_storage(
         service.is_single() || clone.is_some(),
         "{id} is on one node at a time, but the service has several replicas"
     );
+    // The file is read again once the volume exists.
+    if is_planned {
+        return Ok(());
+    }
     if clone.is_none() && resource.is_some_and(|resource| !is_sticky(project, resource)) {
         service.notes.push(format!(
             "{id} has no stickiness, so it may move with {} whenever a node leaves or joins; run {}",
-            service.name,
+            if is_replicated { &project.name } else { &service.name },
             command!("systole resource meta {} resource-stickiness=100", id)
         ));
     }
@@ -603,21 +689,32 @@ fn used_since(project: &Project<'_>, wanted: &str) -> Option<u64> {
     })
 }
 
-fn pinned(service: &Service, mount: &Mount, path: &str, node: &str) -> String {
-    let is_own_file =
-        matches!(mount.origin, Origin::Path { is_relative: true, .. }) && !mount.is_read_only();
-    let for_files = if is_own_file && Path::new(path).exists() {
-        "add :ro to have the cluster store it, or "
-    } else if mount.is_read_only()
-        && matches!(mount.origin, Origin::Path { is_relative: false, .. })
-    {
-        "mark it as x-systole.per_node if every node has it, or "
-    } else {
-        ""
+/// One warning for all services that their data keeps on a node, although the file does not say so.
+fn stranded(project: &Project<'_>, services: &[Service]) -> Option<String> {
+    const LISTED_MAX: usize = 3;
+
+    let services = Vec::from_iter(services.iter().filter(|service| !service.stranded.is_empty()));
+    let names = Vec::from_iter(services.iter().map(|service| service.name.as_str()));
+    let nodes = services.iter().flat_map(|service| &service.extension.nodes).map(String::as_str);
+    let nodes = Vec::from_iter(BTreeSet::from_iter(nodes));
+    let paths = services.iter().flat_map(|service| &service.stranded).map(String::as_str);
+    let paths = Vec::from_iter(BTreeSet::from_iter(paths));
+
+    let data = match paths.len() {
+        0 => return None,
+        1 => format!("{} is", paths[0]),
+        2..=LISTED_MAX => format!("{} are", paths.join(", ")),
+        count => format!("{} and {} more are", paths[..LISTED_MAX].join(", "), count - LISTED_MAX),
     };
-    format!(
-        "line {}: {} cannot fail over, because {path} is on the disk of {node}; {for_files}give it a size in \
-         x-systole.replicated, or name storage that moves in x-systole.storage",
-        mount.line, service.name
-    )
+    let remedy = if project.replicated.is_some() {
+        "--replicated leaves that where it is, because it belongs to the host, another application or a driver; \
+         mark it as x-systole.per_node if every node has its own, or as x-systole.shared"
+    } else {
+        "'systole app deploy --replicated SIZE' moves the data onto a replicated volume"
+    };
+    Some(format!(
+        "{} cannot fail over, because {data} on the disk of {}; {remedy}",
+        names.join(", "),
+        nodes.join(" and ")
+    ))
 }

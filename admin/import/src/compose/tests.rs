@@ -1,6 +1,8 @@
 mod files;
 mod neighbours;
+mod relocation;
 mod replicated;
+mod stored;
 
 use application_workload::application::Service;
 use cib_xml::Style;
@@ -26,6 +28,8 @@ struct Directory {
     path: tempfile::TempDir,
     variables: Values,
     overrides: Vec<&'static str>,
+    replicated: Option<Replication>,
+    survey: Option<fn() -> Engines>,
 }
 
 struct Deployed {
@@ -45,6 +49,8 @@ impl Directory {
         Directory {
             path,
             overrides: Vec::new(),
+            replicated: None,
+            survey: None,
             variables: [("COMPOSE_PROJECT_NAME".to_owned(), "shop".to_owned())].into(),
         }
     }
@@ -57,6 +63,8 @@ impl Directory {
         let options = Options {
             purpose: Purpose::Deploy,
             engine: Some(Engine::Podman),
+            replicated: self.replicated.clone(),
+            survey: self.survey,
             ..Options::default()
         };
         let variables = Variables::new(self.variables.clone());

@@ -16,7 +16,7 @@ use crm_scheduler::overview::{NodeSort, Overview};
 
 use super::{Source, find, preview, stored_secret};
 use crate::edit::no_such;
-use crate::{ErrorKind, status, update};
+use crate::{Cluster, ErrorKind, faults, status, update};
 
 /// The operator's settings for a deployment.
 #[derive(Clone, Debug, Default)]
@@ -142,6 +142,7 @@ impl Plan {
             purpose,
             images: images(&after, &previous, &wanted, purpose, &source, settings),
             policy: policy(&wanted, settings)?,
+            relocation: source.relocation.clone(),
             previous,
             wanted,
         };
@@ -163,9 +164,22 @@ impl Plan {
         !self.changes.is_empty() || !self.order.images.is_empty()
     }
 
+    /// Says whether the application would survive the loss of a node.
+    pub fn forecast(&self, cluster: &mut Cluster) -> Vec<String> {
+        let Order { application, wanted, .. } = &self.order;
+        let services = wanted.services.iter().filter(|service| !service.is_job());
+        let ids = Vec::from_iter(services.map(|service| service.id.clone()));
+        if ids.is_empty() {
+            return Vec::new();
+        }
+        faults::survival::of_application(cluster, &self.after, application, &ids)
+    }
+
     pub(super) fn longest_step(&self) -> Duration {
         let longest_ms = self.order.wanted.services.iter().map(start_timeout_ms).max().unwrap_or(0);
-        Duration::from_millis(u64::from(longest_ms) + u64::from(self.order.policy.deadline_ms) * 2)
+        let copy_s = if self.order.copy().is_some() { deployment::COPY_S } else { 0 };
+        let longest_ms = u64::from(longest_ms) + u64::from(self.order.policy.deadline_ms) * 2;
+        Duration::from_millis(longest_ms).max(Duration::from_secs(copy_s))
     }
 }
 
@@ -185,6 +199,7 @@ fn with_definition(before: &Doc, previous: &Definition, wanted: &Definition) -> 
     }
     for service in &wanted.services {
         service.put(&mut after, &Vec::from_iter(previous.get(&service.id)));
+        application::image_volumes::release_if_placed(&mut after, service);
     }
     after
 }

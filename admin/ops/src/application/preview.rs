@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use application_workload::application::history::History;
+use application_workload::application::relocation::Relocation;
 use application_workload::application::{
     Definition, HostPort, LOCAL_IMAGE, Service, image_volumes,
 };
 use application_workload::deployment::{Goal, Order, Task};
+use cib_model::container::copy::PlainContainer;
 use cib_model::container::{Mount, PAYLOAD, SECRET_PREFIX, VOLUMES};
 use cib_model::redaction;
 use cib_xml::Doc;
@@ -26,8 +28,7 @@ pub(super) fn changes(previous: &Definition, wanted: &Definition, source: &Sourc
             None => lines.push(format!("+ {id}: {} of {}", replicas(service), service.image())),
             Some(earlier) if earlier == service => {}
             Some(earlier) => {
-                let has_details =
-                    source.described.contains(id);
+                let has_details = source.described.contains(id);
                 lines.extend(
                     differences(earlier, service, has_details)
                         .iter()
@@ -148,6 +149,10 @@ pub(super) fn effects(order: &Order, tasks: &[Task]) -> Vec<String> {
         }
     }
 
+    if let Some(relocation) = order.copy() {
+        lines.extend(copy_effects(order, relocation));
+    }
+
     for Task { service: id, goal } in tasks {
         let earlier = order.previous.get(id).filter(|earlier| !earlier.is_disabled());
         lines.push(match (goal, earlier, order.wanted.get(id)) {
@@ -166,6 +171,25 @@ pub(super) fn effects(order: &Order, tasks: &[Task]) -> Vec<String> {
             }
             (Goal::Run, ..) => format!("Restart {id}, and wait until it is healthy"),
         });
+    }
+    lines
+}
+
+fn copy_effects(order: &Order, relocation: &Relocation) -> Vec<String> {
+    let Relocation { node, storage, transfers, containers, .. } = relocation;
+    let mut lines = Vec::new();
+    for PlainContainer { engine, name, is_running, .. } in containers {
+        let what = if *is_running { "Stop" } else { "Disable" };
+        lines.push(format!("{what} {engine}'s container {name} on {node} for good"));
+    }
+
+    let users = relocation.users(&order.previous, &order.wanted);
+    lines.extend(users.iter().map(|user| format!("Stop {} until its data is copied", user.id)));
+    if !transfers.is_empty() {
+        lines.push(format!(
+            "Copy the data on {node} to {}, and leave the original in place",
+            storage.id
+        ));
     }
     lines
 }
@@ -252,6 +276,9 @@ pub(super) fn data_left_behind(
     previous: &Definition,
     wanted: &Definition,
 ) -> Vec<String> {
+    let copied = source.relocation.as_ref().map(|one| one.applied_to(previous, wanted));
+    let previous = copied.as_ref().unwrap_or(previous);
+
     let mut history = History::read(cib, &source.name);
     history.remember(previous);
     history.data.retain(|path, _| !crate::volume::holds(cib, path));

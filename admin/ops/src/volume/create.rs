@@ -43,6 +43,8 @@ pub struct New {
     pub directory: Option<String>,
     /// The node that has data in that directory, which is to be copied.
     pub from: Option<String>,
+    /// Without `from`: a node that must get a copy, and be the first to mount the volume.
+    pub first: Option<String>,
     /// The resources that are to use it. They are stopped while data is copied.
     pub users: Vec<String>,
     /// A volume that it must be mounted together with.
@@ -89,7 +91,17 @@ pub fn create(
     keep_secret(cluster, &new.name, Some(secret))?;
 
     let follower = Follower { timeout: COPY_TIME, ..Follower::to_the_end(on_step) };
-    Ok(procedure::run(cluster, work, policy, follower)?.summary)
+    let result = procedure::run(cluster, work.clone(), policy, follower);
+
+    // A refusal by the nodes leaves nothing behind, unless another creation of this name has begun since.
+    let is_refused =
+        result.as_ref().is_err_and(|error| ErrorKind::of(error) == Some(ErrorKind::Refused));
+    if is_refused
+        && procedure::objections(cluster, &work, policy).is_ok_and(|found| found.is_empty())
+    {
+        keep_secret(cluster, &new.name, None).ok();
+    }
+    Ok(result?.summary)
 }
 
 fn order(cluster: &mut Cluster, cib: &Doc, new: &New) -> anyhow::Result<Order> {
@@ -123,6 +135,7 @@ fn order(cluster: &mut Cluster, cib: &Doc, new: &New) -> anyhow::Result<Order> {
         directory: directory.map_or_else(|| format!("/srv/{}", new.name), str::to_owned),
         candidates,
         has_data: new.from.is_some(),
+        needs_first: new.first.is_some(),
         users,
         with: new.with.as_deref().map(|other| leader(cib, other).to_owned()),
         wipes: new.wipes,
@@ -132,7 +145,7 @@ fn order(cluster: &mut Cluster, cib: &Doc, new: &New) -> anyhow::Result<Order> {
 /// The candidates, the preferred one first.
 fn nodes(cluster: &mut Cluster, cib: &Doc, new: &New) -> anyhow::Result<Vec<String>> {
     let state = facts::state(cluster)?;
-    let mut first = new.from.clone();
+    let mut first = new.from.clone().or(new.first.clone());
 
     let mut nodes = if !new.nodes.is_empty() {
         new.nodes.clone()
@@ -158,7 +171,8 @@ fn nodes(cluster: &mut Cluster, cib: &Doc, new: &New) -> anyhow::Result<Vec<Stri
     if new.wipes && nodes.len() > 2 {
         return Err(ErrorKind::Usage.error("--wipe needs --nodes"));
     }
-    let mut named = new.from.iter().chain(new.devices.keys()).chain(new.addresses.keys());
+    let sources = new.from.iter().chain(&new.first);
+    let mut named = sources.chain(new.devices.keys()).chain(new.addresses.keys());
     if let Some(node) = named.find(|node| !nodes.contains(node)) {
         return Err(ErrorKind::Usage
             .error(format!("{node} is not among the nodes for the volume: {listed}")));
@@ -220,7 +234,9 @@ pub fn provide(
 
     let mut ordered = Vec::from_iter(wanted);
     // The first one decides the nodes of all.
-    ordered.sort_by_key(|new| (!definition::exists(&cib, &new.name), new.from.is_none()));
+    ordered.sort_by_key(|new| {
+        (!definition::exists(&cib, &new.name), new.from.is_none(), new.first.is_none())
+    });
 
     for new in &ordered {
         let result = match (find(&cib, &new.name), new.bytes) {

@@ -153,7 +153,8 @@ impl Image {
         }
         let Some((one, first)) = found.first() else { return Progress::Done(None) };
         // Nodes of different architectures have different ids, but share the digest of the image index.
-        let is_common = |digest: &&String| found.iter().all(|(_, own)| own.digests.contains(digest));
+        let is_common =
+            |digest: &&String| found.iter().all(|(_, own)| own.digests.contains(digest));
         if let Some(digest) = first.digests.iter().find(is_common) {
             return Progress::Done(Some(digest.clone()));
         }

@@ -114,8 +114,7 @@ pub(super) fn completion(context: &Context) -> Result<Completion, Failure> {
 
 fn grace_period(context: &Context) -> Result<Option<Duration>, Failure> {
     let options = words(context, "run_opts").unwrap_or_default();
-    let of_runtime =
-        RunOptions::parse(&options).stop_timeout.and_then(|text| text.parse().ok());
+    let of_runtime = RunOptions::parse(&options).stop_timeout.and_then(|text| text.parse().ok());
     let seconds = context.parsed::<u32>(STOP_TIMEOUT, "a number of seconds")?.or(of_runtime);
     Ok(seconds.map(|seconds| Duration::from_secs(seconds.into())))
 }

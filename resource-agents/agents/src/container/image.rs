@@ -47,7 +47,11 @@ pub(super) fn pull(context: &Context) -> Result<(), Failure> {
     if context.parameter(APPLICATION).is_some() {
         let command = config.command()?;
         if pulled.digests.is_empty() {
-            command.call_successfully(&["tag", &pulled.id, &retaining_name(context, &pulled.id)])?;
+            command.call_successfully(&[
+                "tag",
+                &pulled.id,
+                &retaining_name(context, &pulled.id),
+            ])?;
         }
 
         pulled.volumes = image_volumes::unmounted(&command, &config)?;

@@ -11,7 +11,7 @@ use std::process::{Command as Process, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::time::{Duration, Instant};
 
-use cib_model::container::{Flag, Occurrence, BUNDLE, COMMAND_ID, command_output};
+use cib_model::container::{BUNDLE, COMMAND_ID, Flag, Occurrence, command_output};
 use common_fs::durable::{self, Access, Staged};
 
 use super::command::kill_marked;

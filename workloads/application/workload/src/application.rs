@@ -8,6 +8,7 @@ pub mod exits;
 pub mod history;
 pub mod image_volumes;
 mod port;
+pub mod relocation;
 mod service;
 mod settings;
 

@@ -4,9 +4,11 @@
 //! - nothing is stopped before every eligible node has the images and has accepted the containers;
 //! - a service is changed only after those that it depends on are healthy and its jobs have completed;
 //! - no resource is deleted before the whole new definition is healthy, and no data ever is;
+//! - data is copied only while its users are stopped, and once the copy is in use, no service returns to the original;
 //! - an undo runs no job, and starts no service that the operator has disabled meanwhile;
 //! - the result is "healthy" only if every service is, including those that have not changed.
 
+mod copying;
 mod images;
 mod plan;
 mod recovery;
@@ -24,13 +26,17 @@ use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use crm_procedures::update::image::{self, Image};
 use crm_procedures::update::{Policy, stored};
+use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
+pub use self::copying::COPY_S;
+use self::copying::Copying;
 use self::images::Pins;
 pub use self::plan::{Goal, Task, plan};
 use self::recovery::PATIENCE;
 use self::task::{Context, Outcome, Tolerance, Work, running};
 use crate::application::history::{self, History};
+use crate::application::relocation::Relocation;
 use crate::application::{self, Definition, Service, exits};
 
 /// The limit of a wait that a task ends by itself.
@@ -59,6 +65,8 @@ pub struct Deployment {
     /// The images that nodes have failed to remove, each as a clause.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     leftovers: Vec<String>,
+    #[serde(default, skip_serializing_if = "Copying::is_unused")]
+    copying: Copying,
 }
 
 /// What the operator asks for.
@@ -72,6 +80,16 @@ pub struct Order {
     /// The images to pull first, each with the nodes that may run its service.
     pub images: Vec<Image>,
     pub policy: Policy,
+    /// Set if the application keeps its data on one storage resource.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relocation: Option<Relocation>,
+}
+
+impl Order {
+    /// The relocation, if a node has a part in it.
+    pub fn copy(&self) -> Option<&Relocation> {
+        self.relocation.as_ref().filter(|relocation| relocation.has_jobs())
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,6 +139,7 @@ impl Deployment {
             pins: Pins::default(),
             obsolete: Vec::new(),
             leftovers: Vec::new(),
+            copying: Copying::default(),
         }
     }
 
@@ -134,8 +153,12 @@ impl Deployment {
 
     fn begin(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
         self.ensure_unchanged(&seen.facts.cib)?;
+        if let Some(relocation) = self.order.copy() {
+            copying::ensure_possible(relocation, seen)?;
+        }
         if self.order.images.is_empty() {
-            return self.create(seen);
+            self.phase = Phase::Pulled(Vec::new());
+            return self.prepare(seen);
         }
 
         for image in &mut self.order.images {
@@ -150,7 +173,11 @@ impl Deployment {
     }
 
     fn await_pulls(&mut self, seen: &Observation<'_>, id: &str) -> Result<Step, Failure> {
-        let Order { images, wanted, policy, .. } = &mut self.order;
+        let Order { application, images, wanted, policy, relocation, .. } = &mut self.order;
+        let storage = match relocation {
+            Some(relocation) => Some(relocation.storage.clone()),
+            None => History::read(&seen.facts.cib, application).replicated.map(|one| one.storage),
+        };
         let mut warnings = Vec::new();
         let mut awaited = None;
 
@@ -176,7 +203,14 @@ impl Deployment {
             let build = if reference.contains('@') { None } else { Some(id) };
             *service = images::with_build(&service.with_image(&reference), build);
 
-            let volumes = image.unmounted_volumes(&key, &seen.facts.pulls);
+            let mut volumes = image.unmounted_volumes(&key, &seen.facts.pulls);
+            if let Some(storage) =
+                storage.as_ref().filter(|one| service.keeps_image_volumes_on(one))
+            {
+                for target in std::mem::take(&mut volumes) {
+                    *service = service.with_image_volume(storage, &target);
+                }
+            }
             warnings.extend(self.pins.note(service, &volumes));
         }
         if let Some(awaited) = awaited {
@@ -188,11 +222,33 @@ impl Deployment {
         Ok(Action::new("The nodes have the images, and accept the containers").into())
     }
 
+    fn prepare(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
+        if let Some(relocation) = self.order.copy()
+            && let Some(step) = self.copying.check(&self.order.application, relocation, seen)?
+        {
+            return Ok(step);
+        }
+        self.create(seen)
+    }
+
     /// Adds the new services, stopped, so that the constraints between services can all be written.
     fn create(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
         self.ensure_unchanged(&seen.facts.cib)?;
-        let Order { application, purpose, previous, wanted, .. } = &self.order;
+        let Order { application, purpose, previous, wanted, relocation, .. } = &self.order;
         self.tasks = plan(previous, wanted, *purpose);
+        if let Some(relocation) = self.order.copy() {
+            let users = relocation.users(previous, wanted);
+            let releases = plan::releases(&users);
+            self.tasks.retain(|task| !releases.contains(task));
+            // One that the file does not change has to be started again too.
+            for user in users.iter().rev().filter(|user| wanted.get(&user.id) == Some(**user)) {
+                if self.tasks.iter().all(|task| task.service != user.id) {
+                    self.tasks.push(plan::restoring(user));
+                }
+            }
+            self.copying.after_tasks = releases.len();
+            self.tasks.splice(..0, releases);
+        }
         self.phase = Phase::Changing;
         self.work = Work::default();
 
@@ -224,7 +280,13 @@ impl Deployment {
             let mut history = History::read(cib, application);
             history.remember(previous);
             history.remember_new(wanted);
-            self.pins.prepare(cib, &history, seen);
+            if let Some(relocation) = relocation.as_ref().filter(|one| !one.has_jobs()) {
+                relocation.record(&mut history, wanted, seen.facts.now.seconds);
+            }
+            // A service stays with the volumes of its image until they are copied.
+            if self.order.copy().is_none() {
+                self.pins.prepare(cib, &history, seen);
+            }
             if *purpose == Purpose::Deploy {
                 for task in &self.tasks {
                     exits::forget_earlier_definitions(cib, &task.service);
@@ -242,6 +304,63 @@ impl Deployment {
             ),
         };
         Ok(Action::new(note).disruptive_edit(change).into())
+    }
+
+    /// Has the data copied, and then puts the copy to use.
+    fn copy(&mut self, seen: &Observation<'_>, relocation: &Relocation) -> Result<Step, Failure> {
+        let Order { application, previous, wanted, .. } = &mut self.order;
+        let users = relocation.users(previous, wanted);
+        if let Some(user) = users.iter().find(|user| seen.instances_of(&user.id).next().is_some()) {
+            return Err(Cause::Failed.because(format!("{} was started during the copy", user.id)));
+        }
+        if let Some(step) = self.copying.copy(relocation, seen)? {
+            return Ok(step);
+        }
+
+        let moved = relocation.applied_to(previous, wanted);
+        let change = edit(&seen.facts.cib, |cib| {
+            for (old, new) in previous.services.iter().zip(&moved.services) {
+                if old != new {
+                    new.enabled(false).put(cib, &[old]);
+                }
+            }
+
+            let mut history = History::read(cib, application);
+            self.pins.prepare(cib, &history, seen);
+            self.copying.earlier.clone_from(&history.replicated);
+            relocation.record(&mut history, wanted, seen.facts.now.seconds);
+            history.write(cib, application);
+        });
+        *previous = moved;
+
+        let note = format!("From now on, {application} has its data on {}", relocation.storage.id);
+        Ok(Action::new(note).edit(change).into())
+    }
+
+    /// The last steps of a deployment that has begun a copy. `None` if there are none left.
+    fn conclude_copy(&mut self, seen: &Observation<'_>, age: Age) -> Option<Step> {
+        let relocation = self.order.copy()?;
+        if !self.copying.is_open() {
+            return self.copying.conclude(relocation, seen, age);
+        }
+        if !self.copying.is_in_use() {
+            return Some(self.copying.abandon().into());
+        }
+
+        // The cluster cannot run the plain containers on the copy, so only they return to the original. That is safe
+        // once no service is left that could write.
+        let Order { application, previous, wanted, .. } = &self.order;
+        let is_gone = wanted.ids().iter().all(|id| seen.instances_of(id).next().is_none());
+        if self.phase != Phase::Undone || !previous.services.is_empty() || !is_gone {
+            return Some(self.copying.retire().into());
+        }
+
+        let change = edit(&seen.facts.cib, |cib| {
+            let mut history = History::read(cib, application);
+            history.replicated.clone_from(&self.copying.earlier);
+            history.write(cib, application);
+        });
+        Some(self.copying.abandon().edit(change).into())
     }
 
     /// Advances the current task.
@@ -319,6 +438,11 @@ impl Deployment {
     }
 
     fn change(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+        if self.copying.is_due(self.position)
+            && let Some(relocation) = self.order.copy().cloned()
+        {
+            return self.copy(seen, &relocation);
+        }
         if let Some(step) = self.watch(seen)? {
             return Ok(step);
         }
@@ -392,10 +516,14 @@ impl Deployment {
     }
 
     fn done(&self, result: String) -> Step {
-        if self.leftovers.is_empty() {
+        let mut warnings = self.leftovers.clone();
+        if !self.copying.remark.is_empty() {
+            warnings.insert(0, self.copying.remark.clone());
+        }
+        if warnings.is_empty() {
             return Step::Done(result);
         }
-        Step::Done(format!("{result}. Warning: {}", self.leftovers.join("; ")))
+        Step::Done(format!("{result}. Warning: {}", warnings.join("; ")))
     }
 
     fn commit(&mut self, seen: &Observation<'_>) -> Step {
@@ -523,11 +651,21 @@ impl Kind for Deployment {
         Err(Cause::Refused.because("no ACL permits a deployment"))
     }
 
+    fn feature(&self) -> Option<Feature> {
+        self.order.relocation.is_some().then_some(Feature::RELOCATION)
+    }
+
     fn is_new(&self) -> bool {
-        self.phase == Phase::New
+        self.phase == Phase::New && self.copying.is_unused()
     }
 
     fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+        if self.phase == Phase::Committed
+            && let Some(step) = self.conclude_copy(seen, age)
+        {
+            return Ok(step);
+        }
+
         match &mut self.phase {
             Phase::New => self.begin(seen),
             Phase::Pulling(id) => {
@@ -536,7 +674,7 @@ impl Kind for Deployment {
             }
             Phase::Pulled(warnings) => match warnings.pop() {
                 Some(warning) => Ok(Action::new(format!("Warning: {warning}")).into()),
-                None => self.create(seen),
+                None => self.prepare(seen),
             },
             Phase::Changing => self.change(seen, age),
             Phase::Watching => self.await_health(seen, age),
@@ -546,6 +684,12 @@ impl Kind for Deployment {
     }
 
     fn undo(&mut self, seen: &Observation<'_>, age: Age, _: &Failure) -> Result<Step, Failure> {
+        if matches!(self.phase, Phase::Committed | Phase::Undone)
+            && let Some(step) = self.conclude_copy(seen, age)
+        {
+            return Ok(step);
+        }
+
         let application = self.order.application.clone();
         match self.phase {
             Phase::New | Phase::Pulling(_) | Phase::Pulled(_) => {
@@ -608,7 +752,9 @@ impl Kind for Deployment {
 
     fn tasks(&self) -> Vec<crm_procedures::task::Task> {
         let Phase::Pulling(id) = &self.phase else {
-            return images::removals(&self.obsolete, PRUNING_MS);
+            let mut tasks = images::removals(&self.obsolete, PRUNING_MS);
+            tasks.extend(self.order.copy().and_then(|relocation| self.copying.task(relocation)));
+            return tasks;
         };
         let deadline_ms = self.order.policy.deadline_ms;
         let images = self.order.images.iter().enumerate();

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cib_xml::{Doc, Node};
 use serde::{Deserialize, Serialize};
 
+use super::relocation::Replicated;
 use super::{Definition, Service};
 
 /// The beginning of a block's id; the application's name follows.
@@ -14,7 +15,7 @@ pub const REVISIONS_MAX: usize = 5;
 /// Older revisions are dropped while a history has more bytes of JSON.
 const SIZE_MAX: usize = 512 << 10;
 /// The most paths whose nodes are remembered.
-const PATHS_MAX: usize = 1000;
+pub(super) const PATHS_MAX: usize = 1000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -23,6 +24,8 @@ pub struct History {
     pub revisions: Vec<Revision>,
     /// The node whose disk has the data in each path. This outlasts the application, as the data does.
     pub data: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replicated: Option<Replicated>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

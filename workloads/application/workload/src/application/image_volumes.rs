@@ -27,6 +27,13 @@ pub fn node_with<'a>(history: &'a History, service: &str, path: &str) -> Option<
     history.data.get(&path_key(service, path.trim_end_matches('/')))
 }
 
+/// All such paths of a service, each with that node.
+pub fn recorded<'a>(history: &'a History, service: &str) -> Vec<(&'a str, &'a str)> {
+    let prefix = path_key(service, "");
+    let entries = history.data.iter();
+    entries.filter_map(|(key, node)| Some((key.strip_prefix(&prefix)?, node.as_str()))).collect()
+}
+
 /// Whether the data in its image's volumes must decide where a service runs. It does not if the file says where the
 /// service may run, or has put its data on storage that other nodes can use.
 pub(crate) fn decide_placement_of(service: &Service) -> bool {
@@ -56,6 +63,13 @@ pub(crate) fn pin(cib: &mut Doc, service: &str, node: &str) {
     let test_id = format!("{id}.node");
     let test = [("id", &*test_id), ("attribute", "#uname"), ("operation", "ne"), ("value", node)];
     cib.append_with(rule, "expression", &test);
+}
+
+/// Does to a preview what the deployment will do to a service whose other data decides where it runs.
+pub fn release_if_placed(cib: &mut Doc, service: &Service) {
+    if !decide_placement_of(service) {
+        release(cib, &service.id);
+    }
 }
 
 pub(crate) fn release(cib: &mut Doc, service: &str) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cib_model::container::{COMPLETION, JOB, Mount};
 pub use cib_model::parameter;
 use cib_xml::{Doc, Node, NodeId};
-use crm_api::secret::{MARK, Place};
+use crm_api::secret::Place;
 use crm_procedures::edit::{self, set_in_resource};
 use serde::{Deserialize, Serialize};
 
@@ -89,6 +89,19 @@ impl Service {
     fn new(id: &str, doc: &Doc) -> Service {
         let settings = Arc::new(Settings::read(id, doc.root()));
         Service { id: id.to_owned(), xml: doc.to_compact_xml(), settings }
+    }
+
+    /// A service from elements that were edited, in the form that [`Service::of`] gives them.
+    pub(super) fn canonical(id: &str, edited: &Doc) -> Service {
+        let mut elements = Vec::from_iter(edited.root().children());
+        elements.sort_by_key(|element| element.attr("id").filter(|_| is_constraint(element)));
+
+        let mut doc = Doc::new("service");
+        let root = doc.root_id();
+        for element in elements {
+            append_canonical(&mut doc, root, element);
+        }
+        Service::new(id, &doc)
     }
 
     /// `services` are the ids of all bundles of the application.
@@ -253,8 +266,7 @@ impl Service {
 
     /// The secrets that the service refers to.
     pub fn secrets(&self) -> Vec<Place> {
-        let marked = self.settings.parameters.iter().filter(|(_, value)| *value == MARK);
-        marked.filter_map(|(name, _)| Place::new(&self.id, name).ok()).collect()
+        self.settings.secrets.iter().filter_map(|name| Place::new(&self.id, name).ok()).collect()
     }
 
     /// The same service with another image.

@@ -6,6 +6,7 @@ use cib_model::container::{Mount, RunOptions, VOLUMES};
 use cib_model::parameter;
 use cib_xml::Node;
 use common_text::words::{Dialect, split};
+use crm_api::secret::MARK;
 use serde_json::Value;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,6 +16,8 @@ pub struct Settings {
     /// The attributes of the bundle's `<podman>` or `<docker>`.
     pub attributes: BTreeMap<String, String>,
     pub parameters: BTreeMap<String, String>,
+    /// The parameters whose values are secrets, also those that a rule governs.
+    pub secrets: Vec<String>,
     pub image: String,
     pub replicas: usize,
     pub is_disabled: bool,
@@ -91,6 +94,9 @@ impl Settings {
                 self.parameters.insert(name.to_owned(), value.to_owned());
             }
         }
+
+        let marked = bundle.descendants().filter(|pair| pair.attr("value") == Some(MARK));
+        self.secrets = marked.filter_map(|pair| pair.attr("name")).map(str::to_owned).collect();
 
         let role = pairs("meta_attributes").find(|pair| pair.attr("name") == Some("target-role"));
         let role = role.and_then(|pair| pair.attr("value"));

@@ -76,6 +76,16 @@ pub fn plan(previous: &Definition, wanted: &Definition, purpose: Purpose) -> Vec
     tasks
 }
 
+/// The tasks that stop the users of data that is to be copied. They precede all others.
+pub(super) fn releases(users: &[&Service]) -> Vec<Task> {
+    users.iter().map(|service| Task::new(service, Goal::Release)).collect()
+}
+
+/// The task that starts a released service again.
+pub(super) fn restoring(service: &Service) -> Task {
+    Task::new(service, goal_at_rest(service))
+}
+
 /// Whether one of these services begins to use one of these things.
 fn is_taken(things: &BTreeSet<String>, takers: &[&Service], previous: &Definition) -> bool {
     takers.iter().any(|taker| {

@@ -93,8 +93,8 @@ impl Inspection {
     fn check_programs(&self, host: &mut dyn Host) -> Result<(), String> {
         let mut needed = vec![
             ("drbdadm", "drbd-utils"),
-            ("/usr/lib/drbd/crm-fence-peer.sh", "drbd-utils (on RHEL: drbd-pacemaker)"),
-            ("/usr/lib/ocf/resource.d/linbit/drbd", "drbd-utils (on RHEL: drbd-pacemaker)"),
+            ("/usr/lib/drbd/crm-fence-peer.sh", "drbd-utils"),
+            ("/usr/lib/ocf/resource.d/linbit/drbd", "drbd-utils"),
             ("/usr/lib/ocf/resource.d/heartbeat/Filesystem", "resource-agents"),
             ("fuser", "psmisc"),
             ("wipefs", "util-linux"),
@@ -110,13 +110,26 @@ impl Inspection {
         needed.retain(|(program, _)| !host.has_program(program));
         let Some((first, _)) = needed.first() else { return Ok(()) };
         let packages = BTreeSet::from_iter(needed.iter().map(|(_, package)| *package));
-        Err(format!("{first} is missing; install {}", Vec::from_iter(packages).join(" and ")))
+        let packages = Vec::from_iter(packages).join(" ");
+        let mut reason = format!("{first} is missing; run 'apt install {packages}'");
+        if packages.contains("drbd") {
+            reason += " (on RHEL, also install drbd-pacemaker)";
+        }
+
+        // The operator should not need another attempt to learn of this.
+        let lacks_group = self.backing == Backing::Automatic
+            && (!host.has_program("lvm") || host.groups().is_ok_and(|groups| groups.is_empty()));
+        if lacks_group {
+            reason +=
+                &format!(", and make a volume group with 'vgcreate {PREFERRED_GROUP} DEVICE'");
+        }
+        Err(reason)
     }
 
     fn check_drbd(&self, survey: &Survey) -> Result<(), String> {
         if !survey.has_module {
             return Err("the kernel module drbd cannot be loaded; install a kernel that has it, or the package \
-                kmod-drbd"
+                kmod-drbd, until 'modprobe drbd' succeeds"
                 .to_owned());
         }
         if survey.host_name != self.node {

@@ -36,6 +36,9 @@ pub struct Order {
     pub candidates: Vec<Candidate>,
     /// The directory on the first candidate has the data for the volume.
     pub has_data: bool,
+    /// The first candidate has data that will be copied later, so it must get a copy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_first: bool,
     /// The outermost resources that are to use it.
     pub users: Vec<String>,
     /// A volume that it must be mounted together with.
@@ -65,7 +68,7 @@ impl Order {
 
     /// Whether the volume cannot do without the candidate with this index.
     fn needs(&self, index: usize) -> bool {
-        self.candidates.len() <= 2 || (index == 0 && self.has_data)
+        self.candidates.len() <= 2 || (index == 0 && (self.has_data || self.needs_first))
     }
 
     /// What can be checked without the nodes.

@@ -1,0 +1,162 @@
+//! What the container engines of this host have outside the cluster, as Compose leaves it.
+
+use std::io::ErrorKind;
+use std::process::Command;
+
+use anyhow::{Context, ensure};
+use cib_model::container::copy::PlainContainer;
+use serde_json::Value;
+
+/// The time limit for each question.
+const TIMEOUT_S: &str = "120";
+/// The exit status of `timeout` for a program that does not exist.
+const NOT_INSTALLED: i32 = 127;
+
+#[derive(Debug, Default)]
+pub struct Engines {
+    pub(super) containers: Vec<Container>,
+    pub(super) volumes: Vec<Volume>,
+    /// Why the containers and volumes of an installed engine are not known.
+    pub(super) failures: Vec<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Container {
+    id: String,
+    pub(super) plain: PlainContainer,
+    /// Compose's labels.
+    pub(super) project: String,
+    pub(super) service: String,
+    pub(super) is_removed_at_exit: bool,
+    pub(super) mounts: Vec<Mounted>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Mounted {
+    /// A path on the host, or the name of a volume.
+    pub(super) source: String,
+    pub(super) target: String,
+    pub(super) writes: bool,
+}
+
+impl Mounted {
+    /// Both engines give such a volume a random name of this form.
+    pub(super) fn is_anonymous(&self) -> bool {
+        self.source.len() == 64 && self.source.bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Volume {
+    pub(super) engine: String,
+    pub(super) name: String,
+    directory: String,
+    /// It has no driver or options, so its data is on this host's disk.
+    pub(super) is_local: bool,
+}
+
+impl Engines {
+    pub fn of_this_host() -> Engines {
+        let mut engines = Engines::default();
+        for engine in ["podman", "docker"] {
+            let described = describe(engine, "container", &["--all"])
+                .and_then(|containers| Ok((containers, describe(engine, "volume", &[])?)));
+            match described {
+                Ok((containers, volumes)) => engines.add(engine, &containers, &volumes),
+                Err(error) => engines.failures.push(format!("{error:#}")),
+            }
+        }
+        engines
+    }
+
+    /// Takes the output of `inspect`. `docker` may be Podman's wrapper, which lists everything again.
+    pub(super) fn add(&mut self, engine: &str, containers: &[Value], volumes: &[Value]) {
+        for container in containers.iter().map(|json| read_container(engine, json)) {
+            if self.containers.iter().all(|known| known.id != container.id) {
+                self.containers.push(container);
+            }
+        }
+
+        for json in volumes {
+            let has_options = json["Options"].as_object().is_some_and(|all| !all.is_empty());
+            let volume = Volume {
+                engine: engine.to_owned(),
+                name: text(&json["Name"]),
+                directory: text(&json["Mountpoint"]),
+                is_local: json["Driver"] == "local" && !has_options,
+            };
+            let is_same = |known: &Volume| {
+                (&known.name, &known.directory) == (&volume.name, &volume.directory)
+            };
+            if !self.volumes.iter().any(is_same) {
+                self.volumes.push(volume);
+            }
+        }
+    }
+}
+
+fn text(json: &Value) -> String {
+    json.as_str().unwrap_or_default().to_owned()
+}
+
+fn read_container(engine: &str, json: &Value) -> Container {
+    let labels = &json["Config"]["Labels"];
+    let policy = &json["HostConfig"]["RestartPolicy"]["Name"];
+    let mounted = |mount: &Value| Mounted {
+        source: text(&mount[if mount["Type"] == "volume" { "Name" } else { "Source" }]),
+        target: text(&mount["Destination"]).trim_end_matches('/').to_owned(),
+        writes: mount["RW"] == true,
+    };
+    let mounts = json["Mounts"].as_array().into_iter().flatten().map(mounted);
+
+    Container {
+        id: text(&json["Id"]),
+        plain: PlainContainer {
+            engine: engine.to_owned(),
+            name: text(&json["Name"]).trim_start_matches('/').to_owned(),
+            is_running: json["State"]["Running"] == true,
+            starts_at_boot: policy == "always" || policy == "unless-stopped",
+        },
+        project: text(&labels["com.docker.compose.project"]),
+        service: text(&labels["com.docker.compose.service"]),
+        is_removed_at_exit: json["HostConfig"]["AutoRemove"] == true,
+        // A tmpfs has no source.
+        mounts: mounts.filter(|mount| !mount.source.is_empty()).collect(),
+    }
+}
+
+/// The descriptions of all containers, or of all volumes.
+fn describe(engine: &str, noun: &str, options: &[&str]) -> anyhow::Result<Vec<Value>> {
+    let names = ask(engine, &[&[noun, "ls", "--quiet"], options].concat())?;
+    let names = Vec::from_iter(names.split_whitespace());
+
+    let mut all = Vec::new();
+    // The output of one call is limited.
+    for names in names.chunks(50) {
+        let json = ask(engine, &[&[noun, "inspect"], names].concat())?;
+        let described: Vec<Value> = serde_json::from_str(&json)
+            .with_context(|| format!("the answer of {engine} cannot be read"))?;
+        all.extend(described);
+    }
+    Ok(all)
+}
+
+/// An engine that is not installed has nothing.
+fn ask(engine: &str, arguments: &[&str]) -> anyhow::Result<String> {
+    let mut command = Command::new("timeout");
+    let output = match common_fs::bounded::output(command.args([TIMEOUT_S, engine]).args(arguments))
+    {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            anyhow::bail!("timeout is not installed")
+        }
+        other => other.with_context(|| format!("cannot run {engine}"))?,
+    };
+    if output.status.code() == Some(NOT_INSTALLED) {
+        return Ok(String::new());
+    }
+
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let reason = errors.lines().last().unwrap_or("no answer in time");
+    ensure!(output.status.success(), "{engine} does not answer ({reason})");
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}

@@ -1,0 +1,251 @@
+//! Finds the data that an application has so far, under the cluster or under Compose, and the containers that use it.
+
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::{bail, ensure};
+use application_workload::application::image_volumes;
+use application_workload::application::relocation::overlap;
+use cib_model::container::bundle_of;
+use cib_model::container::copy::{Origin, PlainContainer, Transfer, image_volume_name};
+use common_text::command;
+
+use super::engines::{Container, Engines};
+use super::service::Service;
+use super::storage::runtime_directory;
+use super::{Project, plain};
+
+/// Existing data, and the node that has it.
+pub(super) struct Found {
+    pub(super) origin: Origin,
+    pub(super) node: String,
+}
+
+pub(super) struct Origins<'a> {
+    project: &'a Project<'a>,
+    survey: Option<fn() -> Engines>,
+    /// Most deployments copy nothing, and need not ask.
+    engines: OnceCell<Engines>,
+}
+
+impl<'a> Origins<'a> {
+    pub(super) fn new(project: &'a Project<'a>, survey: Option<fn() -> Engines>) -> Origins<'a> {
+        let survey = survey.filter(|_| project.local_node.is_some());
+        Origins { project, survey, engines: OnceCell::new() }
+    }
+
+    fn engines(&self) -> &Engines {
+        self.engines.get_or_init(|| self.survey.map(|survey| survey()).unwrap_or_default())
+    }
+
+    /// One for each engine that was asked in vain.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let failures = self.engines.get().into_iter().flat_map(|engines| &engines.failures);
+        failures
+            .map(|reason| format!("{reason}, so none of its containers is taken over"))
+            .collect()
+    }
+
+    fn here(&self, origin: Origin) -> Option<Found> {
+        Some(Found { origin, node: self.project.local_node.clone()? })
+    }
+
+    /// The node on which the cluster has run the application with a path or a volume of the runtime.
+    fn deployed_node(&self, source: &str) -> anyhow::Result<Option<String>> {
+        let Project { history, previous, cib, .. } = self.project;
+        let known = history.data.iter().filter(|(path, _)| overlap(path, source));
+        let mut nodes = BTreeSet::from_iter(known.map(|(_, node)| node.clone()));
+
+        let user = previous.services.iter().find(|service| service.uses(source));
+        if nodes.is_empty()
+            && let Some(user) = user
+        {
+            nodes.extend(admin_ops::application::nodes_running(cib, &user.id));
+            if nodes.is_empty() {
+                nodes.extend(user.nodes());
+            }
+            ensure!(
+                !nodes.is_empty(),
+                "it is not known which node has {source}; start {}",
+                user.id
+            );
+        }
+        ensure!(nodes.len() <= 1, "{source} has data on {}", Vec::from_iter(nodes).join(" and "));
+        Ok(nodes.pop_first())
+    }
+
+    fn is_used_now(&self, source: &str) -> bool {
+        let mut users = self.project.previous.services.iter().filter(|one| one.uses(source));
+        users.any(|user| !user.is_disabled())
+    }
+
+    pub(super) fn of_path(&self, path: &str) -> anyhow::Result<Option<Found>> {
+        let origin = Origin::Path(path.to_owned());
+        match self.deployed_node(path)? {
+            // If it is missing there, the node says so. It must not be replaced by an empty directory.
+            Some(node)
+                if Some(&node) != self.project.local_node.as_ref() || self.is_used_now(path) =>
+            {
+                Ok(Some(Found { origin, node }))
+            }
+            _ if Path::new(path).try_exists().is_ok_and(|exists| !exists) => Ok(None),
+            _ => Ok(self.here(origin)),
+        }
+    }
+
+    /// `directory` is where the cluster keeps the volume otherwise, and `name` what Compose calls it.
+    pub(super) fn of_volume(
+        &self,
+        service: &Service,
+        target: &str,
+        directory: Option<&str>,
+        name: Option<&str>,
+    ) -> anyhow::Result<Option<Found>> {
+        if let Some(name) = name
+            && let Some(node) = self.deployed_node(name)?
+        {
+            let engine = self.previous_engine();
+            return Ok(Some(Found {
+                origin: Origin::Volume { engine, name: name.to_owned() },
+                node,
+            }));
+        }
+
+        let of_cluster = directory.map(|path| self.of_path(path)).transpose()?.flatten();
+        let mut users = self.project.previous.services.iter().filter(|one| !one.is_disabled());
+        let is_inside = |source: &String| directory.is_some_and(|path| overlap(source, path));
+        if users.any(|user| user.data_sources().iter().any(is_inside)) {
+            return Ok(of_cluster);
+        }
+
+        let of_compose = self.mounted_by_compose(service, target, name);
+        let of_compose = of_compose.or(name.map(|name| self.named(name)).transpose()?.flatten());
+        match (of_cluster, of_compose) {
+            (Some(one), Some(other)) => bail!(
+                "both {} on {} and the volume {} may have its data; move away the one that is outdated",
+                one.origin.source(),
+                one.node,
+                other.origin.source()
+            ),
+            (one, other) => Ok(one.or(other)),
+        }
+    }
+
+    fn previous_engine(&self) -> String {
+        let first = self.project.previous.services.first();
+        first.map_or(self.project.engine.name().to_owned(), |service| service.runtime())
+    }
+
+    fn containers_of<'b>(&'b self, service: &'b Service) -> impl Iterator<Item = &'b Container> {
+        let all = self.engines().containers.iter();
+        all.filter(|one| plain(&one.project) == self.project.name && one.service == service.name)
+    }
+
+    /// The volume that Compose has given to a service. Without a `name`, only an anonymous one counts.
+    fn mounted_by_compose(
+        &self,
+        service: &Service,
+        target: &str,
+        name: Option<&str>,
+    ) -> Option<Found> {
+        for container in self.containers_of(service) {
+            for mount in container.mounts.iter().filter(|mount| mount.target == target) {
+                // A project's name in the cluster cannot begin with a digit.
+                if name.map_or(mount.is_anonymous(), |name| mount.source.ends_with(name))
+                    && !mount.source.starts_with('/')
+                {
+                    let engine = container.plain.engine.clone();
+                    return self.here(Origin::Volume { engine, name: mount.source.clone() });
+                }
+            }
+        }
+        None
+    }
+
+    fn named(&self, name: &str) -> anyhow::Result<Option<Found>> {
+        let Engines { containers, volumes, failures } = self.engines();
+        let mut found = Vec::from_iter(volumes.iter().filter(|volume| volume.name == name));
+        if found.len() > 1 {
+            found.retain(|volume| {
+                let mut own = containers.iter().filter(|one| one.plain.engine == volume.engine);
+                own.any(|one| one.mounts.iter().any(|mount| mount.source == name))
+            });
+            ensure!(found.len() == 1, "both Podman and Docker have a volume {name}; remove one");
+        }
+
+        let origin = match found.first() {
+            Some(volume) => Origin::Volume { engine: volume.engine.clone(), name: name.to_owned() },
+            None => match runtime_directory(name).filter(|_| !failures.is_empty()) {
+                Some(directory) => Origin::Path(directory),
+                None => return Ok(None),
+            },
+        };
+        Ok(self.here(origin))
+    }
+
+    /// Whether a volume of this host has a driver or options, which say where its data is.
+    pub(super) fn has_driver(&self, name: &str) -> bool {
+        self.engines().volumes.iter().any(|volume| volume.name == name && !volume.is_local)
+    }
+
+    /// The data in the volumes that a service's image declares, by their paths in the container.
+    pub(super) fn of_image(&self, service: &Service) -> Vec<(String, Found)> {
+        let mut all = Vec::new();
+        for (target, node) in image_volumes::recorded(&self.project.history, &service.id) {
+            let engine = self.previous_engine();
+            let name = image_volume_name(&format!("{}-{engine}-0", service.id), target);
+            let origin = Origin::Volume { engine, name };
+            all.push((target.to_owned(), Found { origin, node: node.to_owned() }));
+        }
+
+        if all.is_empty() && self.project.previous.services.is_empty() {
+            let mounts = self.containers_of(service).take(1).flat_map(|one| &one.mounts);
+            for target in mounts.map(|mount| &mount.target) {
+                let found = self.mounted_by_compose(service, target, None);
+                all.extend(found.map(|found| (target.clone(), found)));
+            }
+        }
+        all
+    }
+
+    /// The containers of this host that the application replaces: those of its Compose project, and whichever writes
+    /// to its data.
+    pub(super) fn containers(&self, transfers: &[Transfer]) -> anyhow::Result<Vec<PlainContainer>> {
+        let Project { cib, previous, name: application, .. } = self.project;
+        let mut found = Vec::new();
+
+        for container in &self.engines().containers {
+            let PlainContainer { engine, name, is_running, starts_at_boot } = &container.plain;
+            let written = container.mounts.iter().filter(|mount| mount.writes).find(|mount| {
+                let source = Path::new(&mount.source);
+                transfers.iter().any(|transfer| source.starts_with(transfer.origin.source()))
+            });
+            let is_of_project = plain(&container.project) == *application;
+            if !(*is_running || *starts_at_boot) || (written.is_none() && !is_of_project) {
+                continue;
+            }
+
+            let resource = bundle_of(name).unwrap_or(name);
+            if previous.get(resource).is_some() {
+                continue;
+            }
+            if let Some(mount) = written.filter(|_| !is_of_project) {
+                ensure!(
+                    crm_procedures::edit::resource(cib, resource).is_none(),
+                    "the resource {resource} also writes to {}; say in x-systole where that stays",
+                    mount.source
+                );
+            }
+            ensure!(
+                !container.is_removed_at_exit
+                    || !container.mounts.iter().any(|one| one.is_anonymous()),
+                "{engine} deletes the anonymous volumes of the container {name} when that stops; save their data, \
+                 and run {}",
+                command!("{} stop {}", engine, name)
+            );
+            found.push(container.plain.clone());
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,481 @@
+//! `--replicated`: gives all data that the file does not place otherwise a path on one storage resource.
+//!
+//! | data | its path in the application's directory |
+//! |---|---|
+//! | a volume | `volumes/NAME` |
+//! | a path in the directory of the Compose file | `files/PATH` |
+//! | another path | `host/PATH` |
+//! | a volume that an image declares | `images/…` |
+//!
+//! These paths are stored in CIBs, and do not depend on the node or directory of a later deployment.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use admin_ops::application::Source;
+use admin_ops::volume::{self, New, size};
+use anyhow::{Context, bail, ensure};
+use application_workload::application::Definition;
+use application_workload::application::relocation::{Relocation, image_volume_path, overlap};
+use cib_model::container::copy::{Storage, Transfer};
+use common_text::command;
+use resource_agents_agents::container_spec::{FILES_MAX, Volume};
+
+use super::extension::Home;
+use super::mounts::{Mount, Origin};
+use super::origins::{Found, Origins};
+use super::service::{Ending, Service};
+use super::storage::{self, Data, Movable, Named};
+use super::{Options, Project, Purpose, others};
+
+/// What is below these belongs to the host, even if a service writes to it.
+const SYSTEM: [&str; 10] =
+    ["/bin", "/boot", "/etc", "/lib", "/lib64", "/run", "/sbin", "/usr", "/var/log", "/var/run"];
+
+/// The value of `--replicated`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Replication {
+    /// A replicated volume of this size, which the deployment creates.
+    Bytes(u64),
+    /// The id of an existing resource.
+    Storage(String),
+}
+
+impl std::str::FromStr for Replication {
+    type Err = String;
+
+    /// No id begins with a digit.
+    fn from_str(text: &str) -> Result<Replication, String> {
+        if text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') {
+            return Ok(Replication::Storage(text.to_owned()));
+        }
+        size::parse(text).map(Replication::Bytes)
+    }
+}
+
+/// The storage that the option names, or that an earlier deployment has chosen. A volume is added to `source`.
+pub(super) fn choose(
+    project: &Project<'_>,
+    wanted: Option<&Replication>,
+    source: &mut Source,
+    notes: &mut Vec<String>,
+) -> anyhow::Result<Option<Storage>> {
+    let name = &project.name;
+    let own_volume = format!("{name}_replicated");
+    let earlier = project.history.replicated.as_ref().map(|earlier| &earlier.storage);
+    let exists = |id: &str| crm_procedures::edit::resource(project.cib, id).is_some();
+
+    let storage = match (wanted, earlier) {
+        (None, None) => return Ok(None),
+        (None, Some(earlier)) => {
+            ensure!(
+                exists(&earlier.id),
+                "{name} has its data on {}, which no longer exists; bring that back, for a volume with {}, or name \
+                 other storage with --replicated",
+                earlier.id,
+                command!("systole volume reclaim {}", earlier.id)
+            );
+            existing(project, &earlier.id)?
+        }
+        (Some(Replication::Storage(id)), _) => existing(project, id)?,
+        (Some(Replication::Bytes(bytes)), _) => {
+            // A size also grows a volume that was first given by its name.
+            let known = earlier.filter(|earlier| volume::find(project.cib, &earlier.id).is_ok());
+            let id = known.map_or(own_volume, |known| known.id.clone());
+            with_size(project, id, *bytes, source, notes)?
+        }
+    };
+
+    if let Some(earlier) =
+        earlier.filter(|earlier| earlier.id != storage.id || !exists(&earlier.id))
+    {
+        ensure!(
+            project.previous.services.is_empty(),
+            "{name} has its data on {} already; deploy without --replicated",
+            earlier.id
+        );
+        notes.push(format!(
+            "the data that {name} has had on {} is not used; what is copied instead may be older",
+            earlier.id
+        ));
+    }
+
+    // The application's other volumes are kept on the node of this one.
+    if source.volumes.is_empty() && volume::find(project.cib, &storage.id).is_ok() {
+        source.volumes.push(New { name: storage.id.clone(), ..New::default() });
+    }
+    Ok(Some(storage))
+}
+
+fn on(project: &Project<'_>, id: &str, mount_point: &str) -> Storage {
+    // No application's name has a dot, so this is not the directory for volumes with `x-systole.storage`.
+    let directory = Path::new(mount_point).join(format!("{}.data", project.name));
+    Storage {
+        id: id.to_owned(),
+        mount_point: mount_point.to_owned(),
+        directory: directory.display().to_string(),
+    }
+}
+
+fn existing(project: &Project<'_>, id: &str) -> anyhow::Result<Storage> {
+    let resource = storage::storage(project, id)?;
+    let directories = resource.into_iter().flat_map(storage::file_systems);
+    let directories = Vec::from_iter(directories.map(|(_, directory)| directory));
+
+    let earlier = project.history.replicated.as_ref().map(|one| one.storage.mount_point.as_str());
+    let mount_point = earlier.filter(|earlier| directories.contains(earlier));
+    let mount_point = mount_point.or(directories.last().copied()).with_context(|| {
+        format!("{id} is no volume or Filesystem of the cluster; give --replicated one, or a size")
+    })?;
+
+    let clone = resource.and_then(storage::enclosing_clone).and_then(|clone| clone.attr("id"));
+    Ok(on(project, clone.unwrap_or(id), mount_point))
+}
+
+fn with_size(
+    project: &Project<'_>,
+    name: String,
+    bytes: u64,
+    source: &mut Source,
+    notes: &mut Vec<String>,
+) -> anyhow::Result<Storage> {
+    let storage = match volume::find(project.cib, &name) {
+        Ok(volume) => {
+            if volume.bytes > bytes {
+                let size = size::show(volume.bytes);
+                notes.push(format!("the volume {name} keeps its {size}: it cannot shrink"));
+            }
+            existing(project, &name)?
+        }
+        Err(_) => {
+            ensure!(
+                project.cib.root().find_id(&name).is_none(),
+                "{name} exists, but is not a volume; rename it, or give --replicated a storage resource"
+            );
+            on(project, &name, &format!("/srv/{name}"))
+        }
+    };
+
+    let directory = Some(storage.mount_point.clone());
+    source.volumes.push(New { name, bytes: Some(bytes), directory, ..New::default() });
+    Ok(storage)
+}
+
+/// A socket, pipe or device leads to a program or the hardware of its host, wherever it is.
+pub(super) fn is_special(mount: &Mount) -> bool {
+    let Origin::Path { path, .. } = &mount.origin else { return false };
+    let is_special = match Path::new(path).metadata() {
+        Ok(metadata) => !metadata.is_dir() && !metadata.is_file(),
+        Err(_) => path.ends_with(".sock") || path.ends_with(".socket"),
+    };
+    is_special && mount.extension.home.is_none()
+}
+
+pub(super) struct Relocator<'a> {
+    project: &'a Project<'a>,
+    origins: Origins<'a>,
+    /// The mounted paths that move with everything in them, and those that the file places.
+    roots: Vec<String>,
+    placed: Vec<String>,
+    /// See [`Replicated::paths`](application_workload::application::relocation::Replicated::paths).
+    in_use: BTreeMap<String, i64>,
+    /// The targets of each service's image volumes.
+    image_volumes: BTreeMap<String, Vec<String>>,
+    result: Relocation,
+    changes: Vec<String>,
+    notes: Vec<String>,
+}
+
+impl<'a> Relocator<'a> {
+    pub(super) fn new(
+        project: &'a Project<'a>,
+        storage: &Storage,
+        services: &[Service],
+        options: &Options,
+    ) -> Relocator<'a> {
+        let (mut roots, mut placed) = (Vec::new(), Vec::new());
+        for mount in services.iter().flat_map(|service| &service.mounts) {
+            let Origin::Path { path, is_relative } = &mount.origin else { continue };
+            if mount.extension.home.is_some() {
+                placed.push(path.clone());
+            } else if *is_relative
+                || project.is_beside_file(path)
+                || !(mount.is_read_only() || storage::is_of_host(path, mount) || is_system(path))
+            {
+                roots.push(path.clone());
+            }
+        }
+
+        let exists = project.cib.root().find_id(&storage.id).is_some();
+        let earlier = project.history.replicated.as_ref();
+        let earlier = earlier.filter(|earlier| exists && earlier.storage.id == storage.id);
+        Relocator {
+            project,
+            origins: Origins::new(project, options.survey),
+            roots,
+            placed,
+            in_use: earlier.map(|earlier| earlier.paths.clone()).unwrap_or_default(),
+            image_volumes: BTreeMap::new(),
+            result: Relocation { storage: storage.clone(), ..Relocation::default() },
+            changes: Vec::new(),
+            notes: Vec::new(),
+        }
+    }
+
+    /// Gives a mount's data its path on the storage, unless it has to stay where it is.
+    pub(super) fn adopt(
+        &mut self,
+        service: &Service,
+        mount: &Mount,
+        data: &mut Data,
+    ) -> anyhow::Result<()> {
+        let (path, seed) = match (&data.movable, &data.volume) {
+            _ if data.home.is_some() => return Ok(()),
+            (Movable::Path, Volume::Host { seed, .. }) => {
+                let is_device = matches!(mount.origin, Origin::Volume { .. });
+                (self.of_path(&data.source, is_device)?, seed.clone())
+            }
+            (Movable::Volume(named), _) => {
+                (self.of_volume(service, mount, named)?, named.seed.clone())
+            }
+            _ => return Ok(()),
+        };
+        let Some(path) = path else { return Ok(()) };
+
+        let path = self.absolute(&path);
+        *data = storage::host_data(path, seed, Some(Home::Storage(self.result.storage.id.clone())));
+        Ok(())
+    }
+
+    fn absolute(&self, path: &str) -> String {
+        format!("{}/{path}", self.result.storage.directory)
+    }
+
+    /// Another application would go on with the original.
+    fn is_used_by_others(&self, source: &str) -> bool {
+        others::node_with(self.project.cib, &self.project.name, source).is_some()
+    }
+
+    /// `is_device` if a volume binds the path, which is then not among the roots.
+    fn of_path(&mut self, path: &str, is_device: bool) -> anyhow::Result<Option<String>> {
+        let enclosing = self.roots.iter().filter(|root| Path::new(path).starts_with(root));
+        let outermost = enclosing.min_by_key(|root| root.len()).cloned();
+        let is_own_root = is_device && !is_system(path);
+        let Some(root) = outermost.or(is_own_root.then(|| path.to_owned())) else {
+            return Ok(None);
+        };
+
+        let own = match Path::new(&root).strip_prefix(&self.project.directory) {
+            Ok(relative) if self.project.is_beside_file(&root) => Path::new("files").join(relative),
+            _ => Path::new("host").join(root.trim_start_matches('/')),
+        };
+        let own = own.display().to_string().trim_end_matches('/').to_owned();
+
+        let stays = self.placed.iter().any(|placed| overlap(placed, &root))
+            || storage::detected_home(self.project, path).is_some()
+            || self.is_used_by_others(&root);
+        match self.used_since(&own) {
+            Some(since_s) => self.warn_if_changed(&root, &own, since_s),
+            None if stays => return Ok(None),
+            None => {
+                ensure!(
+                    !Path::new(&self.result.storage.mount_point).starts_with(&root),
+                    "{root} contains the storage {}; say in x-systole where it stays",
+                    self.result.storage.id
+                );
+                let found = self.origins.of_path(&root)?;
+                self.fill(&own, &root, found)?;
+            }
+        }
+        Ok(Some(own + &path[root.len()..]))
+    }
+
+    fn of_volume(
+        &mut self,
+        service: &Service,
+        mount: &Mount,
+        named: &Named,
+    ) -> anyhow::Result<Option<String>> {
+        let Named { key, directory, runtime_name, subpath, .. } = named;
+        let own = format!("volumes/{key}");
+        if self.used_since(&own).is_some() {
+            return Ok(Some(own + subpath));
+        }
+
+        let name = runtime_name.as_deref();
+        if name.is_some_and(|name| self.is_used_by_others(name) || self.origins.has_driver(name)) {
+            return Ok(None);
+        }
+        let found = self.origins.of_volume(service, &mount.target, directory.as_deref(), name)?;
+        if found.is_none() && directory.is_none() && !self.result.paths.contains(&own) {
+            bail!(
+                "the external volume {} does not exist on this node; deploy on the node that has it, or create it",
+                name.unwrap_or(key)
+            );
+        }
+        self.fill(&own, &format!("the volume {key}"), found)?;
+        Ok(Some(own + subpath))
+    }
+
+    /// Since when a path on the storage has the current data.
+    fn used_since(&self, path: &str) -> Option<i64> {
+        let mut enclosing = self.in_use.iter().filter(|(own, _)| Path::new(path).starts_with(own));
+        enclosing.next().map(|(_, since_s)| *since_s)
+    }
+
+    /// Orders the copy for a new path on the storage.
+    fn fill(&mut self, path: &str, label: &str, found: Option<Found>) -> anyhow::Result<()> {
+        let destination = self.absolute(path);
+        let is_new = self.result.paths.insert(path.to_owned());
+        let Some(Found { origin, node }) = found else {
+            if is_new {
+                self.changes.push(format!("begin {label} without data, in {destination}"));
+            }
+            return Ok(());
+        };
+        if self.result.transfers.iter().any(|known| known.destination == destination) {
+            return Ok(());
+        }
+
+        if let Some(first) = self.result.transfers.first().filter(|_| self.result.node != node) {
+            bail!(
+                "{} is on {node}, but {} on {}, and one deployment copies from one node; name the node of one in \
+                 x-systole.node, deploy, and then do so again without that setting",
+                origin.source(),
+                first.origin.source(),
+                self.result.node
+            );
+        }
+        // An earlier user of the same volume may have had no container.
+        self.changes
+            .retain(|line| *line != format!("begin {label} without data, in {destination}"));
+        self.changes.push(format!("copy {} on {node} to {destination}", origin.source()));
+        self.result.node = node;
+        self.result.transfers.push(Transfer { origin, destination });
+        Ok(())
+    }
+
+    /// People edit a mounted file of settings, and expect the next deployment to use it.
+    fn warn_if_changed(&mut self, original: &str, path: &str, since_s: i64) {
+        if has_changed_since(Path::new(original), since_s) {
+            self.notes.push(format!(
+                "{original} has changed, but the services use its copy {}; change that, or mount it with :ro to have \
+                 each deployment store it",
+                self.absolute(path)
+            ));
+        }
+    }
+
+    /// Call once all mounts are placed. Whether an image declares volumes is known only after its pull, so each
+    /// service that can is tied to the storage. Compose runs them all on one host anyway.
+    pub(super) fn gather(&mut self, services: &mut [Service]) -> anyhow::Result<()> {
+        let id = self.result.storage.id.clone();
+        let is_on_storage = |service: &Service| {
+            service.uses.iter().any(|one| one.home == Some(Home::Storage(id.clone())))
+        };
+        let is_bound_elsewhere = |service: &Service| {
+            service.is_pinned || (!service.storage.is_empty() && !is_on_storage(service))
+        };
+        // The others may have to follow such a service instead.
+        let is_all_here = !services.iter().any(is_bound_elsewhere);
+
+        for service in services {
+            let is_free =
+                service.extension.nodes.is_empty() && service.placement.conditions.is_empty();
+            let is_candidate = service.is_single() && service.ending != Ending::Job;
+            if !is_candidate || !(is_on_storage(service) || (is_all_here && is_free)) {
+                continue;
+            }
+            storage::use_storage(self.project, service, &self.result.storage.directory, &id)?;
+            self.adopt_image_volumes(service)
+                .with_context(|| format!("line {}: the service {}", service.line, service.name))?;
+        }
+        Ok(())
+    }
+
+    fn adopt_image_volumes(&mut self, service: &Service) -> anyhow::Result<()> {
+        let storage = self.result.storage.clone();
+        let earlier = self.project.previous.get(&service.id);
+        let known = earlier.map(|earlier| earlier.image_volumes_on(&storage)).unwrap_or_default();
+        let mut targets = Vec::from_iter(known.into_iter().map(str::to_owned));
+
+        let of_options = cib_model::container::RunOptions::parse(&service.options).mounts;
+        let is_mounted = |target: &String| {
+            service.binds.iter().chain(&of_options).any(|mount| mount.target == *target)
+                || service.payload.mounts.contains_key(target)
+        };
+        for (target, found) in self.origins.of_image(service) {
+            if targets.contains(&target) || is_mounted(&target) {
+                continue;
+            }
+            let path = image_volume_path(&storage, &service.id, &target);
+            let path = &path[storage.directory.len() + 1..];
+            if self.used_since(path).is_none() {
+                self.fill(path, &target, Some(found))?;
+            }
+            targets.push(target);
+        }
+
+        targets.retain(|target| !is_mounted(target));
+        self.image_volumes.insert(service.id.clone(), targets);
+        Ok(())
+    }
+
+    /// Adds the image volumes to the definition, and the order for the deployment to `source`.
+    pub(super) fn finish(
+        mut self,
+        definition: &mut Definition,
+        source: &mut Source,
+        notes: &mut Vec<String>,
+    ) -> anyhow::Result<()> {
+        let Project { name, local_node, previous, purpose, .. } = self.project;
+        let relocation = &mut self.result;
+        for service in &mut definition.services {
+            for target in self.image_volumes.get(&service.id).into_iter().flatten() {
+                *service = service.with_image_volume(&relocation.storage, target);
+            }
+        }
+
+        ensure!(
+            *purpose == Purpose::Deploy || relocation.paths.is_empty(),
+            "{name} keeps its data on {}, and the file adds to that; use 'systole app deploy'",
+            relocation.storage.id
+        );
+        if relocation.transfers.is_empty() {
+            relocation.node = local_node.clone().unwrap_or_default();
+        }
+        let may_have_containers = previous.services.is_empty() || !relocation.transfers.is_empty();
+        if may_have_containers && local_node.as_ref() == Some(&relocation.node) {
+            relocation.containers = self.origins.containers(&relocation.transfers)?;
+        }
+
+        if let Some(new) = source.volumes.iter_mut().find(|new| new.name == relocation.storage.id) {
+            new.first = (!relocation.transfers.is_empty()).then(|| relocation.node.clone());
+        }
+        source.changes.append(&mut self.changes);
+        notes.append(&mut self.notes);
+        notes.extend(self.origins.warnings());
+        source.relocation = Some(self.result);
+        Ok(())
+    }
+}
+
+fn is_system(path: &str) -> bool {
+    SYSTEM.iter().any(|root| Path::new(path).starts_with(root))
+}
+
+/// Looks at as many files as the cluster could store.
+fn has_changed_since(root: &Path, since_s: i64) -> bool {
+    let mut left = vec![root.to_owned()];
+    for _ in 0..FILES_MAX {
+        let Some(path) = left.pop() else { break };
+        let Ok(metadata) = path.metadata() else { continue };
+        if metadata.is_file() && metadata.mtime() > since_s {
+            return true;
+        }
+        let entries = path.read_dir().into_iter().flatten().flatten();
+        left.extend(entries.take(FILES_MAX).map(|entry| entry.path()));
+    }
+    false
+}

@@ -1,0 +1,130 @@
+//! `app deploy --replicated` with an existing storage resource.
+
+use tests_lab::{Runtime, Shop};
+
+/// `keeper` has the volume `/data` in its image. `web` fails in the versions `broken-N`.
+fn compose_file() -> String {
+    let registry = Shop::REGISTRY;
+    format!(
+        "name: shop
+services:
+  keeper:
+    image: {registry}/keeper:1
+    stop_grace_period: 1s
+    restart: always
+    volumes: [./files:/files, named:/named, ./settings:/settings]
+  web:
+    image: {registry}/shop:$TAG
+    restart: always
+    depends_on: [keeper]
+    x-systole: {{health_port: 80}}
+volumes:
+  named:
+"
+    )
+}
+
+const DATA_FILES: &str = "/files/row /named/row /data/row /settings";
+
+fn start(runtime: Runtime) -> Shop {
+    let shop = Shop::start(runtime).unwrap();
+    shop.write("node1", "compose.yaml", &compose_file()).unwrap();
+    shop.write("node1", "settings", "").unwrap();
+    shop.run("node1", "install -d -o 70 -g 71 -m 750 files").unwrap();
+    shop.run("node1", "systole resource move disk node1 --wait; systole resource clear disk")
+        .unwrap();
+    shop
+}
+
+fn deploy(shop: &Shop, tag: &str, options: &str) -> Result<String, String> {
+    let engine = shop.runtime.name();
+    shop.run(
+        "node1",
+        &format!(
+            "TAG={tag} systole app deploy --yes --healthy-time 1s --engine {engine} {options}"
+        ),
+    )
+}
+
+/// `exec` is the beginning of a command that runs a program in the container.
+fn append(shop: &Shop, exec: &str, word: &str) {
+    let script = format!("{exec} sh -c 'for file in {DATA_FILES}; do echo {word} >>$file; done'");
+    shop.run("node1", &script).unwrap();
+}
+
+#[track_caller]
+fn assert_has(shop: &Shop, exec: &str, lines: &str) {
+    assert_eq!(shop.run("node1", &format!("{exec} cat {DATA_FILES}")).unwrap(), lines.repeat(4));
+}
+
+const IN_SERVICE: &str = "systole app exec shop keeper";
+
+#[test]
+#[ignore = "needs root and packages"]
+fn moved_data_stays_in_use_through_an_undo_a_rollback_and_a_failover() {
+    let shop = start(Runtime::Podman);
+    let pinned = deploy(&shop, "1", "").unwrap();
+    assert!(pinned.contains("shop-keeper would not survive the loss of node1"));
+    assert_eq!(pinned.matches("--replicated").count(), 1);
+    append(&shop, IN_SERVICE, "before");
+
+    assert!(deploy(&shop, "broken-2", "--replicated disk").unwrap_err().contains("rolled back"));
+    append(&shop, IN_SERVICE, "after");
+    assert_eq!(shop.run("node1", "cat files/row").unwrap(), "before\n");
+    let owner = shop.run("node1", "stat -c '%u %g %a' /srv/disk/shop.data/files/files");
+    assert_eq!(owner.unwrap(), "70 71 750\n");
+
+    assert!(deploy(&shop, "2", "").unwrap().contains("shop would survive"));
+    assert!(deploy(&shop, "2", "").unwrap().contains("up to date"));
+    shop.run("node1", "systole app rollback shop --to 1 --yes --healthy-time 1s").unwrap();
+    assert_has(&shop, IN_SERVICE, "before\nafter\n");
+
+    shop.run("node1", "systole node standby node1 --wait=200").unwrap();
+    shop.run("node1", "systole app status shop").unwrap();
+    assert_has(&shop, IN_SERVICE, "before\nafter\n");
+}
+
+fn compose_is_taken_over_or_left_running(runtime: Runtime) {
+    let shop = start(runtime);
+    let (engine, registry) = (runtime.name(), Shop::REGISTRY);
+    let compose_up = format!(
+        "{engine} run --detach --name shop-keeper-1 --restart always --stop-timeout 1 \
+         --label com.docker.compose.project=shop --label com.docker.compose.service=keeper \
+         -v $PWD/files:/files -v shop_named:/named -v $PWD/settings:/settings {registry}/keeper:1"
+    );
+    shop.run("node1", &compose_up).unwrap();
+    let in_plain = format!("{engine} exec shop-keeper-1");
+    append(&shop, &in_plain, "first");
+
+    assert!(deploy(&shop, "broken-1", "--replicated disk").unwrap_err().contains(".unused-"));
+    append(&shop, &in_plain, "second");
+
+    let output = deploy(&shop, "1", "--replicated disk").unwrap();
+    assert_has(&shop, IN_SERVICE, "first\nsecond\n");
+    let format = "{{.State.Running}} {{.HostConfig.RestartPolicy.Name}}";
+    let state =
+        shop.run("node1", &format!("{engine} inspect -f '{format}' shop-keeper-1")).unwrap();
+    let is_named = output.contains(&format!("{engine} rm shop-keeper-1"));
+    assert_eq!(state, if is_named { "false always\n" } else { "false no\n" });
+
+    // Here only the pull shows that the image has a volume.
+    let second = compose_file().replace("  web:", &format!(
+        "  other:\n    image: {registry}/keeper:1\n    stop_grace_period: 1s\n    restart: always\n  web:"
+    ));
+    shop.write("node1", "compose.yaml", &second).unwrap();
+    assert!(!deploy(&shop, "1", "").unwrap().contains("cannot fail over"));
+    assert!(deploy(&shop, "1", "").unwrap().contains("up to date"));
+    shop.run("node1", "ls -d /srv/disk/shop.data/images/shop-other_data-*").unwrap();
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn compose_with_podman_is_taken_over_or_left_running() {
+    compose_is_taken_over_or_left_running(Runtime::Podman);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn compose_with_docker_is_taken_over_or_left_running() {
+    compose_is_taken_over_or_left_running(Runtime::Docker);
+}
