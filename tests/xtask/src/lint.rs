@@ -9,7 +9,7 @@ const RUFF_VERSION: &str = "0.16.9";
 const ACTIONLINT_VERSION: &str = "1.7";
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 17] = [
+const SCRIPTS: [&str; 18] = [
     ".ci/run",
     "cli/systole/package/selinux.sh",
     "tests/fixtures/record.sh",

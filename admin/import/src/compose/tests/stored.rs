@@ -5,7 +5,7 @@ use super::*;
 const CIB: &str = include_str!("stored/cib.xml");
 
 #[test]
-fn a_file_yields_the_bytes_of_the_previous_release() {
+fn a_file_yields_the_same_bytes_as_before() {
     let mut found = ImportState::without_cluster();
     read(&mut found, include_str!("stored/compose.yaml")).unwrap();
 

@@ -1,4 +1,4 @@
-# Every kind of mount, port and option. cib.xml is what release 0.4.0 makes of it, with `systole import --print`.
+# Every kind of mount, port and option. cib.xml is what `systole import --print` has made of it before services were structs.
 name: shop
 services:
   db:
