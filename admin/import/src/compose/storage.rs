@@ -710,8 +710,8 @@ fn stranded(project: &Project<'_>, services: &[Service]) -> Option<String> {
         "--replicated leaves that where it is, because it belongs to the host, another application or a driver; \
          mark it as x-systole.per_node if every node has its own, or as x-systole.shared"
     } else {
-        "'systole app deploy --replicated SIZE' moves the data onto a replicated volume, and \
-         x-systole.per_node marks a path that every node has"
+        "'systole app deploy --replicated SIZE' moves the data onto a replicated volume; mark a path as \
+         x-systole.per_node if every node has it"
     };
     Some(format!(
         "{} cannot fail over, because {data} on the disk of {}; {remedy}",

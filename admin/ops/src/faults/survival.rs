@@ -1,10 +1,12 @@
 //! The forecast for an application, before it is deployed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use cib_xml::Doc;
 use crm_health::forecast::{Effort, Failure, Forecast, Kind, Outcome};
-use crm_health::services;
+use crm_health::{ClusterState, failover, services};
+use crm_readiness::Verdict;
 
 use super::baseline::Idle;
 use crate::Cluster;
@@ -18,22 +20,39 @@ pub fn of_application(
     name: &str,
     ids: &[String],
 ) -> Vec<String> {
-    let lines =
-        facts::with_cib(cluster, after.clone()).and_then(|facts| describe(&facts, name, ids));
+    let lines = cluster.cib().and_then(|before| {
+        let facts = facts::with_cib(cluster, after.clone())?;
+        Ok(describe(&expected_state(before, &facts)?, name, ids))
+    });
     lines.unwrap_or_else(|error| vec![format!("there is no forecast for {name}: {error:#}")])
 }
 
-fn describe(facts: &Facts, name: &str, ids: &[String]) -> anyhow::Result<Vec<String>> {
-    let idle = Idle::new(Doc::clone(&facts.cib), facts)?;
-    let view = &idle.state.view;
+/// The cluster once it has come to rest with the configuration in `facts`. No node has run the readiness checks that
+/// are new since `before`. They count as passed, because a deployment first has every node try its containers.
+fn expected_state(before: Doc, facts: &Facts) -> anyhow::Result<ClusterState> {
+    let before = Arc::new(before);
+    let mut facts = Idle::new(Doc::clone(&facts.cib), facts)?.state.facts.clone();
+
+    for (node, results) in facts.checks.iter_mut().flatten() {
+        let earlier = failover::checks(&before, facts.now, node);
+        let earlier = BTreeSet::from_iter(earlier.iter().map(|check| check.id()));
+        for check in failover::checks(&facts.cib, facts.now, node) {
+            if !earlier.contains(&check.id()) {
+                results.verdicts.entry(check.id()).or_insert(Verdict::Passed);
+            }
+        }
+    }
+    Ok(ClusterState::of(workloads_list::ALL, facts))
+}
+
+fn describe(state: &ClusterState, name: &str, ids: &[String]) -> Vec<String> {
+    let view = &state.view;
     let running = services::running(view);
     if let Some(id) = ids.iter().find(|id| !running.contains(id.as_str())) {
-        return Ok(vec![format!(
-            "there is no forecast for {name}, because {id} would not run now"
-        )]);
+        return vec![format!("there is no forecast for {name}, because {id} would not run now")];
     }
 
-    let forecast = Forecast::new(&idle.state, Effort::QUICK);
+    let forecast = Forecast::new(state, Effort::QUICK);
     let mut lines = Vec::new();
     for node in view.nodes.iter().filter(|node| services::is_up(node)) {
         let outlook = forecast.after(&Failure::new(Kind::SwitchedOff, [&*node.name]));
@@ -57,5 +76,5 @@ fn describe(facts: &Facts, name: &str, ids: &[String]) -> anyhow::Result<Vec<Str
     if lines.is_empty() && !ids.is_empty() {
         lines.push(format!("{name} would survive the loss of any one node"));
     }
-    Ok(lines)
+    lines
 }

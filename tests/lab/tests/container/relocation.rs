@@ -57,6 +57,8 @@ fn assert_has(shop: &Shop, exec: &str, lines: &str) {
     assert_eq!(shop.run("node1", &format!("{exec} cat {DATA_FILES}")).unwrap(), lines.repeat(4));
 }
 
+/// A service that exits is restarted until the deadline.
+const FAILING: &str = "--replicated disk --deadline 30s";
 const IN_SERVICE: &str = "systole app exec shop keeper";
 
 #[test]
@@ -66,9 +68,21 @@ fn moved_data_stays_in_use_through_an_undo_a_rollback_and_a_failover() {
     let pinned = deploy(&shop, "1", "").unwrap();
     assert!(pinned.contains("shop-keeper would not survive the loss of node1"));
     assert_eq!(pinned.matches("--replicated").count(), 1);
+
+    // No engine knows this writer. The copy fails, and the service returns to the original.
+    let writer =
+        "setsid unshare --mount sh -c 'mount --bind files /mnt; echo $$ >writer; exec sleep 600'";
+    shop.run(
+        "node1",
+        &format!("{writer} >/dev/null 2>&1 & until [ -s writer ]; do sleep 0.1; done"),
+    )
+    .unwrap();
+    let refusal = deploy(&shop, "1", "--replicated disk").unwrap_err();
+    assert!(refusal.contains("can write to /run/shop/files"), "{refusal}");
+    shop.run("node1", "kill $(cat writer)").unwrap();
     append(&shop, IN_SERVICE, "before");
 
-    assert!(deploy(&shop, "broken-2", "--replicated disk").unwrap_err().contains("rolled back"));
+    assert!(deploy(&shop, "broken-2", FAILING).unwrap_err().contains("rolled back"));
     append(&shop, IN_SERVICE, "after");
     assert_eq!(shop.run("node1", "cat files/row").unwrap(), "before\n");
     let owner = shop.run("node1", "stat -c '%u %g %a' /srv/disk/shop.data/files/files");
@@ -96,7 +110,7 @@ fn compose_is_taken_over_or_left_running(runtime: Runtime) {
     let in_plain = format!("{engine} exec shop-keeper-1");
     append(&shop, &in_plain, "first");
 
-    assert!(deploy(&shop, "broken-1", "--replicated disk").unwrap_err().contains(".unused-"));
+    assert!(deploy(&shop, "broken-1", FAILING).unwrap_err().contains(".unused-"));
     append(&shop, &in_plain, "second");
 
     let output = deploy(&shop, "1", "--replicated disk").unwrap();
