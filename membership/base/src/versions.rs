@@ -41,6 +41,8 @@ features! {
     STAKES since 16;
     /// Only the member whose login a fence device has rejected pauses its checks.
     LOGIN_PAUSES since 16;
+    /// No deployment puts the data of a whole application on one storage resource.
+    RELOCATION since 16;
 }
 
 /// An inclusive range of supported protocol versions.

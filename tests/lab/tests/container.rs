@@ -9,6 +9,7 @@ mod engines;
 mod logs;
 mod neighbours;
 mod recovery;
+mod relocation;
 mod updates;
 
 use std::net::{Ipv4Addr, SocketAddr};

@@ -55,13 +55,15 @@ pub(super) struct Service {
     pub(super) restart_limit: Option<u32>,
     pub(super) grace_period_s: Option<u64>,
     pub(super) extension: OfService,
-    /// Set by `storage`: the mounts as `[source, target, options]`, and what the agent prepares for them.
-    pub(super) binds: Vec<[String; 3]>,
+    /// Set by `storage`: the mounts as the runtime gets them, and what the agent prepares for them.
+    pub(super) binds: Vec<cib_model::container::Mount>,
     pub(super) volumes: Vec<Volume>,
     pub(super) uses: Vec<Use>,
     /// Set by `storage`: the resources that hold its data, and whether it has data on one node.
     pub(super) storage: BTreeSet<String>,
     pub(super) is_pinned: bool,
+    /// Those of its paths on one node that the file does not place there.
+    pub(super) stranded: Vec<String>,
     /// Set by `together`: the services on whose node it should run, and whether all its replicas do so.
     pub(super) stays_with: BTreeSet<String>,
     pub(super) is_gathered: bool,
