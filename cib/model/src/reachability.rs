@@ -12,6 +12,10 @@ pub const PREFIX: &str = "#unreachable-";
 /// Its value is the address and its interface, such as `10.0.0.100 on eth0`.
 pub const STRAY_PREFIX: &str = "#stray-address-";
 
+/// Prefix of the attribute with which a node reports that none of its interfaces fits the address of a resource. Its
+/// value is the address. That is no fault by itself, because an earlier resource may create the interface.
+pub const NO_INTERFACE_PREFIX: &str = "#no-interface-";
+
 /// The attribute's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unreachable<'a> {

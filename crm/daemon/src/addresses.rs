@@ -37,15 +37,17 @@ pub(crate) fn watch(
     Ok(watcher)
 }
 
-/// The node attributes for the faults and the stray addresses.
+/// The node attributes for the faults, the stray addresses, and those without an interface.
 pub(crate) fn attributes(findings: &Findings) -> Vec<Observed> {
     let faults = findings.faults.iter().map(|(id, Fault { is_confirmed, reason })| {
         (id.clone(), Unreachable { is_confirmed: *is_confirmed, reason }.to_string())
     });
     let strays = findings.strays.clone();
+    let misfits = findings.misfits.clone();
     vec![
         Observed { prefix: reachability::PREFIX, private: false, values: faults.collect() },
         Observed { prefix: reachability::STRAY_PREFIX, private: false, values: strays },
+        Observed { prefix: reachability::NO_INTERFACE_PREFIX, private: false, values: misfits },
     ]
 }
 

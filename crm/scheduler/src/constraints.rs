@@ -75,6 +75,7 @@ impl Constrained {
         constrained.apply_node_criteria();
         constrained.avoid_failed_unfencing();
         constrained.catch_up_on_unfencing();
+        constrained.disregard_misfit_addresses();
         constrained.avoid_unreachable_nodes();
         constrained.find_followers();
         constrained.create_internal_constraints();

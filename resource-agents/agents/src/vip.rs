@@ -160,6 +160,9 @@ pub(crate) const METADATA: Metadata = Metadata {
 
 /// The maximum length of an interface name or label in the kernel, without the terminating zero.
 const LABEL_BYTES_MAX: usize = 15;
+/// How long a start waits before it fails for lack of an interface. The other nodes report meanwhile whether they have
+/// one for an address that has just changed, so that the failure moves no primary in vain.
+const REPORT_TIME: std::time::Duration = std::time::Duration::from_secs(1);
 
 pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
     if matches!(action, "monitor" | "stop") {
@@ -231,6 +234,10 @@ fn start(context: &Context, config: &Config) -> Result<(), Failure> {
         remember(context, &config.wanted, &link);
         announce(config, &link);
         return Ok(());
+    }
+    if context.node().is_some() && network.find_place(&config.wanted).is_err() {
+        std::thread::sleep(REPORT_TIME);
+        network = Network::read()?;
     }
     let place = network.find_usable_place(&config.wanted)?;
     if !config.conflict_wait.is_zero() {

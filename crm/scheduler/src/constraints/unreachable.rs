@@ -8,7 +8,7 @@ use crm_graph::FENCE_RECALLED;
 
 use super::{Coloc, Constrained};
 use crate::base::{NodeIx, Reason, RscFlags, RscIx};
-use cib_model::reachability::{PREFIX, Unreachable};
+use cib_model::reachability::{NO_INTERFACE_PREFIX, PREFIX, Unreachable};
 
 /// Node reports about a resource: the node, whether the report is confirmed, and the reason.
 type Reports = Vec<(NodeIx, bool, Str)>;
@@ -61,6 +61,26 @@ impl Constrained {
                     let why = Reason::Unreachable(text.clone());
                     self.resource_location(*rsc, Some(*node), -INFINITY, why);
                 }
+            }
+        }
+    }
+
+    /// An address whose start has failed takes the promoted role to the next node, which costs a promotion each time.
+    /// So it loses that influence if no node that could be promoted has an interface for it.
+    pub(super) fn disregard_misfit_addresses(&mut self) {
+        for at in 0..self.colocs.len() {
+            let Coloc { dependent, primary, primary_role, .. } = self.colocs[at];
+            if primary_role != Role::Promoted || !self.is_primitive(dependent) {
+                continue;
+            }
+
+            let report = format!("{NO_INTERFACE_PREFIX}{}", self[dependent].def.id);
+            let mut candidates = self.node_order.to_vec();
+            candidates.retain(|node| self[*node].online && self.scores(primary, *node));
+            if !candidates.is_empty()
+                && candidates.iter().all(|node| self.attr(*node, &report).is_some())
+            {
+                self.colocs[at].influence = false;
             }
         }
     }

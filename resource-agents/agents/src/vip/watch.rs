@@ -41,6 +41,8 @@ pub struct Findings {
     pub faults: BTreeMap<String, Fault>,
     /// The addresses that are here although their resources are not active, each with its interface.
     pub strays: BTreeMap<String, String>,
+    /// The addresses that fit none of this node's interfaces.
+    pub misfits: BTreeMap<String, String>,
     /// The TCP connections of addresses that are here, for [`Watcher::learn_connections`] on the
     /// other nodes.
     pub connections: BTreeMap<String, String>,
@@ -246,6 +248,7 @@ impl Worker {
         self.ping(now, watched);
         let mut faults = BTreeMap::new();
         let mut strays = BTreeMap::new();
+        let mut misfits = BTreeMap::new();
         for (id, watched) in watched.iter_mut() {
             let missed = |target: &Target| self.pings.get(target).map_or(0, |ping| ping.missed);
             for action in watched.step(now, &self.snapshot, missed) {
@@ -253,6 +256,9 @@ impl Worker {
             }
             faults.extend(watched.fault().map(|fault| (id.clone(), fault)));
             strays.extend(watched.stray(now, &self.snapshot).map(|place| (id.clone(), place)));
+            if watched.lacks_interface(&self.snapshot) {
+                misfits.insert(id.clone(), watched.wanted().ip.to_string());
+            }
         }
         let tracked = watched.iter().filter_map(|(id, w)| Some((id.clone(), w.tracked()?)));
         let (ids, ips): (Vec<String>, Vec<IpAddr>) = tracked.unzip();
@@ -265,7 +271,7 @@ impl Worker {
             }
             self.connections = ids.into_iter().zip(found.iter().map(tickle::encode)).collect();
         }
-        Findings { faults, strays, connections: self.connections.clone() }
+        Findings { faults, strays, misfits, connections: self.connections.clone() }
     }
 
     fn ping(&mut self, now: Duration, watched: &BTreeMap<String, Watched>) {

@@ -120,6 +120,11 @@ impl Watched {
         })
     }
 
+    /// Whether no interface could get the address, even if it were brought up.
+    pub(super) fn lacks_interface(&self, network: &Snapshot) -> bool {
+        self.link(network).is_none()
+    }
+
     /// `network` has no routes yet.
     pub(super) fn needs_routes(&self, network: &Snapshot) -> bool {
         self.config.gateway == Gateway::Default || self.link(network).is_none()
