@@ -619,7 +619,7 @@ impl Fencer {
     fn begin(&mut self, now: Instant, record: Record, order: operation::Order) {
         // The target returned while the request was in flight.
         if order.if_missing && self.members.contains(&record.target) {
-            let state = State::Failed("the node has rejoined".to_owned());
+            let state = State::Failed(record::REJOINED.to_owned());
             return self.end(Record { state, cause: Some(Cause::Refused), ..record });
         }
 

@@ -14,6 +14,8 @@ pub(crate) const POWER_ON_CLIENT: &str = "power-on-after-reboot";
 /// The failure reason of an operation that its requester withdrew before any agent ran.
 pub(crate) const WITHDRAWN: &str =
     "cancelled before any action was taken: fencing is no longer needed";
+/// The failure reason of an operation whose missing target has come back.
+pub(crate) const REJOINED: &str = "the node has rejoined";
 
 /// What a successful fence rests on, by the device in its record. `agent` is that device's, if it is configured.
 pub fn proof_by(device: Option<&str>, agent: Option<&str>) -> Proof {
@@ -85,6 +87,11 @@ impl Record {
     /// Whether the operation was cancelled before any agent ran, so that it says nothing about its target.
     pub fn is_withdrawn(&self) -> bool {
         matches!(&self.state, State::Failed(reason) if reason == WITHDRAWN)
+    }
+
+    /// Whether the operation was given up because its target came back. That says nothing about a later loss.
+    pub fn has_target_rejoined(&self) -> bool {
+        matches!(&self.state, State::Failed(reason) if reason == REJOINED)
     }
 
     /// Whether the node was fenced for a reboot but could not be powered back on.

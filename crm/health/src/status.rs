@@ -263,6 +263,11 @@ fn fencing(cluster: &ClusterState, nodes: &[Node]) -> Vec<Fencing> {
     let mut history = cluster.fences.clone();
     history.retain(|record| !record.is_failed_power_on() && !record.is_withdrawn());
 
+    // A node that has to be fenced now has been lost again since it rejoined.
+    let is_unclean =
+        |name: &str| cluster.view.nodes.iter().any(|node| *node.name == *name && node.unclean);
+    history.retain(|record| !(record.has_target_rejoined() && is_unclean(&record.target)));
+
     // INFINITY is not a number.
     let attempts_max = cluster.model.options.get("fencing-max-attempts");
     let attempts_max = attempts_max.and_then(|max| max.trim().parse().ok()).unwrap_or(usize::MAX);

@@ -61,6 +61,8 @@ fn a_node_with_another_key_is_named() {
 
     let cause = "Node node3 runs, but its packets are rejected: it has another key";
     wait_for_problem(&cluster, "node1", cause);
+    wait_for_problem(&cluster, "node1", "Copy them to node3");
+    wait_for_problem(&cluster, "node3", "If node1 has quorum, its key");
     assert!(cluster.whole_consoles().contains("datagrams rejected from node node3 (10.77.0.3)"));
 }
 

@@ -7,7 +7,7 @@ use membership_base::Instant;
 
 use super::{Operation, Phase, RunKind, Step};
 use crate::State;
-use crate::record::WITHDRAWN;
+use crate::record::{REJOINED, WITHDRAWN};
 use crate::steps::Task;
 
 /// How long nothing is started on a target whose device may have accepted a power-off: the stock agents' limit for it.
@@ -60,7 +60,7 @@ impl Operation {
     }
 
     pub(super) fn end_as_rejoined(&mut self) {
-        self.phase = Phase::Ended(State::Failed("the node has rejoined".to_owned()));
+        self.phase = Phase::Ended(State::Failed(REJOINED.to_owned()));
     }
 
     pub(super) fn agent_recalled(&mut self, task: &Task) {

@@ -48,8 +48,18 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
 
     for (node, reports) in by_node(cluster, &[REJECTED]) {
         let cause = format!("Node {node} runs, but its packets are rejected: {}", reports.cause());
-        let remedy = "Give all nodes the same key (/etc/corosync/authkey) and corosync.conf, and restart \
-                      the daemon where you change them";
+        // A node that has missed a change sees the serving nodes as the odd ones.
+        let remedy = if cluster.info.quorate {
+            format!(
+                "This partition has quorum, so its key (/etc/corosync/authkey) and corosync.conf are current. Copy \
+                 them to {node}, and restart the daemon there"
+            )
+        } else {
+            format!(
+                "If {node} has quorum, its key (/etc/corosync/authkey) and corosync.conf are current, and this \
+                 node's are outdated. Copy the current ones to all nodes, and restart the daemon where you change them"
+            )
+        };
         found.push(Problem::new(Code::NodeRejected, cause, Remedy::repair(remedy)).on(node));
     }
 
