@@ -191,20 +191,20 @@ impl Archive {
         let installation = instance.installation.clone();
         let postmaster = instance.postmaster;
 
+        // A reload wakes the server's archiver, which otherwise looks at its queue once a minute.
+        let wake_archiver = move || {
+            if let Some(pid) = postmaster {
+                processes::signal(pid, Signal::SIGHUP);
+            }
+        };
+
         let work = move || -> anyhow::Result<()> {
             let _lock = spool.lock()?;
             match task {
                 Task::Save(name) => spool.save(&name),
                 Task::SaveSkipped(name) => spool.save_skipped(&name),
-                Task::Discard(name) => spool.discard(&name),
-                Task::HandOver(name) => {
-                    spool.hand_over(&name)?;
-                    // A reload wakes the server's archiver, which otherwise looks once a minute.
-                    if let Some(pid) = postmaster {
-                        processes::signal(pid, Signal::SIGHUP);
-                    }
-                    Ok(())
-                }
+                Task::Discard(name) => spool.discard(&name).inspect(|()| wake_archiver()),
+                Task::HandOver(name) => spool.hand_over(&name).inspect(|()| wake_archiver()),
                 Task::Archive(name, timeout) => {
                     let mut shell = installation.shell(&command::expand(
                         &template,

@@ -5,7 +5,7 @@
 //! new primary supplies the rest from its own log, and reports what it does not have.
 //!
 //! Invariants:
-//! - A pending file is discarded only when the ledger has it.
+//! - A pending file is discarded only when the ledger has it, or if it is a partial segment that the archive refuses.
 //! - The archive gets a history file for every timeline number, also one that a failed promotion has left unused. A
 //!   restore looks for no timeline beyond the first missing file.
 //! - Files that a running server will archive are left to it: many commands fail forever on a duplicate.
@@ -542,6 +542,9 @@ impl Archiver {
         if let Some(name) = backlog.iter().find(is_archived) {
             return Some(Task::Discard(name.clone()));
         }
+        if let Some(name) = self.refused_partial(view, settings, backlog) {
+            return Some(Task::Discard(name.clone()));
+        }
 
         if settings.mode == Mode::AsPrimary
             && let Some(task) = self.placeholder_task(view, settings)
@@ -554,6 +557,21 @@ impl Archiver {
             return backlog.difference(&view.files.saved).next().cloned().map(Task::Save);
         }
         None
+    }
+
+    /// Each promotion offers the segment in which it has left its timeline as `.partial`. Two promotions from one
+    /// segment offer different files under one name, and the server would retry the second for ever. No recovery
+    /// reads such a file: the first segment of the new timeline has the same log.
+    fn refused_partial<'a>(
+        &self,
+        view: &'a View<'_>,
+        settings: Settings,
+        backlog: &'a BTreeSet<String>,
+    ) -> Option<&'a String> {
+        // The server archives in order, so an earlier file that fails says nothing about this one.
+        let of_server = view.files.ready.first().filter(|_| settings.is_failing);
+        let of_command = backlog.get(&self.failed_at);
+        of_server.into_iter().chain(of_command).find(|name| name.ends_with(".partial"))
     }
 
     fn placeholder_task(&mut self, view: &View<'_>, settings: Settings) -> Option<Task> {

@@ -360,3 +360,22 @@ fn a_file_that_is_archived_during_a_shutdown_is_left_to_that_server_and_handed_o
     assert!(!may_leave(&demoted, Duration::ZERO));
     assert!(may_leave(&stopped, Duration::ZERO) && may_leave(&demoted, HAND_OVER_TIME));
 }
+
+#[test]
+fn a_partial_segment_of_an_earlier_promotion_does_not_block_the_archive() {
+    let partial = Segment { timeline: 1, number: 5 }.name(BYTES) + ".partial";
+    let next = Segment { timeline: 2, number: 5 }.name(BYTES);
+
+    // The server of `b` has it in its own queue, and `a` has it from a time as the primary.
+    for node in ["a", "b"] {
+        let mut world = World::after_failover(1..6);
+        world.archive.insert(partial.clone());
+        world.nodes.get_mut(node).unwrap().files.ready.insert(partial.clone());
+        world.nodes.get_mut("b").unwrap().files.ready.insert(next.clone());
+
+        world.run(&["a", "b"]);
+
+        assert!(world.archive.contains(&next) && world.archive.is_superset(&names(1..5)));
+        assert_eq!((world.problems("a"), world.problems("b")), (&[][..], &[][..]));
+    }
+}
