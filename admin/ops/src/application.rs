@@ -3,6 +3,7 @@
 
 mod command;
 mod handover;
+mod new_data;
 mod plan;
 mod preview;
 mod revive;
@@ -26,6 +27,7 @@ use crm_procedures::kinds::Work;
 use crm_procedures::{Progress, State};
 
 pub use self::command::{Command, Ended, Stream, Streams, Target, node_of_command, run_command};
+pub use self::new_data::order_imported_data;
 pub use self::plan::{Plan, Settings};
 pub use self::start_stop::{start, stop};
 pub use self::state::{
@@ -283,6 +285,7 @@ pub fn run(
     let work = Work::new(Deployment::new(plan.order.clone()));
     let began_ms = now_ms();
 
+    new_data::order_deployed_data(cluster, &plan.order, &work)?;
     let stored = Stored::store(cluster, &plan.source)?;
     let is_enough = |progress: &Progress| detach && progress.state == State::Running;
     let follower = Follower { on_step, is_enough: &is_enough, timeout: plan.longest_step() };

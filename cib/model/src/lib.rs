@@ -29,6 +29,7 @@ mod metadata;
 mod model;
 pub mod monitor_retries;
 pub mod moves;
+pub mod new_data;
 pub mod not_ready;
 mod nvpair;
 mod options;

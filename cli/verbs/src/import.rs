@@ -146,6 +146,9 @@ fn notes_on_application(
     let warnings = application::data_left_behind(before, after, &source);
     let mut notes = Notes { changes: source.changes.clone(), warnings, ..Notes::default() };
 
+    if session.is_live() {
+        application::order_imported_data(before, after, &source);
+    }
     if application::can_store_secrets(session)? {
         notes.application = Some(source);
     } else if !source.secrets.is_empty() {

@@ -12,6 +12,7 @@ mod host;
 pub(crate) mod image;
 mod image_volumes;
 mod login;
+mod lost_data;
 mod metadata;
 mod networks;
 mod one_off;
@@ -24,6 +25,7 @@ mod secrets;
 pub mod spec;
 mod startup;
 mod stop;
+mod tools;
 mod trial;
 mod volumes;
 
@@ -106,7 +108,7 @@ fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
                 runtime.remove(&config.name, config.anonymous_volumes())?;
             }
             provide(context, &mut config)?;
-            create(&mut config, &mut deadline)?;
+            create(context, &mut config, &mut deadline)?;
         }
     }
 
@@ -155,6 +157,7 @@ fn is_completion_recorded(config: &Config) -> bool {
 fn provide(context: &Context, config: &mut Config) -> Result<(), Failure> {
     // Docker would create an empty directory in place of a missing source.
     if config.is_service {
+        lost_data::ensure_none(context, config)?;
         host::ensure_paths(config)?;
     }
 
@@ -170,7 +173,7 @@ fn provide(context: &Context, config: &mut Config) -> Result<(), Failure> {
     Ok(())
 }
 
-fn create(config: &mut Config, deadline: &mut Deadline) -> Result<(), Failure> {
+fn create(context: &Context, config: &mut Config, deadline: &mut Deadline) -> Result<(), Failure> {
     let command = config.command()?;
     command
         .ensure_image(config, deadline.left())
@@ -179,8 +182,11 @@ fn create(config: &mut Config, deadline: &mut Deadline) -> Result<(), Failure> {
         networks::ensure(&command, network)?;
     }
     volumes::prepare(&command, config)?;
+    let mut has_data = !config.volumes.is_empty();
     if config.is_service {
-        image_volumes::mount(&command, config)?;
+        let names = image_volumes::mount(&command, config)?;
+        lost_data::ensure_none_in_image(context, &command, &names)?;
+        has_data |= !names.is_empty();
     }
 
     let _permit = config.floating_address.and_then(ports::permit_binding);
@@ -197,6 +203,9 @@ fn create(config: &mut Config, deadline: &mut Deadline) -> Result<(), Failure> {
         result => result?,
     }
     addresses::remember(&command, config);
+    if has_data {
+        lost_data::close_orders(context, config);
+    }
     Ok(())
 }
 

@@ -96,7 +96,7 @@ impl Command {
         Err(Failure::generic(format!("{} {verb} failed: {}", self.name(), error_line(&output))))
     }
 
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         let name = self.path.file_name().unwrap_or(Path::new("runtime").as_os_str());
         name.to_string_lossy().into_owned()
     }

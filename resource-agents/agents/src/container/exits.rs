@@ -6,16 +6,11 @@
 //! and prunes these pairs.
 
 use std::fmt;
-use std::process::{Command as Process, Stdio};
-use std::sync::mpsc;
-use std::time::Duration;
 
 use cib_model::container::{APPLICATION, BUNDLE, PAYLOAD, RestartLimit, VOLUMES};
-use cib_model::exit;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 
 use super::config::{Completion, LOCAL_IMAGE, completion};
+use super::tools;
 use crate::ocf::{Context, ExitCode, Failure};
 
 /// The beginning of a block's id; the bundle's id follows.
@@ -25,8 +20,6 @@ const COMPLETED: &str = "completed";
 const DEFINITIONS_MAX: usize = 5;
 /// The parameters that make a task another one.
 const DEFINITION: [&str; 6] = ["image", LOCAL_IMAGE, "run_opts", "run_cmd", PAYLOAD, VOLUMES];
-/// A stop must not time out because the daemon does not answer.
-const TOOL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -116,41 +109,16 @@ impl Exits {
 
     /// The output of `crm_attribute` for the container's pair; `None` if there is no such pair.
     fn call_tool(&self, arguments: &[&str]) -> Result<Option<String>, Failure> {
-        let failed = |reason: &dyn fmt::Display| {
-            Failure::generic(format!(
-                "Cannot access the cluster's record of container {}: crm_attribute: {reason}",
-                self.container
-            ))
-        };
-
         let name = format!("{PREFIX}{}.outcome", self.container);
-        let mut tool = Process::new("crm_attribute");
-        tool.args(["--type", "crm_config", "--set-name", &self.block, "--name", &name]);
-        tool.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let child = tool.spawn().map_err(|error| failed(&error))?;
-
-        let pid = Pid::from_raw(child.id().cast_signed());
-        let (sender, receiver) = mpsc::channel();
-        std::thread::spawn(move || {
-            sender.send(common_fs::bounded::wait_with_output(child)).is_ok()
-        });
-        let Ok(output) = receiver.recv_timeout(TOOL_TIMEOUT) else {
-            // It may have just exited.
-            let _ = kill(pid, Signal::SIGKILL);
-            return Err(failed(&"no response"));
-        };
-
-        let output = output.map_err(|error| failed(&error))?;
-        match output.status.code() {
-            Some(exit::OK) => Ok(Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())),
-            Some(NO_SUCH_OBJECT) => Ok(None),
-            _ => Err(failed(&String::from_utf8_lossy(&output.stderr).trim())),
-        }
+        let pair = ["--type", "crm_config", "--set-name", &self.block, "--name", &name];
+        tools::call("crm_attribute", &[&pair[..], arguments].concat()).map_err(|reason| {
+            let container = &self.container;
+            Failure::generic(format!(
+                "Cannot access the cluster's record of container {container}: {reason}"
+            ))
+        })
     }
 }
-
-/// The exit status of `crm_attribute` for an attribute that is not set.
-const NO_SUCH_OBJECT: i32 = 105;
 
 /// A pair's value with a definition's new outcome in front, and that outcome.
 fn updated(

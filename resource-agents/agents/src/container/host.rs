@@ -27,6 +27,7 @@ pub(super) fn check(context: &Context, config: &Config) -> Result<(), Failure> {
 
     // Otherwise a missing source is no obstacle: Docker or an earlier resource may provide it.
     if context.earlier_lack() == Some(Lack::Path) {
+        super::lost_data::ensure_none(context, config)?;
         ensure_paths(config)?;
     }
     Ok(())

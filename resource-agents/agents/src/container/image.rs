@@ -52,6 +52,8 @@ pub(super) fn pull(context: &Context) -> Result<(), Failure> {
 
         let volumes = image_volumes::unmounted(&command, &config)?;
         result.extend(volumes.iter().map(|path| format!("volume={path}")));
+        // The trial would create a volume of the runtime that is missing.
+        super::lost_data::ensure_none_on_own_disk(context, &config)?;
         result.extend(trial::try_out(&config)?);
     }
     crate::print(&format!("{}\n", result.join(" ; ")));

@@ -34,17 +34,20 @@ pub(super) fn unmounted(command: &Command, config: &Config) -> Result<Vec<String
     Ok(paths)
 }
 
-/// Mounts a named volume wherever the container would get an anonymous one.
-pub(super) fn mount(command: &Command, config: &mut Config) -> Result<(), Failure> {
+/// Mounts a named volume wherever the container would get an anonymous one. Returns their names.
+pub(super) fn mount(command: &Command, config: &mut Config) -> Result<Vec<String>, Failure> {
     let declared = unmounted(command, config)?;
     config.run_opts.extend(declared.iter().map(|path| format!("--volume={path}")));
 
+    let mut names = Vec::new();
     for option in &mut config.run_opts {
         if let Some(path) = option.strip_prefix("--volume=").filter(|path| !path.contains(':')) {
-            *option = format!("--volume={}:{path}", volume_name(&config.name, &normal(path)));
+            let name = volume_name(&config.name, &normal(path));
+            *option = format!("--volume={name}:{path}");
+            names.push(name);
         }
     }
-    Ok(())
+    Ok(names)
 }
 
 /// The digest keeps `/a_b` and `/a/b` apart.

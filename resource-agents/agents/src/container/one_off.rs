@@ -199,7 +199,7 @@ fn follow_new(
     super::provide(context, config)?;
     // Unlike a replica, it leaves neither volumes nor addresses to a successor.
     config.is_service = false;
-    super::create(config, &mut crate::overload::Deadline::after(timeout))?;
+    super::create(context, config, &mut crate::overload::Deadline::after(timeout))?;
 
     let runtime = config.command()?;
     let mut process = runtime.process();

@@ -7,6 +7,7 @@
 pub mod exits;
 pub mod history;
 pub mod image_volumes;
+pub mod new_data;
 mod port;
 mod service;
 

@@ -27,8 +27,8 @@ impl Workload for Applications {
     }
 
     fn recorded_in(&self, block: &str) -> Option<&'static str> {
-        let is_own = block.starts_with(history::PREFIX) || block.starts_with(exits::PREFIX);
-        is_own.then_some("application")
+        let prefixes = [history::PREFIX, exits::PREFIX, cib_model::new_data::PREFIX];
+        prefixes.iter().any(|prefix| block.starts_with(prefix)).then_some("application")
     }
 
     /// A rollback needs the secrets of the earlier revisions.

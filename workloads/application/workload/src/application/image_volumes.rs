@@ -3,14 +3,11 @@
 //! Those volumes are known only once the nodes have the image, so the constraint is not part of the definition: the
 //! deployment maintains it.
 
+use cib_model::new_data::image_volumes_constraint as constraint_id;
 use cib_xml::{Doc, Node};
 
 use super::Service;
 use super::history::History;
-
-fn constraint_id(service: &str) -> String {
-    format!("{service}.image-volumes")
-}
 
 /// The key of the node in [`History::data`](super::history::History::data).
 pub(crate) fn data_key(service: &str) -> String {
