@@ -10,11 +10,14 @@ use cib_model::{redaction, section};
 use cib_xml::{Doc, Node, NodeId};
 
 use crate::edit::free_id;
+use crate::expected_data;
 
 /// Resets each agent-owned item in `wanted` to its value in `live`, or removes it if `live` lacks it. Returns
 /// one line per discarded change.
 pub fn keep(live: &Doc, wanted: &mut Doc) -> Vec<String> {
     marks::copy_missing_marks(wanted, live);
+    // This needs the databases' records, which are discarded below.
+    expected_data::keep_databases_uncreated(live, wanted);
     let asked = wanted.clone();
     let owned = owned(&[live, &asked]);
     let mut versions: BTreeMap<Key<'_>, [Vec<Item<'_>>; 2]> = BTreeMap::new();
@@ -62,6 +65,8 @@ fn keep_sites(live: &Doc, wanted: &mut Doc) -> Vec<String> {
 
 /// The part of [`keep`] that also applies if the operator resets the agents' state.
 pub fn keep_volumes(live: &Doc, wanted: &mut Doc) -> Vec<String> {
+    expected_data::keep_databases_uncreated(live, wanted);
+
     let mut left_alone = Vec::new();
     for (name, disks) in volume_workload::placement::keep(live, wanted) {
         let [one, other] = disks.map(|disk| format!("{} on {}", disk.device, disk.node));

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::edit::{pairs_of, refusal};
+use crate::expected_data::close_creation_orders;
 use crate::replace::{CLUSTER_MAINTAINED_OPTIONS, with_file};
 use crate::settings::CONF;
 use crate::{Cluster, ErrorKind, now_ms, resource};
@@ -139,6 +140,8 @@ impl Backup {
         adopt_maintained(&mut saved, live);
         let mut after = with_file(live, &saved)?;
         adopt_applications(&mut after, &saved);
+        // Even a database without a record in the backup has probably been created since.
+        close_creation_orders(&mut after, |id| !database_workload::database::has_record(live, id));
         // Unlike a file for `apply`, a backup is complete: optional sections that it lacks are deleted.
         let sections = after.root().child("configuration").into_iter().flat_map(Node::children);
         let added = sections.filter(|added| section(saved.root(), added.name()).is_none());

@@ -5,11 +5,13 @@ pub(crate) mod check;
 mod choices;
 mod create;
 mod follow;
+mod missing_data;
 mod operate;
 mod own_blocks;
 mod parameters;
 mod pause;
 mod ready;
+mod reload;
 mod restore;
 mod settings;
 mod status;
@@ -38,12 +40,14 @@ pub use database_replication::Position;
 pub use database_replication::State as Activity;
 pub use database_workload::Selection;
 pub use follow::{Source, follow};
+pub use missing_data::Initialization;
 pub use operate::{
     Promotion, check_switchover, plan_promotion, plan_promotion_at, promote, promote_as_planned,
     rebuild, switchover, switchover_target, switchover_with_progress,
 };
 pub use pause::{pause, resume};
 pub use ready::{wait_until_ready, wait_until_serving};
+pub use reload::{reload, settings_without_effect};
 pub use restore::{KeptData, Restore, discard, discardable, kept_data};
 pub use settings::{restart, set, warnings_about};
 pub use status::{Archiver, Instance, Status, status};

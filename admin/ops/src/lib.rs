@@ -25,6 +25,7 @@ pub mod drill;
 pub mod edit;
 pub mod entry;
 pub mod error;
+pub mod expected_data;
 pub mod explain;
 pub mod facts;
 pub mod faults;

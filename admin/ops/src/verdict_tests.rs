@@ -689,6 +689,40 @@ fn a_withdrawn_request_does_not_hide_the_fence_that_made_it_needless() {
 }
 
 #[test]
+fn a_fence_that_ended_with_a_return_is_no_failure_at_the_next_loss() {
+    let no_fence = Failures { operations: &[], fencing: true };
+    let lost = simulate(Arc::new(cluster(3, WEB)), &[Event::NodeFail("n3")], no_fence).unwrap();
+    let is_failure = |reason: &str| {
+        let record = serde_json::json!({
+            "id": {"owner": "n1", "incarnation": 1, "asked_by": "n1", "number": 1},
+            "target": "n3", "action": "reboot", "incarnation": null, "client": "c",
+            "state": {"Failed": reason}, "cause": null, "device": null, "executor": null, "at_s": 1
+        });
+        let mut facts = facts(Doc::clone(&lost.cib));
+        facts.facts.fences.push(serde_json::from_value(record).unwrap());
+        found(&facts).contains(&"fencing-failed n3".to_owned())
+    };
+
+    assert!(is_failure("no reply"));
+    assert!(!is_failure("the node has rejoined"));
+}
+
+#[test]
+fn a_database_without_data_on_any_node_names_the_restore() {
+    let without_data = |nodes: &[&str]| {
+        let wipe = |state, node: &&str| {
+            reported(state, node, |own| *own = Report { awaits_data: true, ..Report::default() })
+        };
+        let problems = Status::of(&nodes.iter().fold(database(""), wipe)).health.problems;
+        problems.into_iter().find(|problem| problem.code.name() == "data-missing")
+    };
+
+    assert_eq!(without_data(&["n1", "n2"]), None);
+    let remedy = without_data(&NODES).unwrap().remedy;
+    assert!(remedy.contains("database restore pg") && remedy.contains("database initialize pg"));
+}
+
+#[test]
 fn a_disabled_monitor_is_only_a_notice() {
     let facts = facts(cluster(3, "primitive app ocf:x:y op monitor interval=5s enabled=false"));
     assert_eq!(found(&facts), ["monitor-disabled app"]);

@@ -18,7 +18,7 @@ use volume_workload::procedures::{Delete, Promote, Reclaim, Replace, Replacement
 use volume_workload::resources;
 pub use volume_workload::size;
 
-pub use self::create::{New, create, provide, shortfalls};
+pub use self::create::{New, create, provide, recreate, shortfalls};
 pub use self::status::{Copy, Volume, all, list, show};
 use crate::disruption::DisruptionPolicy;
 use crate::procedure::{self, Follower};

@@ -8,7 +8,7 @@ use admin_ops::application::{Source, Stored};
 use admin_ops::edit::{delete, difference};
 use admin_ops::replace::with_file;
 use admin_ops::resource::placement::end_of;
-use admin_ops::{ErrorKind, disruption, text};
+use admin_ops::{ErrorKind, disruption, expected_data, text};
 use anyhow::{Context, Error, bail, ensure};
 use cib_store::{Version, unconfirmed};
 use cib_xml::Doc;
@@ -66,6 +66,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     };
     let mut after = after.with_context(|| format!("{} cannot be applied", args.file.display()))?;
     admin_ops::update::keep_digests(&before, &mut after);
+    let warnings = expected_data::describe(&before, &after);
     let left_alone = args.agent_state.keep(&before, &mut after);
     let rolling = Some(&args.rolling).filter(|options| options.rolling);
     preview_and_change(
@@ -73,7 +74,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
         &before,
         &after,
         &args.asking,
-        Notes { left_alone, ..Notes::default() },
+        Notes { left_alone, warnings, ..Notes::default() },
         rolling,
     )
 }
@@ -86,13 +87,14 @@ pub(crate) fn restore(
     asking: &ConfirmOptions,
     agent_state: &AgentState,
 ) -> anyhow::Result<i32> {
+    let warnings = expected_data::describe(before, &after);
     let left_alone = agent_state.keep(before, &mut after);
     preview_and_change(
         session,
         before,
         &after,
         asking,
-        Notes { left_alone, ..Notes::default() },
+        Notes { left_alone, warnings, ..Notes::default() },
         None,
     )
 }

@@ -8,7 +8,7 @@ use admin_bootstrap::backup::{Restore, private_parts};
 use admin_ops::backup::Backup;
 use admin_ops::edit::difference;
 use admin_ops::procedure::RestoreClaim;
-use admin_ops::{ErrorKind, agent_state, change, disruption};
+use admin_ops::{ErrorKind, agent_state, change, disruption, expected_data};
 use anyhow::{Context, ensure};
 use cib_xml::Doc;
 use common_fs::durable::{self, Access};
@@ -117,6 +117,7 @@ fn restore_cluster(
     session.ensure_live()?;
     let before = session.cib()?;
     let mut after = backup.configuration(&before, &session.info()?, session.force)?;
+    let expected = expected_data::describe(&before, &after);
     let left_alone = agent_state::keep(&before, &mut after);
     let wrong = change::schema_problems(&after);
     if !wrong.is_empty() {
@@ -128,6 +129,7 @@ fn restore_cluster(
     }
     let restore = Restore::of_cluster(backup, session)?;
     let mut preview = Preview::of(session, &before, &after)?
+        .with(&[], &expected)
         .with(&[], &warnings)
         .with(&restore.changes, &restore.warnings);
     preview.left_alone = left_alone;

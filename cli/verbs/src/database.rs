@@ -63,8 +63,15 @@ pub(crate) enum Verb {
         #[arg(long)]
         pending: bool,
     },
+    /// Have all servers read their certificates and other files again, without a restart
+    Reload {
+        /// The database
+        name: String,
+    },
     /// Replace the data with a backup; the database is down meanwhile, and its old data is kept
     Restore(restore::RestoreArgs),
+    /// Begin again with an empty database, if no node has the data any more
+    Initialize(restore::InitializeArgs),
     /// Delete the old data that restores and rebuilds have kept
     Discard(restore::DiscardArgs),
     /// Leave the servers to you: none is started, stopped or promoted until 'resume'
@@ -128,6 +135,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
         Verb::Follow(args) => follow::run(session, &args)?,
         Verb::Status { name } => status::run(session, name)?,
         Verb::Restore(args) => return restore::restore(session, &args),
+        Verb::Initialize(args) => return restore::initialize(session, &args),
         Verb::Discard(args) => return restore::discard(session, &args),
         Verb::Switchover { name, to, only_show } => {
             let (old, new) = database::switchover_target(session, &name, to.as_deref())?;
@@ -158,10 +166,18 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
                 session.warn(&warning);
             }
 
+            let exceptions = database::settings_without_effect(session, &name)?;
+            for exception in &exceptions {
+                session.warn(exception);
+            }
+
             let instances = database::status(session, &name)?.instances;
             let pending = instances.iter().filter(|instance| !instance.pending_restart.is_empty());
             match &pending.map(|instance| instance.node.as_str()).collect::<Vec<_>>()[..] {
-                [] => print_done(json, "changed", &[&name], "The settings are in effect"),
+                [] if exceptions.is_empty() => {
+                    print_done(json, "changed", &[&name], "The settings are in effect");
+                }
+                [] => print_done(json, "changed", &[&name], "The settings were stored"),
                 nodes => {
                     let text = format!(
                         "A restart is pending on {}: run {}",
@@ -176,6 +192,13 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
             let selection = Selection { node, is_pending_only: pending };
             let result = database::restart(session, &name, selection, consent, tell)?;
             print_done(json, "changed", &[&name], &sentence(&result));
+        }
+        Verb::Reload { name } => {
+            let nodes = database::reload(session, &name)?.join(", ");
+            for exception in database::settings_without_effect(session, &name)? {
+                session.warn(&exception);
+            }
+            print_done(json, "changed", &[&name], &format!("{name} was reloaded on {nodes}"));
         }
         Verb::Pause { name } => {
             let outcome = if database::pause(session, &name)? { "changed" } else { "unchanged" };

@@ -40,6 +40,8 @@ pub(crate) enum Verb {
         #[arg(long)]
         accept_data_loss: bool,
     },
+    /// Give a volume that has lost both copies new disks, and fill them from a directory
+    Recreate(Recreate),
     /// Take a deleted volume back, with its data
     Reclaim {
         /// The volume
@@ -92,6 +94,30 @@ pub(crate) struct Create {
 }
 
 #[derive(clap::Args)]
+pub(crate) struct Recreate {
+    /// The volume
+    name: String,
+    /// Copy the files that this node has in the volume's directory onto it, and keep them too
+    #[arg(long, value_name = "NODE", required_unless_present = "empty")]
+    from: Option<String>,
+    /// Let the volume's users start on an empty file system
+    #[arg(long, conflicts_with = "from")]
+    empty: bool,
+    /// The LVM volume group (default: as before)
+    #[arg(long, value_name = "VG")]
+    group: Option<String>,
+    /// Use this unused disk or partition instead; repeat it as NODE=DEVICE if the names differ
+    #[arg(long, value_name = "[NODE=]DEVICE", conflicts_with = "group")]
+    device: Vec<String>,
+    /// A node's address for replication (default: as before)
+    #[arg(long, value_name = "NODE=IP", value_parser = address)]
+    address: Vec<(String, IpAddr)>,
+    /// Erase whatever is on the devices
+    #[arg(long, requires = "device")]
+    wipe: bool,
+}
+
+#[derive(clap::Args)]
 pub(crate) struct Replace {
     /// The volume
     name: String,
@@ -125,7 +151,7 @@ fn address(text: &str) -> Result<(String, IpAddr), &'static str> {
 
 impl Create {
     fn request(&self) -> anyhow::Result<New> {
-        let mut new = New {
+        let new = New {
             name: self.name.clone(),
             bytes: self.size,
             nodes: self.nodes.clone(),
@@ -138,31 +164,51 @@ impl Create {
             wipes: self.wipe,
             ..New::default()
         };
-
-        let twice = |option: &str| {
-            ErrorKind::Usage.error(format!("{option} is given twice for the same node"))
-        };
-        for text in &self.device {
-            let is_repeated = match text.split_once('=') {
-                Some((node, device)) => {
-                    new.devices.insert(node.to_owned(), device.to_owned()).is_some()
-                }
-                None => {
-                    std::mem::replace(&mut new.backing, Backing::Device(text.clone()))
-                        != Backing::Automatic
-                }
-            };
-            if is_repeated {
-                return Err(twice("--device"));
-            }
-        }
-        for (node, address) in &self.address {
-            if new.addresses.insert(node.clone(), *address).is_some() {
-                return Err(twice("--address"));
-            }
-        }
-        Ok(new)
+        with_places(new, &self.device, &self.address)
     }
+}
+
+impl Recreate {
+    fn request(&self) -> anyhow::Result<New> {
+        let new = New {
+            name: self.name.clone(),
+            backing: self.group.clone().map(Backing::Group).unwrap_or_default(),
+            from: self.from.clone(),
+            wipes: self.wipe,
+            ..New::default()
+        };
+        with_places(new, &self.device, &self.address)
+    }
+}
+
+/// Adds the values of `--device` and `--address`.
+fn with_places(
+    mut new: New,
+    devices: &[String],
+    addresses: &[(String, IpAddr)],
+) -> anyhow::Result<New> {
+    let twice =
+        |option: &str| ErrorKind::Usage.error(format!("{option} is given twice for the same node"));
+    for text in devices {
+        let is_repeated = match text.split_once('=') {
+            Some((node, device)) => {
+                new.devices.insert(node.to_owned(), device.to_owned()).is_some()
+            }
+            None => {
+                std::mem::replace(&mut new.backing, Backing::Device(text.clone()))
+                    != Backing::Automatic
+            }
+        };
+        if is_repeated {
+            return Err(twice("--device"));
+        }
+    }
+    for (node, address) in addresses {
+        if new.addresses.insert(node.clone(), *address).is_some() {
+            return Err(twice("--address"));
+        }
+    }
+    Ok(new)
 }
 
 impl Replace {
@@ -205,6 +251,9 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Promote { name, accept_data_loss } => {
             ("changed", name, volume::promote(session, name, *accept_data_loss, tell)?)
+        }
+        Verb::Recreate(args) => {
+            ("created", &args.name, volume::recreate(session, &args.request()?, consent, tell)?)
         }
         Verb::Reclaim { name } => ("created", name, volume::reclaim(session, name, tell)?),
         Verb::Delete { name } => ("deleted", name, volume::delete(session, name, consent, tell)?),

@@ -39,7 +39,7 @@ pub fn if_same_status(cib: &Doc, operation: Operation) -> Operation {
 }
 
 /// Makes an operation depend on an XPath predicate for the root element.
-pub(crate) fn only_if(predicate: &str, operation: Operation) -> Operation {
+pub fn only_if(predicate: &str, operation: Operation) -> Operation {
     let condition = Operation::Modify {
         target: Target::XPath(format!("/cib[{predicate}]/configuration/crm_config")),
         xml: "<crm_config/>".to_owned(),

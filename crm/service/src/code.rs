@@ -62,6 +62,7 @@ codes! {
         PrimaryRefusesConnections = "primary-refuses-connections",
         ArchiveFailing = "archive-failing",
         DataLoss = "data-loss",
+        DataMissing = "data-missing",
         SplitBrain = "split-brain",
         NoQuorum = "no-quorum",
         FencingFailed = "fencing-failed",

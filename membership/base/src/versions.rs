@@ -37,6 +37,8 @@ features! {
     STRICT_ACLS since 16;
     /// Only the node that receives a request records its author.
     AUTHORS since 16;
+    /// `volume recreate` is refused. An earlier DC would undo it as a creation, by removing the volume's resources.
+    VOLUME_RECREATION since 16;
     /// The witness is only told which of two nodes should lose a race, and larger clusters leave it to its tie-breaker.
     STAKES since 16;
 }

@@ -261,11 +261,17 @@ impl Host {
         symptoms.awaits_log =
             process.role == Role::Primary && (process.is_log_stuck || self.is_slow);
         if self.disk.as_ref().is_some_and(|disk| disk.lacks_catalog) {
-            symptoms.rejection =
-                Some(Rejection { reason: "a file is missing".to_owned(), is_damage: true });
+            symptoms.rejection = Some(Rejection {
+                reason: "a file is missing".to_owned(),
+                is_damage: true,
+                needs_restart: false,
+            });
         } else if self.rejects_logins {
-            symptoms.rejection =
-                Some(Rejection { reason: "a library is missing".to_owned(), is_damage: false });
+            symptoms.rejection = Some(Rejection {
+                reason: "a library is missing".to_owned(),
+                is_damage: false,
+                needs_restart: false,
+            });
         }
         symptoms
     }

@@ -299,7 +299,23 @@ fn an_adoption_without_data_creates_nothing() {
     wait(&mut world, 60);
 
     assert_eq!(world.report(A).unwrap().system, None);
-    assert!(problem(&world, A).contains("no complete database to adopt"));
+    assert!(problem(&world, A).contains("no node has its data"));
+}
+
+#[test]
+fn a_database_without_data_waits_for_a_new_order() {
+    let mut world = World::new(0, 3, Durability::Strict, 1);
+    world.adopt();
+    wait(&mut world, 60);
+    for node in [A, B, C] {
+        assert!(world.report(node).unwrap().awaits_data);
+        assert!(problem(&world, node).contains("systole database restore db"));
+    }
+
+    world.configure(|policy| policy.adopts = false);
+    world.settle().unwrap();
+    assert_eq!(world.primary(), Some(A));
+    assert!(!world.report(B).unwrap().awaits_data);
 }
 
 #[test]

@@ -127,8 +127,10 @@ impl Writer {
     ) -> ChangeResponse {
         self.run(move |cluster, transaction| {
             let (mut left_alone, mut compared) = (Vec::new(), None);
+            let mut expected = Vec::new();
             let mut changed = transaction.apply(cluster, &mut |cluster, cib| {
                 let mut after = plan(cluster, cib)?;
+                expected = admin_ops::expected_data::describe(cib, &after);
                 left_alone = if resets_agent_state {
                     agent_state::keep_volumes(cib, &mut after)
                 } else {
@@ -138,6 +140,7 @@ impl Writer {
                 compared.get_or_insert_with(|| (cib.clone(), after));
                 Ok(operation)
             })?;
+            changed.warnings.extend(expected);
             // Simulate after the write, so that the delay causes no version conflict.
             if let Some((before, after)) = compared.filter(|_| !changed.changes.is_empty()) {
                 changed.warnings.extend(resilience::warnings(cluster, &before, &after));

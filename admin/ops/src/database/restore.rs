@@ -8,6 +8,7 @@ use crm_procedures::kinds::Work;
 use database_replication::Request;
 use database_workload::DatabaseRestore;
 
+use super::missing_data::read_when_started;
 use super::{ProgressFn, Snapshot, no_primary, request_on_member, unsafe_refusal, wait};
 use crate::disruption::{self, DisruptionPolicy};
 use crate::procedure::{self, Follower};
@@ -20,6 +21,8 @@ pub struct Restore {
     id: String,
     /// The node that runs the command, and becomes the primary.
     pub node: String,
+    /// No running instance has data that it would replace.
+    is_data_missing: bool,
     work: Work,
 }
 
@@ -39,7 +42,7 @@ impl Restore {
             return Err(ErrorKind::Usage.error("the command is empty: give one that fills $PGDATA"));
         }
 
-        let snapshot = Snapshot::read(cluster, id)?;
+        let snapshot = read_when_started(cluster, id)?;
         let node = match node {
             Some(node) => node.to_owned(),
             None => default_node(&snapshot, &cluster.info()?.name)?,
@@ -51,12 +54,21 @@ impl Restore {
         if !objections.is_empty() {
             return Err(disruption::refusal(&objections));
         }
-        Ok(Restore { id: id.to_owned(), node, work })
+        let is_data_missing = snapshot.database.awaits_data();
+        Ok(Restore { id: id.to_owned(), node, is_data_missing, work })
     }
 
     /// What the restore would do, in sentences.
     pub fn describe(&self) -> Vec<String> {
         let Restore { id, node, .. } = self;
+        if self.is_data_missing {
+            return vec![
+                format!("No running instance of {id} has any data."),
+                format!(
+                    "{node} runs the command, and becomes the primary. The standbys then copy it."
+                ),
+            ];
+        }
         vec![
             format!("{id} is down until the restore has ended."),
             format!("{node} moves its data aside, runs the command, and becomes the primary."),
@@ -81,7 +93,7 @@ impl Restore {
 }
 
 /// The latest primary, or else the local node, or else any.
-fn default_node(snapshot: &Snapshot, local: &str) -> anyhow::Result<String> {
+pub(super) fn default_node(snapshot: &Snapshot, local: &str) -> anyhow::Result<String> {
     let members = &snapshot.database.members;
     let recorded = snapshot.database.record.as_ref().map(|record| &record.primary);
 

@@ -10,7 +10,7 @@ use crm_procedures::kinds::Work;
 use database_replication::list;
 use database_workload::{Selection, Settings};
 
-use super::{ProgressFn, Snapshot, find, nodes_of, parameters, unsafe_refusal};
+use super::{ProgressFn, Snapshot, find, nodes_of, parameters, reload, unsafe_refusal};
 use crate::disruption::DisruptionPolicy;
 use crate::edit::{pairs_of, refused};
 use crate::procedure::{self, Follower};
@@ -44,8 +44,16 @@ pub fn set(
         bail!("nothing was changed: {reasons}");
     }
 
-    procedure::run(cluster, Work::new(settings), policy, Follower::to_the_end(on_progress))
-        .map(drop)
+    procedure::run(cluster, Work::new(settings), policy, Follower::to_the_end(on_progress))?;
+
+    // Without a change nothing has been reloaded, but the files that the settings name may be new.
+    if find(cib, id)?.is_written_as(find(&after, id)?) {
+        let snapshot = Snapshot::read(cluster, id)?;
+        if reload::outdated_node(&snapshot).is_none() {
+            reload::reload_all(cluster, &snapshot)?;
+        }
+    }
+    Ok(())
 }
 
 /// What the operator should know about these `NAME=VALUE` items.

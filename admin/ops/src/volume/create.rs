@@ -9,10 +9,10 @@ use cib_xml::Doc;
 use crm_api::secret::Secret;
 use crm_procedures::edit::{self, outermost};
 use crm_procedures::kinds::Work;
-use volume_workload::definition::{self, FileSystem, check_name};
+use volume_workload::definition::{self, Disk, FileSystem, check_name};
 use volume_workload::job::Backing;
 use volume_workload::procedures::{Candidate, Create, Order};
-use volume_workload::size;
+use volume_workload::{resources, size};
 
 use super::{ProgressFn, address_of, find, keep_secret, leader, resize, ties};
 use crate::database::check::fencing;
@@ -79,14 +79,81 @@ pub fn create(
         }
     }
 
+    run_creation(cluster, &new.name, Create::new(order, random::number()?), policy, on_step)
+}
+
+/// Gives a volume that has lost both copies new disks, on the same nodes. Of `new`, only the name, the disks, the
+/// addresses and `from` count; by default they are of the same kind as before.
+///
+/// # Errors
+/// If it is refused, or fails and is undone.
+pub fn recreate(
+    cluster: &mut Cluster,
+    new: &New,
+    policy: DisruptionPolicy,
+    on_step: ProgressFn<'_>,
+) -> anyhow::Result<String> {
+    cluster.ensure_live()?;
+    let cib = cluster.cib()?;
+    let name = &new.name;
+    let former = find(&cib, name)?;
+    let (directory, file_system) = resources::mount(&cib, name).ok_or_else(|| {
+        ErrorKind::Invalid.error(format!("{name} is not a file system of type ext4 or xfs"))
+    })?;
+
+    let mut named = new.from.iter().chain(new.devices.keys()).chain(new.addresses.keys());
+    if let Some(node) = named.find(|node| former.disk_on(node).is_none()) {
+        let [one, other] = former.nodes();
+        let reason = format!("the copies of {name} are on {one} and {other}, not on {node}");
+        return Err(ErrorKind::Usage.error(reason));
+    }
+
+    let state = facts::state(cluster)?;
+    let beside = state.instances_of(leader(&cib, name)).find_map(|mount| state.host(mount));
+    let first = new.from.clone().or(beside.map(|node| node.name.to_string()));
+    let mut candidates = Vec::from_iter(former.disks.iter().map(|disk| successor(disk, new)));
+    candidates.sort_by_key(|candidate| Some(&candidate.node) != first.as_ref());
+
+    let order = Order {
+        name: name.clone(),
+        bytes: Some(former.bytes),
+        file_system,
+        directory: directory.to_owned(),
+        candidates,
+        has_data: new.from.is_some(),
+        wipes: new.wipes,
+        ..Order::default()
+    };
+    let creation = Create::in_place_of(former, order, random::number()?);
+    run_creation(cluster, name, creation, policy, on_step)
+}
+
+fn successor(lost: &Disk, new: &New) -> Candidate {
+    let backing = match (new.devices.get(&lost.node), &new.backing, &lost.group) {
+        (Some(device), ..) => Backing::Device(device.clone()),
+        (None, Backing::Automatic, Some(group)) => Backing::Group(group.clone()),
+        (None, Backing::Automatic, None) => Backing::Device(lost.device.clone()),
+        (None, given, _) => given.clone(),
+    };
+    let address = new.addresses.get(&lost.node).copied().unwrap_or(lost.address);
+    Candidate { node: lost.node.clone(), address, backing }
+}
+
+fn run_creation(
+    cluster: &mut Cluster,
+    name: &str,
+    creation: Create,
+    policy: DisruptionPolicy,
+    on_step: ProgressFn<'_>,
+) -> anyhow::Result<String> {
     // Another creation of this name would otherwise get a new secret halfway.
-    let work = Work::new(Create::new(order, random::number()?));
+    let work = Work::new(creation);
     let objections = procedure::objections(cluster, &work, policy)?;
     if !objections.is_empty() {
         return Err(crate::disruption::refusal(&objections));
     }
     let secret = Secret::new(random::password()?).map_err(anyhow::Error::msg)?;
-    keep_secret(cluster, &new.name, Some(secret))?;
+    keep_secret(cluster, name, Some(secret))?;
 
     let follower = Follower { timeout: COPY_TIME, ..Follower::to_the_end(on_step) };
     Ok(procedure::run(cluster, work, policy, follower)?.summary)

@@ -1,9 +1,9 @@
-//! `systole database restore` and `discard`.
+//! `systole database restore`, `initialize` and `discard`.
 
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use admin_ops::database::{self, Restore};
+use admin_ops::database::{self, Initialization, Restore};
 use anyhow::{Context, ensure};
 use common_text::{command, single_line};
 
@@ -14,6 +14,8 @@ use crate::session::Session;
 
 /// How long the standbys may take to copy the restored data.
 const COPY_TIME: Duration = Duration::from_secs(86_400);
+/// How long an empty database may take to be created and copied.
+const CREATION_TIME: Duration = Duration::from_secs(600);
 
 #[derive(clap::Args)]
 pub(crate) struct RestoreArgs {
@@ -28,6 +30,14 @@ pub(crate) struct RestoreArgs {
     /// Do not wait until the standbys are streaming again
     #[arg(long)]
     no_wait: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct InitializeArgs {
+    /// The database
+    name: String,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -99,14 +109,38 @@ pub(super) fn restore(session: &mut Session, args: &RestoreArgs) -> anyhow::Resu
             .with_context(|| format!("{name} was restored, but its standbys are not ready"))?;
     }
 
-    for (node, directories) in database::kept_data(session, name)? {
+    let kept = database::kept_data(session, name)?;
+    for (node, directories) in &kept {
         tell(&format!("{node} keeps the old data in {}", directories.join(", ")));
     }
-    let text = format!(
-        "{name} was restored. To delete the old data, run {}",
-        command!("systole database discard {}", name)
-    );
+
+    let mut text = format!("{name} was restored");
+    if !kept.is_empty() || args.no_wait {
+        let discard = command!("systole database discard {}", name);
+        text += &format!(". To delete the old data, run {discard}");
+    }
     print_done(json, "changed", &[name], &text);
+    Ok(0)
+}
+
+/// Returns the exit status.
+pub(super) fn initialize(session: &mut Session, args: &InitializeArgs) -> anyhow::Result<i32> {
+    let name = &args.name;
+    let json = session.json;
+    let force = session.force;
+    let tell = &mut |text: &str| progress!(json, "{}", single_line(text));
+
+    let initialization = Initialization::plan(session, name, force)?;
+    for sentence in initialization.describe() {
+        tell(&sentence);
+    }
+    if let Some(status) = args.confirmation.ask(json, name, "Give up the former data?")? {
+        return Ok(status);
+    }
+
+    initialization.run(session, force)?;
+    database::wait_until_ready(session, name, CREATION_TIME, tell)?;
+    print_done(json, "created", &[name], &format!("{name} runs with an empty database"));
     Ok(0)
 }
 

@@ -227,7 +227,8 @@ fn summary(problems: &[Problem], status: &Status, parts: &BTreeSet<&String>) -> 
         Code::VolumeDegraded,
         Code::VolumeDiskFailed,
     ];
-    let phrases: [(&[Code], &str); 7] = [
+    let phrases: [(&[Code], &str); 8] = [
+        (&[Code::DataMissing], "waiting for missing data"),
         (&[Code::ServiceDown], "not running"),
         (&[Code::NotPromoted], "running without a primary"),
         (&[Code::ResourceBlocked], "blocked"),

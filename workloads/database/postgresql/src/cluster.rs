@@ -15,6 +15,7 @@ use crm_attributes::{Change, Update};
 use crm_ipc::Client;
 use database_replication::archive::Progress;
 use database_replication::{Record, Report, Reports, RestoreOrder, Shared, State, names};
+use database_workload::creation;
 
 use super::processes::as_root;
 
@@ -106,6 +107,21 @@ pub(super) fn swap(id: &str, old: Option<&str>, new: &Record) -> anyhow::Result<
         }
     };
     Ok(connect()?.ask(&Request::Cib { operation, force: false }).map(drop)?)
+}
+
+/// See [`creation::close_recorded_order`].
+pub(super) fn close_creation_order(id: &str) -> anyhow::Result<()> {
+    let mut client = connect()?;
+    let target = Target::XPath("/cib".to_owned());
+    let operation = Operation::Query { target, no_children: false, paths: false };
+    let Response::Cib(Some(xml)) = client.ask(&Request::Cib { operation, force: false })? else {
+        bail!("unexpected response to the query for the CIB");
+    };
+
+    if let Some(operation) = creation::close_recorded_order(&Doc::parse(&xml)?, id) {
+        client.ask(&Request::Cib { operation, force: false })?;
+    }
+    Ok(())
 }
 
 /// The values that were last sent.

@@ -68,7 +68,21 @@ pub(super) fn rejection(error: &sql::Error) -> Option<Rejection> {
     if HARMLESS_CODES.iter().any(|prefix| code.starts_with(prefix)) {
         return None;
     }
-    Some(Rejection { reason: message.clone(), is_damage: is_damage(message) })
+    Some(Rejection {
+        reason: message.clone(),
+        is_damage: is_damage(message),
+        // With `RemoveIPC`, systemd deletes the segments when the server's user logs out.
+        needs_restart: message.contains("could not open shared memory segment")
+            && message.contains("No such file"),
+    })
+}
+
+/// Whether the server failed for this reason because another program has its port, or the socket of that port.
+pub(super) fn is_port_taken(reason: &str) -> bool {
+    let is_socket_locked = reason.contains(".s.PGSQL.") && reason.contains("already exists");
+    is_socket_locked
+        || reason.contains("Address already in use")
+        || reason.contains("could not create any TCP/IP sockets")
 }
 
 /// The error that hides what is in a data directory, if any.
@@ -93,6 +107,13 @@ pub(super) fn rewind_has_begun(messages: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_in_use_is_told_from_a_data_directory_in_use() {
+        assert!(is_port_taken("lock file \"/run/postgresql/.s.PGSQL.5432.lock\" already exists"));
+        assert!(is_port_taken("could not create any TCP/IP sockets"));
+        assert!(!is_port_taken("lock file \"postmaster.pid\" already exists"));
+    }
 
     #[test]
     fn failures_of_the_environment_are_not_blamed_on_the_data() {

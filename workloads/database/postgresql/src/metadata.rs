@@ -49,7 +49,8 @@ pub(crate) const METADATA: Metadata = Metadata {
             Kind::Boolean,
             Some("false"),
             "Never create an empty database",
-            "If initial_primary has no complete database in its data directory, the agent waits for one.",
+            "If initial_primary has no complete database in its data directory, the agent waits for one. The \
+             agent sets this once the database exists.",
         )
         .reloadable(),
         text(

@@ -131,6 +131,11 @@ struct Supervisor {
     end: Option<Position>,
     checked: Checked,
     settings_refusal: Option<Refusal>,
+    /// The number of requests to reload, and why the latest has failed.
+    reloads: u32,
+    reload_error: Option<String>,
+    /// When this supervisor last tried to close the order to create the database.
+    order_closed_at: Option<Instant>,
     /// The password hash that this supervisor gave the replication role, unless that has to be done again.
     role_hash: Option<String>,
     upkeep_at: Option<Instant>,
@@ -204,6 +209,9 @@ pub(super) fn run() -> anyhow::Result<()> {
         end: None,
         checked: Checked::default(),
         settings_refusal: None,
+        reloads: 0,
+        reload_error: None,
+        order_closed_at: None,
         role_hash: None,
         upkeep_at: None,
         checked_at: None,
@@ -419,6 +427,9 @@ impl Supervisor {
             self.restore_command = order.command;
             self.member.order_restore(order.id);
         }
+        if request == Request::Reload {
+            self.reload_on_request();
+        }
         self.member.request(self.now(), request);
         Ok(())
     }
@@ -447,7 +458,11 @@ impl Supervisor {
         if let Err(error) = settings::retire_rejected_certificate(&self.config, &reason) {
             self.failed(&error);
         }
+        let is_port_taken = diagnosis::is_port_taken(&reason);
         self.member.server_ended(self.now(), reason);
+        if is_port_taken {
+            self.member.server_lacked_port();
+        }
     }
 
     /// Returns the time until the next step.
@@ -461,6 +476,7 @@ impl Supervisor {
             self.member.set_hands_off(self.now(), self.cluster.is_hands_off);
             self.member.set_distant(self.cluster.distant_from(&self.node));
             self.take_request().unwrap_or_else(|error| self.failed(&error));
+            self.close_creation_order();
         }
 
         let local = self.observe();

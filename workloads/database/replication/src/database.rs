@@ -80,6 +80,11 @@ impl Database {
         }
     }
 
+    /// Whether the database has existed, and none of its running instances has any of its data.
+    pub fn awaits_data(&self) -> bool {
+        !self.reports.is_empty() && self.reports.values().all(|report| report.awaits_data)
+    }
+
     pub fn is_delayed(&self, node: &str) -> bool {
         self.members.delay(node).is_some()
     }

@@ -196,6 +196,8 @@ pub struct Rejection {
     pub reason: String,
     /// The reason names the data.
     pub is_damage: bool,
+    /// The server has lost its shared memory, which only a restart creates anew.
+    pub needs_restart: bool,
 }
 
 /// Observations that tell a stalled instance from a slow one.

@@ -8,6 +8,7 @@ mod flow;
 mod hand_back;
 mod hands_off;
 mod loss;
+mod missing_data;
 mod outside;
 mod poolers;
 mod primary;
@@ -156,6 +157,8 @@ struct Attempts {
     failures: u32,
     next: Duration,
     reason: String,
+    /// The latest start has failed because another program has the server's port.
+    is_port_taken: bool,
 }
 
 impl Attempts {
@@ -163,7 +166,8 @@ impl Attempts {
         let pause = BACKOFF.0.saturating_mul(1 << self.failures.min(16)).min(BACKOFF.1);
         // The first failure is retried immediately, because most failures are crashes.
         let pause = if self.failures == 0 { Duration::ZERO } else { pause };
-        *self = Attempts { failures: self.failures.saturating_add(1), next: now + pause, reason };
+        let failures = self.failures.saturating_add(1);
+        *self = Attempts { failures, next: now + pause, reason, is_port_taken: false };
     }
 }
 
@@ -306,7 +310,8 @@ impl Member {
     pub fn request(&mut self, now: Duration, request: Request) {
         match request {
             Request::Restart => self.wants_restart = true,
-            Request::Restore => {}
+            // The driver carries these out.
+            Request::Restore | Request::Reload => {}
             Request::CancelRestore => self.fail_restore("it was cancelled"),
             Request::Discard => self.wants_discard = true,
             Request::HandBack if self.hand_back.is_final() => {}
@@ -393,6 +398,11 @@ impl Member {
     /// Reports, in addition to [`Member::server_ended`], that the server named its data as the cause.
     pub fn server_rejected_data(&mut self) {
         self.standby.start_refused();
+    }
+
+    /// Reports, after [`Member::server_ended`], that the server could not get its port or socket.
+    pub fn server_lacked_port(&mut self) {
+        self.starts.is_port_taken = true;
     }
 
     /// Names the nodes that are known to stand in another site than this one.
@@ -621,6 +631,7 @@ impl Member {
         let mut report = Report {
             state: self.state(local, record),
             system: files.map(|files| files.system.clone()),
+            awaits_data: self.awaits_data(local, record),
             newest_timeline: files.map_or(0, |files| files.newest_timeline),
             stored: self.stored_serial(local, record),
             has_lost_log: self.progress.has_lost_log,

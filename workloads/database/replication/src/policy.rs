@@ -75,7 +75,7 @@ pub struct Policy {
     pub id: String,
     /// The node that creates the database, or whose data is adopted, if there is no record.
     pub initial_primary: Option<String>,
-    /// The database comes from existing data, so an empty one is never created.
+    /// The database has been created, or comes from existing data, so an empty one is never created.
     pub adopts: bool,
     /// The number of instances.
     pub instances: usize,

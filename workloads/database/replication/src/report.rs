@@ -77,6 +77,9 @@ pub struct Report {
     pub state: State,
     /// Identifier of the database that the member's data belongs to.
     pub system: Option<String>,
+    /// The database has existed, and the member has none of its data, nor a job that provides any.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_data: bool,
     /// The end of the log, if the server is running and only recorded primaries have ever changed its data.
     pub position: Option<Position>,
     /// The ancestors of that position's timeline.
@@ -198,6 +201,12 @@ pub struct Details {
     pub settings: String,
     /// The error, if those settings are invalid.
     pub settings_error: Option<String>,
+    /// How many requests to reload the supervisor has carried out. Release 0.4.0 takes none, and does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reloads: Option<u32>,
+    /// Why the latest of them has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reload_error: Option<String>,
     /// Settings that take effect with a restart.
     pub pending_restart: Vec<String>,
     /// Start time of the server, in milliseconds since the epoch by the node's own clock.

@@ -22,10 +22,12 @@ pub enum Request {
     Discard,
     /// Undo the adoption.
     HandBack,
+    /// Have the server read its files again, such as a renewed certificate.
+    Reload,
 }
 
 impl Request {
-    const ALL: [Request; 8] = [
+    const ALL: [Request; 9] = [
         Request::Switchover,
         Request::Rebuild,
         Request::Restart,
@@ -34,6 +36,7 @@ impl Request {
         Request::CancelRestore,
         Request::Discard,
         Request::HandBack,
+        Request::Reload,
     ];
 
     /// The attribute value.
@@ -47,6 +50,7 @@ impl Request {
             Request::CancelRestore => "cancel-restore",
             Request::Discard => "discard",
             Request::HandBack => "hand-back",
+            Request::Reload => "reload",
         }
     }
 }

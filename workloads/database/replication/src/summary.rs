@@ -21,6 +21,7 @@ impl Database {
             needed: self.servers_needed(),
             leader: self.record.as_ref().map(|record| record.primary.clone()),
             lost_with_primary: self.lost_with_primary(),
+            lack_of_copies: self.missing_data(),
             ..Service::default()
         };
 
@@ -30,6 +31,26 @@ impl Database {
         self.mark_standbys(&mut service);
         service.problems = self.problems(&service);
         service
+    }
+
+    /// While an instance is absent, the problem of its node has the better remedy.
+    fn missing_data(&self) -> Option<Problem> {
+        if !self.awaits_data() || self.reports.len() < self.instances {
+            return None;
+        }
+
+        let id = &self.id;
+        let restore = ["database", "restore", id, "--command", "COMMAND"];
+        let remedy = Remedy::after_repair(
+            "Choose a command that restores a backup into $PGDATA, and run",
+            Command::of_workload(&restore, None),
+        )
+        .then(
+            ". To begin with an empty database instead, run",
+            Command::of_workload(&["database", "initialize", id], Some(Sacrifice::Data)),
+        );
+        let cause = format!("No node has the data of the database {id}");
+        Some(Problem::new(Code::DataMissing, cause, remedy).of(id))
     }
 
     fn lost_with_primary(&self) -> Option<String> {

@@ -150,6 +150,7 @@ impl workload::Access for DatabaseAccess<'_> {
         let mut report = Report::decode(value)?;
         report.details.settings.clear();
         report.details.settings_error = None;
+        report.details.reload_error = None;
         report.details.hba_digest = None;
         report.profile = None;
         Some(report.encode())

@@ -1,12 +1,13 @@
 //! Reads a database from the CIB, and addresses its supervisors.
 
+use cib_store::Operation;
 use cib_xml::Doc;
 use crm_api::Request;
 use crm_attributes::Update;
 use crm_procedures::observation::Observation;
 use crm_procedures::replicated::Replicated;
 use crm_procedures::step::{Cause, Failure};
-use database_replication::{Report, Reports, names};
+use database_replication::{Record, Report, Reports, names};
 
 use crate::primitives::databases;
 
@@ -15,8 +16,7 @@ pub use database_replication::{Database, best_standby};
 /// A report that cannot be read counts as missing.
 pub fn read(cib: &Doc, service: &Replicated) -> Database {
     let id = &service.id;
-    let record = cib.root().find_id(&names::record(id)).and_then(|pair| pair.attr("value"));
-    let record = record.and_then(|text| text.parse().ok());
+    let record = record(cib, id);
     let parameter = |name: &str| service.parameters.get(name);
 
     let reports = service.reports.iter();
@@ -43,6 +43,21 @@ pub fn find(seen: &Observation<'_>, id: &str) -> Result<Database, Failure> {
 /// Passes a request to the supervisor of one server.
 pub fn request(id: &str, node: &str, request: database_replication::Request) -> Request {
     Request::UpdateAttributes(vec![Update::set(node, &names::request(id), request.name())])
+}
+
+/// `None` also if the record cannot be read.
+pub fn record(cib: &Doc, id: &str) -> Option<Record> {
+    cib.root().find_id(&names::record(id))?.attr("value")?.parse().ok()
+}
+
+pub fn has_record(cib: &Doc, id: &str) -> bool {
+    cib.root().find_id(&names::record(id)).is_some()
+}
+
+/// The edit that deletes a database's record; `None` if there is none.
+pub(crate) fn delete_record(cib: &Doc, id: &str) -> Option<Operation> {
+    let pair = cib.root().find_id(&names::record(id))?;
+    Some(Operation::DeleteAll { xpath: cib_xml::path_of(pair) })
 }
 
 /// Deletes the property with a database's record, and its block if nothing else is in it.

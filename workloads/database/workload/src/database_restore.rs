@@ -3,6 +3,8 @@
 //! All instances stay unpromoted while one supervisor runs the operator's command. The restore takes effect when
 //! that supervisor records the restored data as another database. Until then, it can return to the former data,
 //! and any promotion makes it do so.
+//!
+//! After a total loss there is no record for that supervisor to replace, so the procedure writes a placeholder.
 
 use cib_store::Operation;
 use cib_xml::Doc;
@@ -15,7 +17,7 @@ use crm_procedures::kinds::{NEVER, Stored, expiry, find_resource, write};
 use crm_procedures::observation::Observation;
 use crm_procedures::pause::Pause;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
-use database_replication::{Outcome, RestoreOrder, State, names};
+use database_replication::{Outcome, Record, RestoreOrder, State, names};
 use serde::{Deserialize, Serialize};
 
 use crate::database::{self, Database};
@@ -32,6 +34,8 @@ const HEARTBEAT_S: u64 = 600;
 const SILENCE_S: u64 = 30;
 const CANCEL_S: u64 = 600;
 const PROMOTION_S: u64 = 600;
+/// The identifier in a placeholder record. No data has it, so nothing is promoted or repaired meanwhile.
+const NO_SYSTEM: &str = "missing";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseRestore {
@@ -109,11 +113,11 @@ impl DatabaseRestore {
 
         database.ensure_not_paused()?;
         database.ensure_supports("a restore")?;
-        let Some(record) = &database.record else {
+        if database.record.is_none() && !database.awaits_data() {
             return Err(refused(format!(
                 "{id} has never had a primary, so it has no data to replace"
             )));
-        };
+        }
         if !database.reports.contains_key(node) {
             return Err(refused(format!("{id} has no instance on {node}")));
         }
@@ -122,11 +126,33 @@ impl DatabaseRestore {
         }
 
         self.began_ms = seen.facts.now_ms;
-        self.former_system.clone_from(&record.system);
+        self.former_system =
+            database.record.as_ref().map_or(NO_SYSTEM, |record| &record.system).to_owned();
         self.had_primary = database.primary().is_some();
         self.phase = Phase::Demoting;
         let pause = self.pause(&seen.facts.cib, &expiry(seen, PAUSE_S))?;
-        Ok(Action::new(format!("Taking {id} out of service")).disruptive_edit(pause.begin).into())
+        let mut edits = vec![pause.begin];
+        if database.record.is_none() {
+            edits.push(self.placeholder());
+        }
+        Ok(Action::new(format!("Taking {id} out of service"))
+            .disruptive_edit(edit::all(edits))
+            .into())
+    }
+
+    fn placeholder(&self) -> Operation {
+        let record = Record {
+            serial: 1,
+            system: NO_SYSTEM.to_owned(),
+            primary: self.node.clone(),
+            ..Record::default()
+        };
+        let name = names::record(&self.database);
+        let pair = [("id", &*name), ("name", &name), ("value", &record.to_string())];
+
+        let mut block = Doc::with_attrs("cluster_property_set", &[("id", names::RECORDS)]);
+        block.append_with(block.root_id(), "nvpair", &pair);
+        edit::modify("crm_config", &block, true)
     }
 
     fn await_demotion(&mut self, seen: &Observation<'_>, database: &Database) -> Step {
@@ -212,6 +238,10 @@ impl DatabaseRestore {
         if self.has_taken_effect(database) {
             edits.extend(self.version_change(cib, database)?);
             note = "Promoting the restored data";
+        } else if self.former_system == NO_SYSTEM {
+            // The placeholder would shut out the real data, which may yet be found.
+            edits.extend(database::delete_record(cib, &self.database));
+            note = "Waiting for the data again";
         }
 
         self.phase = Phase::Promoting;
@@ -244,6 +274,9 @@ impl DatabaseRestore {
         match database.primary() {
             Some((primary, _)) if !seen.busy.contains(id) => {
                 Step::Done(format!("{id} runs with {data}, and {primary} is the primary"))
+            }
+            None if !is_restored && self.former_system == NO_SYSTEM => {
+                Step::Done(format!("{id} still has no data"))
             }
             None if !is_restored && !self.had_primary => Step::Done(format!("{id} has {data}")),
             _ => {

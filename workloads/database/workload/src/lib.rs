@@ -6,6 +6,7 @@
 
 mod access;
 mod adoption;
+pub mod creation;
 pub mod database;
 mod database_restore;
 pub mod follow;

@@ -36,17 +36,26 @@ fn remove(id: &str) -> Operation {
 /// a deleted volume whose resources an old configuration has brought back.
 pub(crate) fn lacks_secret(cib: &Doc, name: &str) -> bool {
     const INVALID_PARAMETER: &str = "2";
-    let probe = format!("{}_monitor_0", disk_id(name));
-    let is_refusal = |operation: Node<'_>| {
-        operation.attr("operation_key") == Some(&probe)
-            && operation.attr("rc-code") == Some(INVALID_PARAMETER)
+    has_failed_on_both(cib, name, "monitor", INVALID_PARAMETER)
+}
+
+/// Whether both nodes have found that their disk is missing, blank or another one, although the volume was not deleted.
+pub(crate) fn lacks_disks(cib: &Doc, name: &str) -> bool {
+    const GENERIC_ERROR: &str = "1";
+    has_failed_on_both(cib, name, "start", GENERIC_ERROR) && Deleted::find(cib, name).is_none()
+}
+
+fn has_failed_on_both(cib: &Doc, name: &str, action: &str, code: &str) -> bool {
+    let key = format!("{}_{action}_0", disk_id(name));
+    let is_failure = |operation: Node<'_>| {
+        operation.attr("operation_key") == Some(&key) && operation.attr("rc-code") == Some(code)
     };
 
     let Ok(volume) = Definition::of(cib, name) else { return false };
     let Some(status) = cib.root().child("status") else { return false };
     volume.nodes().into_iter().all(|node| {
         let state = status.children().find(|state| state.attr("uname") == Some(node));
-        state.is_some_and(|state| state.descendants().any(is_refusal))
+        state.is_some_and(|state| state.descendants().any(is_failure))
     })
 }
 

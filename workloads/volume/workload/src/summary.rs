@@ -30,6 +30,7 @@ pub(crate) fn summarize(cib: &Doc, replicated: &Replicated) -> Service {
         leader: copies.primary().map(|(node, _)| node.to_owned()),
         lack_of_copies: subject
             .lack_of_secret(cib)
+            .or_else(|| subject.lack_of_disks(cib))
             .or_else(|| subject.lack_of_copies())
             .map(|problem| problem.of(&replicated.id)),
         problems: Vec::from_iter(
@@ -174,6 +175,27 @@ impl Subject<'_> {
         );
         let remedy = Remedy::run("To use its disks again, run", self.command("reclaim", &[], None));
         Some(Problem::new(Code::VolumeDegraded, cause, remedy))
+    }
+
+    fn lack_of_disks(&self, cib: &Doc) -> Option<Problem> {
+        let name = self.name;
+        let runs = !self.copies.states.is_empty() || !self.copies.unknown.is_empty();
+        if runs || !deleted::lacks_disks(cib, name) {
+            return None;
+        }
+
+        let [one, other] = self.definition.as_ref()?.nodes();
+        let (directory, _) = resources::mount(cib, name)?;
+        let cause = format!("Neither {one} nor {other} has its disk of the volume {name}");
+        let remedy = Remedy::after_repair(
+            &format!("Attach the disks. If they are lost, restore the files into {directory} on {one}, and run"),
+            self.command("recreate", &["--from", one], Some(Sacrifice::Data)),
+        )
+        .then(
+            ". To begin with an empty volume instead, run",
+            self.command("recreate", &["--empty"], Some(Sacrifice::Data)),
+        );
+        Some(Problem::new(Code::DataMissing, cause, remedy))
     }
 
     fn lack_of_copies(&self) -> Option<Problem> {

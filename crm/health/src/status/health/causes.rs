@@ -243,7 +243,9 @@ impl<'a> Known<'a> {
                 .or_else(|| self.lack_of_quorum()),
             Code::CommitsInOneSite => lacks_instances().or_else(|| self.host_in_standby(top)),
             Code::WritesBlocked if problem.subject.nodes.is_empty() => lacks_partner(),
-            Code::AgentProblem if self.lacks_partner(problem) => lacks_partner(),
+            Code::AgentProblem if self.lacks_partner(problem) => {
+                self.lack_of_copies(top).or_else(lacks_partner)
+            }
             Code::VolumeDegraded if problem.subject.nodes.is_empty() => {
                 self.partner_in_standby(top, problem)
             }

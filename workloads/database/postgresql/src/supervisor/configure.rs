@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context as _, bail};
 use database_replication::login::Refusal;
 use database_replication::{Details, OUTSIDE};
 
@@ -52,6 +53,36 @@ impl Supervisor {
         self.reloaded_at = Instant::now();
     }
 
+    pub(super) fn reload_on_request(&mut self) {
+        self.reloads = self.reloads.wrapping_add(1);
+        self.reload_error = self.reload_files().err().map(|error| format!("{error:#}"));
+    }
+
+    /// A server that cannot load a file, such as a certificate without its key, only logs that and keeps the old one.
+    /// So a scratch server tries the files first.
+    fn reload_files(&mut self) -> anyhow::Result<()> {
+        // The next start reads them.
+        if self.postmaster.is_none() {
+            return Ok(());
+        }
+        if let Some(refusal) = &self.settings_refusal {
+            bail!("its settings are not applied: {}", refusal.reason());
+        }
+        self.run_trial().context("its server keeps the former files")?;
+
+        let was_reachable = self.try_own_login().is_ok();
+        self.reload();
+        std::thread::sleep(RELOAD_TIME);
+
+        let refusal = Refusal::after_change(was_reachable, || self.try_own_login());
+        if let Some(Refusal::Undone(reason)) = refusal {
+            bail!(
+                "no standby can connect with the new files, so put the former ones back, and reload: {reason}"
+            );
+        }
+        Ok(())
+    }
+
     /// A scratch server accepts no connections, so the running one has to show that standbys can still log in.
     fn undo_if_unreachable(&mut self, former: &Config, was_reachable: bool) {
         let login = || {
@@ -88,10 +119,11 @@ impl Supervisor {
         let config = &self.config;
         let is_unchanged = config.settings == settings::accepted(config, "settings")
             && config.hba == settings::accepted(config, "hba");
-        if is_unchanged {
-            return Ok(());
-        }
+        if is_unchanged { Ok(()) } else { self.run_trial() }
+    }
 
+    fn run_trial(&self) -> anyhow::Result<()> {
+        let config = &self.config;
         let logins = Logins::locate(config, &self.installation, config.hba.clone());
         let trial = Trial::prepare(config, &self.installation, &logins, &self.replication)?;
         // Files that a job is replacing would make any setting fail.

@@ -1,16 +1,39 @@
-//! Steps the state machines that run beside the member: WAL archiving and the choice of the password.
+//! The work beside the member: WAL archiving, the choice of the password, and closing the order to create the database.
 
 use std::time::{Duration, Instant};
 
 use database_replication::archive::Progress;
 use database_replication::{Local, Report, Shared};
 
-use super::Supervisor;
+use super::{CHECK_EVERY, Supervisor};
 use crate::archive::Instance;
+use crate::cluster;
 
 const HAND_OVER_POLL: Duration = Duration::from_millis(50);
 
 impl Supervisor {
+    /// Keeps any copy of the configuration from creating the database again. This also covers a database from release
+    /// 0.4.0, and a parameter that someone has removed.
+    pub(super) fn close_creation_order(&mut self) {
+        let policy = &self.config.policy;
+        let is_open = policy.initial_primary.is_some() && !policy.adopts;
+        let is_responsible =
+            self.cluster.record.as_ref().is_some_and(|(record, _)| record.primary == self.node);
+        let is_due = self.order_closed_at.is_none_or(|at| at.elapsed() >= CHECK_EVERY);
+        if !is_open || !is_responsible || !is_due {
+            return;
+        }
+
+        // A write may wait for the fence of another node.
+        self.order_closed_at = Some(Instant::now());
+        let (id, journal) = (policy.id.clone(), self.journal.clone());
+        std::thread::spawn(move || {
+            if let Err(error) = cluster::close_creation_order(&id) {
+                journal.note(&format!("cannot set the parameter adopt: {error:#}"));
+            }
+        });
+    }
+
     /// Records what was archived during the stop of the instance, and lets another member adopt that.
     pub(super) fn hand_over_ledger(&mut self) -> anyhow::Result<()> {
         let mut report = self.last.clone();

@@ -37,6 +37,8 @@ impl Supervisor {
             settings: self.config.settings.clone(),
             hba_digest: Some(cib_xml::digest::md5_hex(self.config.hba.as_bytes())),
             settings_error: self.settings_refusal.as_ref().map(Refusal::reason),
+            reloads: Some(self.reloads),
+            reload_error: self.reload_error.clone(),
             overridden: self.checked.overridden.clone(),
             pending_restart: self.pending_restart(),
             started_ms: postmaster.map_or(0, |server| server.started_ms),
@@ -100,6 +102,7 @@ impl Supervisor {
 
         let is_troubled = of_member.is_some();
         problems.extend(of_member);
+        let refuses_everyone = refusal.is_some();
         problems.extend(refusal.map(|reason| format!("it refuses new connections: {reason}")));
         if is_troubled {
             problems.extend(recent(&self.error, 2 * UPKEEP_EVERY));
@@ -115,7 +118,9 @@ impl Supervisor {
         }
         problems.extend(self.checked.problem.clone());
         problems.extend(self.checked.vacuum_problems.iter().cloned());
-        problems.extend(self.self_test.problem());
+        if !refuses_everyone {
+            problems.extend(self.self_test.problem());
+        }
         problems.extend(self.slots.problems());
         problems.extend(self.poolers.problem());
         problems.extend(recent(&self.notice, NOTICE_TIME));

@@ -157,6 +157,12 @@ impl Member {
         }
         let is_leading = self.wanted == Role::Primary && self.term.is_some();
 
+        // This usually hits all nodes at once, so there is no successor to resign for.
+        let rejection = view.local.symptoms.rejection.as_ref();
+        if is_running && rejection.is_some_and(|rejection| rejection.needs_restart) {
+            self.wants_restart = true;
+        }
+
         if let Some(part) = self.stalled_part(self.policy.response_timeout.max(STALL_TIME)) {
             return Some(match self.wanted {
                 Role::Primary if is_leading => Next::Do(Action::Kill),

@@ -235,7 +235,7 @@ impl Member {
             }
         }
 
-        let Some(files) = files else { return self.without_data(view, record) };
+        let Some(files) = files else { return self.without_data(view, record, reports) };
         if source.is_some() && self.lacks_timeline(local, record) {
             return Next::Wait(
                 "it is not streaming: the primary has not stored the replication record".to_owned(),
@@ -244,11 +244,7 @@ impl Member {
 
         if local.server == Server::Down {
             if now < self.starts.next {
-                return Next::Wait(format!(
-                    "the server does not start: {}; if its data is the cause, run {}",
-                    self.starts.reason,
-                    self.rebuild_command()
-                ));
+                return Next::Wait(self.failed_start());
             }
             return Next::Do(Action::Start(Role::Standby));
         }
@@ -273,6 +269,19 @@ impl Member {
             }
         }
         self.without_primary(record, reports, files)
+    }
+
+    /// Why a standby's server does not start, and the remedy.
+    fn failed_start(&self) -> String {
+        let reason = &self.starts.reason;
+        if self.starts.is_port_taken {
+            return format!(
+                "the server does not start, because another program has its port ({reason}); stop that program, \
+                 and keep it from starting at boot"
+            );
+        }
+        let rebuild = self.rebuild_command();
+        format!("the server does not start: {reason}; if its data is the cause, run {rebuild}")
     }
 
     /// Runs the server without an upstream, so that an operator can read the commits that only it has.
@@ -321,6 +330,10 @@ impl Member {
 
     /// Writes the first record, for new or adopted data.
     fn create(&mut self, View { now, local, .. }: View<'_>, reports: &Reports) -> Next {
+        if let Some(wait) = self.await_data(reports) {
+            return wait;
+        }
+
         let is_initial = self.policy.initial_primary.as_ref() == Some(&self.name);
         let is_forced = self.bids(now, Request::AcceptDataLoss) && local.files().is_some();
         if !is_initial && !is_forced {
@@ -542,13 +555,20 @@ impl Member {
         command!("systole database rebuild {} --node {}", self.policy.id, self.name)
     }
 
-    fn without_data(&self, view: View<'_>, record: &Record) -> Next {
+    fn without_data(&self, view: View<'_>, record: &Record, reports: &Reports) -> Next {
         if view.local.server != Server::Down {
             return Next::Do(Action::Stop);
         }
 
         if let Some(error) = &view.local.symptoms.read_error {
             return Next::Stuck(format!("{error}; check its disk and file system"));
+        }
+
+        // The record's primary has the data, unless it is here to say otherwise.
+        if reports.contains_key(&record.primary)
+            && let Some(wait) = self.await_data(reports)
+        {
+            return wait;
         }
 
         match view.local.data {

@@ -134,8 +134,9 @@ pub fn check_identity(host: &mut dyn Host, volume: &Definition, disk: &Disk) -> 
 
     let lost = |what: &str| {
         format!(
-            "{device} {what}; if that copy is lost, run {}",
-            command!("systole volume replace {} {}", name, disk.node)
+            "{device} {what}; if that copy is lost, run {}, or if both are, {}",
+            command!("systole volume replace {} {}", name, disk.node),
+            command!("systole volume recreate {} --from {}", name, disk.node)
         )
     };
     let mut found = host.device(device)?;

@@ -3,7 +3,10 @@
 //! The cluster itself starts DRBD and mounts the file system, at first in a staging directory. So a failure at any
 //! step is recovered like any other. The volume gets its real directory last: until then an undo erases it, and from
 //! then on nothing does.
+//!
+//! A volume that has [lost] both copies gets new ones by the same steps.
 
+mod lost;
 mod plan;
 
 use std::collections::BTreeSet;
@@ -18,12 +21,14 @@ use crm_procedures::kinds::Stored;
 use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use crm_procedures::task::Task;
+use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
+use self::lost::Lost;
 use self::plan::Plan;
 pub use self::plan::{Candidate, Order};
 use super::{Jobs, STEP_S, are_stopped, copies, is_primary, is_up_on, pause};
-use crate::definition::{SECRET, disk_id};
+use crate::definition::{Definition, SECRET, disk_id};
 use crate::job::{Job, staging_directory};
 use crate::report::{DiskState, Link};
 use crate::resources;
@@ -41,6 +46,9 @@ pub struct Create {
     plan: Option<Plan>,
     /// The users that ran before they were stopped.
     interrupted: Vec<String>,
+    /// Set if the volume is configured already, and has lost both copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lost: Option<Lost>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +79,12 @@ impl Create {
     /// `token` is a random number.
     pub fn new(order: Order, token: u64) -> Create {
         let jobs = Jobs::new(&order.name, token);
-        Create { order, jobs, phase: Phase::New, plan: None, interrupted: Vec::new() }
+        Create { order, jobs, phase: Phase::New, plan: None, interrupted: Vec::new(), lost: None }
+    }
+
+    /// Gives a volume new disks in place of those in its present definition, `former`.
+    pub fn in_place_of(former: Definition, order: Order, token: u64) -> Create {
+        Create { lost: Some(Lost::new(former)), ..Create::new(order, token) }
     }
 
     fn enter(&mut self, phase: Phase, action: Action) -> Result<Step, Failure> {
@@ -126,8 +139,13 @@ impl Create {
     }
 
     fn inspect(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
-        if self.phase == Phase::New {
+        // A lost disk may return at any time before the volume is paused.
+        if let Some(lost) = &self.lost {
+            lost.check(seen, &self.order)?;
+        } else if self.phase == Phase::New {
             self.order.check(seen)?;
+        }
+        if self.phase == Phase::New {
             return self.enter(Phase::Inspecting, Action::new("Checking the nodes"));
         }
 
@@ -137,7 +155,12 @@ impl Create {
         let [one, other] =
             plan.volume.disks.each_ref().map(|disk| format!("{} on {}", disk.device, disk.node));
         self.plan = Some(plan);
-        self.enter(Phase::Preparing, Action::new(format!("Preparing {one} and {other}")))
+
+        let mut action = Action::new(format!("Preparing {one} and {other}"));
+        if let Some(lost) = &self.lost {
+            action = action.edit(lost.pause(&seen.facts.cib).begin);
+        }
+        self.enter(Phase::Preparing, action)
     }
 
     /// The steps up to the empty file system.
@@ -163,10 +186,7 @@ impl Create {
         }
 
         match (self.phase, connected.map(|state| state.disk)) {
-            (Phase::Preparing, _) => {
-                let edit = edit::all([resources::add_device(volume), resources::pin(name, first)]);
-                self.enter(Phase::Connecting, Action::new("Starting DRBD").edit(edit))
-            }
+            (Phase::Preparing, _) => self.start_device(seen, volume),
             (Phase::Connecting, Some(DiskState::Inconsistent | DiskState::UpToDate)) => {
                 self.enter(Phase::Declaring, Action::new("Initializing both copies"))
             }
@@ -189,6 +209,40 @@ impl Create {
             (Phase::Promoting, _) => Ok(Step::wait(STEP_S, &format!("{first} was not promoted"))),
             _ => self.stage(seen, plan),
         }
+    }
+
+    fn start_device(
+        &mut self,
+        seen: &Observation<'_>,
+        volume: &Definition,
+    ) -> Result<Step, Failure> {
+        let name = &volume.name;
+        let pin = resources::pin(name, volume.nodes()[0]);
+        let action = Action::new("Starting DRBD");
+
+        let Some(lost) = &mut self.lost else {
+            let edit = edit::all([resources::add_device(volume), pin]);
+            return self.enter(Phase::Connecting, action.edit(edit));
+        };
+        if !are_stopped(seen, &resources::clones(name)) {
+            return Ok(Step::wait(STEP_S, "the former disks were not stopped"));
+        }
+
+        let edit = edit::all([lost.switch_to(seen, volume), pin]);
+        let cleanup = Request::ForgetResource { node: None, resource: Some(disk_id(name)) };
+        self.enter(Phase::Connecting, action.edit(edit).request(cleanup))
+    }
+
+    /// The resources are new or have new disks, so every failure since then is this procedure's.
+    fn own_failure(&self, seen: &Observation<'_>) -> Option<String> {
+        let none = BTreeSet::new();
+        let earlier = match &self.lost {
+            Some(_) if self.phase == Phase::Preparing => return None,
+            Some(lost) => &lost.earlier_failures,
+            None => &none,
+        };
+        let mut own = self.own_resources().into_iter().chain([self.order.name.clone()]);
+        own.find_map(|id| seen.new_failure(&id, earlier))
     }
 
     fn stage(&mut self, seen: &Observation<'_>, plan: &Plan) -> Result<Step, Failure> {
@@ -255,10 +309,14 @@ impl Create {
         let cib = &seen.facts.cib;
         let Order { name, directory, file_system, users, with, .. } = &self.order;
 
+        let mount = match &self.lost {
+            Some(lost) => lost.pause(cib).end,
+            None => resources::add_mount(&plan.volume, name, directory, *file_system),
+        };
         let mut operations = vec![
             resources::unpin(cib, name),
             resources::remove(cib, &[staging_id(name)]),
-            resources::add_mount(&plan.volume, name, directory, *file_system),
+            mount,
             pause(cib, users).end,
         ];
         let remaining = users.iter().filter(|user| edit::resource(cib, user).is_some());
@@ -311,13 +369,23 @@ impl Create {
             }
         }
 
+        let result = match self.lost {
+            Some(_) => "the volume has its former definition",
+            None => "the volume was removed again",
+        };
         if left.is_empty() {
-            return Step::Done("the volume was removed again".to_owned());
+            return Step::Done(result.to_owned());
         }
-        Step::Done(format!(
-            "the volume was removed again, but {} may be left; it has no data",
-            left.join(" and ")
-        ))
+        Step::Done(format!("{result}, but {} may be left; it has no data", left.join(" and ")))
+    }
+
+    fn begin_discard(&mut self, cib: &Doc) -> Result<Step, Failure> {
+        let edit = match &self.lost {
+            Some(lost) => lost.switch_back(cib),
+            None if self.phase == Phase::Preparing => edit::NOTHING,
+            None => resources::remove(cib, &self.own_resources()),
+        };
+        self.enter(Phase::Discarding, Action::new("Releasing the disks").edit(edit))
     }
 }
 
@@ -344,6 +412,10 @@ impl Kind for Create {
         Ok(super::rights(cib, &self.order.users))
     }
 
+    fn feature(&self) -> Option<Feature> {
+        self.lost.as_ref().map(|_| Feature::VOLUME_RECREATION)
+    }
+
     fn is_new(&self) -> bool {
         self.phase == Phase::New && self.plan.is_none()
     }
@@ -351,9 +423,7 @@ impl Kind for Create {
     fn step(&mut self, seen: &Observation<'_>, _: Age) -> Result<Step, Failure> {
         let Some(plan) = self.plan.clone() else { return self.inspect(seen) };
 
-        // The resources are new, so every failure is this procedure's.
-        let mut own = self.own_resources().into_iter().chain([self.order.name.clone()]);
-        if let Some(failure) = own.find_map(|id| seen.new_failure(&id, &BTreeSet::new())) {
+        if let Some(failure) = self.own_failure(seen) {
             return Err(Cause::Failed.because(failure));
         }
 
@@ -384,7 +454,7 @@ impl Kind for Create {
                 let status = command!("systole volume status {}", name);
                 Ok(Step::Done(format!("the volume stays; see {status}")))
             }
-            Phase::Preparing => self.enter(Phase::Discarding, Action::new("Releasing the disks")),
+            Phase::Preparing => self.begin_discard(cib),
             Phase::SettingAside => self.enter(Phase::PuttingBack, Action::new("Putting the old copy back")),
             Phase::PuttingBack => match self.jobs.unfinished(seen, &self.current_jobs()) {
                 Ok(Some(wait)) => Ok(wait),
@@ -398,10 +468,7 @@ impl Kind for Create {
                 let delete = command!("systole volume delete {}", name);
                 Ok(Step::wait(STEP_S, &format!("run {delete}: DRBD did not stop")))
             }
-            Phase::Stopping => {
-                let edit = resources::remove(cib, &self.own_resources());
-                self.enter(Phase::Discarding, Action::new("Releasing the disks").edit(edit))
-            }
+            Phase::Stopping => self.begin_discard(cib),
             Phase::Discarding => Ok(self.await_discard(seen)),
             _ => self.begin_stop(cib),
         }

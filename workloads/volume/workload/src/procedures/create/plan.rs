@@ -75,7 +75,7 @@ impl Order {
         ensure_managed(seen, &self.users)
     }
 
-    fn check_values(&self) -> Result<(), String> {
+    pub(super) fn check_values(&self) -> Result<(), String> {
         check_name(&self.name)?;
         check_path(&self.directory)?;
         for (index, candidate) in self.candidates.iter().enumerate() {
@@ -217,12 +217,15 @@ impl Order {
         chosen: [&(&Candidate, Findings); 2],
     ) -> Result<Plan, Failure> {
         let found = chosen.map(|(_, findings)| findings);
-        let others = resources::definitions(&seen.facts.cib);
-        let minor = MINORS.into_iter().find(|minor| {
+
+        // A volume that gets new disks keeps its numbers if it can: a firewall may know its port.
+        let definitions = resources::definitions(&seen.facts.cib).into_iter();
+        let (own, others): (Vec<_>, Vec<_>) = definitions.partition(|one| one.name == self.name);
+        let minor = own.iter().map(|one| one.minor).chain(MINORS).find(|minor| {
             found.iter().all(|one| !one.minors.contains(minor))
                 && others.iter().all(|one| one.minor != *minor)
         });
-        let port = PORTS.into_iter().find(|port| {
+        let port = own.iter().map(|one| one.port).chain(PORTS).find(|port| {
             found.iter().all(|one| !one.ports.contains(port))
                 && others.iter().all(|one| one.port != *port)
         });
