@@ -22,6 +22,8 @@ mod second_year;
 mod settings;
 mod sites;
 mod stalls;
+mod surroundings;
+pub(crate) mod worst_days;
 
 use std::time::Instant;
 

@@ -9,6 +9,7 @@ mod life_cycle;
 mod recipes;
 mod second_year;
 mod shared_disk;
+mod total_loss;
 mod upgrade;
 mod watchdog;
 
