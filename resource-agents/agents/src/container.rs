@@ -14,6 +14,7 @@ mod image_volumes;
 mod instance;
 mod kernel;
 mod login;
+mod lost_data;
 mod metadata;
 mod networks;
 mod one_off;
@@ -27,6 +28,7 @@ mod secrets;
 pub mod spec;
 mod startup;
 mod stop;
+mod tools;
 mod trial;
 mod volumes;
 
@@ -164,6 +166,7 @@ fn is_completion_recorded(config: &Config) -> bool {
 fn provide(context: &Context, config: &mut Config) -> Result<(), Failure> {
     // Docker would create an empty directory in place of a missing source.
     if config.is_service {
+        lost_data::ensure_none(context, config)?;
         host::ensure_paths(config)?;
     }
 
@@ -188,8 +191,11 @@ fn create(context: &Context, config: &mut Config, deadline: &mut Deadline) -> Re
         networks::ensure(&command, network)?;
     }
     volumes::prepare(&command, config)?;
+    let mut has_data = !config.volumes.is_empty();
     if config.is_service {
-        image_volumes::mount(&command, config)?;
+        let names = image_volumes::mount(&command, config)?;
+        lost_data::ensure_none_in_image(context, &command, &names)?;
+        has_data |= !names.is_empty();
     }
 
     let _permit = config.floating_address.and_then(ports::permit_binding);
@@ -208,6 +214,9 @@ fn create(context: &Context, config: &mut Config, deadline: &mut Deadline) -> Re
         result => result?,
     }
     addresses::remember(&command, config);
+    if has_data {
+        lost_data::close_orders(context, config);
+    }
     Ok(())
 }
 

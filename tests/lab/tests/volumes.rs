@@ -10,6 +10,7 @@ mod recipes;
 mod second_year;
 mod shared_disk;
 mod takeover;
+mod total_loss;
 mod upgrade;
 mod watchdog;
 

@@ -55,6 +55,8 @@ pub(super) fn pull(context: &Context) -> Result<(), Failure> {
         }
 
         pulled.volumes = image_volumes::unmounted(&command, &config)?;
+        // The trial would create a volume of the runtime that is missing.
+        super::lost_data::ensure_none_on_own_disk(context, &config)?;
         pulled.warnings = trial::try_out(&config)?;
     }
     crate::print(&format!("{pulled}\n"));
