@@ -1,7 +1,7 @@
 //! `systole cluster`: membership, quorum, setup and the daemon's life cycle.
 
-mod bmc;
 pub(crate) mod abandon;
+mod bmc;
 mod conf;
 mod destroy;
 pub(crate) mod device;

@@ -24,8 +24,8 @@
 
 #![forbid(unsafe_code)]
 
-mod addresses;
 mod abandoned;
+mod addresses;
 pub mod agreement;
 mod changes;
 mod cmap;
@@ -38,8 +38,8 @@ mod tree;
 mod value;
 mod values;
 
-pub use addresses::choose_address;
 pub use abandoned::Abandoned;
+pub use addresses::choose_address;
 pub use changes::{Change, Fixed, Settings, changes, differences};
 pub use cmap::CmapEntry;
 pub use config::{Config, Quorum, TotemConfig, Transport, Watchdog, parse, parse_named};

@@ -7,7 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
-use cib_model::container::option_values;
+use cib_model::container::{RunOptions, option_values};
 use cib_model::not_ready::Lack;
 
 use super::config::Config;
@@ -67,8 +67,9 @@ impl<'a> Instance<'a> {
 
     /// Whether the engine would start it again after its processes were killed, or after a boot.
     pub(super) fn has_restart_policy(&self) -> bool {
-        let policy = option_values(&self.config.run_opts, "--restart").pop();
-        policy.is_some_and(runtime::is_restart_policy) || self.records.has_restart_policy()
+        let policy = RunOptions::parse(&self.config.run_opts).restart;
+        policy.as_deref().is_some_and(runtime::is_restart_policy)
+            || self.records.has_restart_policy()
     }
 
     pub(super) fn state(&self) -> Result<State, Failure> {

@@ -9,7 +9,7 @@ use tests_lab::{CLIENT, Database, Runtime, Shop};
 
 use super::{assert_mentions, block, client_sql, has_table, on_all, refusal, start};
 
-pub(crate) const PAGE: &str = include_str!("../../../../manual/src/disaster-b.md");
+pub(crate) const PAGE: &str = include_str!("../../../../manual/src/disaster.md");
 pub(crate) const TOTAL_LOSS: &str = "All nodes are gone";
 const MOVE: &str = "Moving to another subnet";
 const BACKUP_PAGE: &str = include_str!("../../../../manual/src/postgresql-backup.md");
