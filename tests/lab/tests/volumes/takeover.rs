@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use tests_lab::{CLIENT, Kernel, ServerOptions, Servers, commands};
 
@@ -90,7 +91,11 @@ fn postgresql_is_taken_over_from_a_plain_container_and_loses_no_write() {
     let example = commands(PAGE, 0).trim().replace("20G", "400M");
     let deploy = format!("cd /root/shop; {example} --yes");
     let rows = || sql(servers, "select n from done").unwrap();
-    let write = |number| sql(servers, &format!("insert into done values ({number})")).is_some();
+    let write = |number| {
+        // Each connection starts a process, which is expensive in a guest.
+        std::thread::sleep(Duration::from_secs(2));
+        sql(servers, &format!("insert into done values ({number})")).is_some()
+    };
     Client::during(write, |client| {
         let refusal = servers.try_run("node1", &deploy).unwrap_err().to_string();
         assert!(refusal.contains("vgcreate systole DEVICE"), "{refusal}");

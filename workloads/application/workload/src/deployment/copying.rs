@@ -142,8 +142,14 @@ impl Copying {
         relocation: &Relocation,
         seen: &Observation<'_>,
     ) -> Result<Option<Step>, Failure> {
-        let node = &relocation.node;
-        ensure_possible(relocation, seen)?;
+        let Relocation { node, storage, .. } = relocation;
+        if let Err(failure) = ensure_possible(relocation, seen) {
+            // Nothing has been stopped, so there is time for a recovery of the storage.
+            if seen.is_at_rest(&storage.id) {
+                return Err(failure);
+            }
+            return Ok(Some(Step::Wait { limit_s: JOB_S, failure }));
+        }
 
         if self.stage == Stage::New {
             let (admin_epoch, epoch) = cib_store::Version::of(&seen.facts.cib).config();
