@@ -166,7 +166,7 @@ fn run_creation(
     if is_refused
         && procedure::objections(cluster, &work, policy).is_ok_and(|found| found.is_empty())
     {
-        keep_secret(cluster, &new.name, None).ok();
+        keep_secret(cluster, name, None).ok();
     }
     Ok(result?.summary)
 }

@@ -203,7 +203,11 @@ impl Archive {
             match task {
                 Task::Save(name) => spool.save(&name),
                 Task::SaveSkipped(name) => spool.save_skipped(&name),
-                Task::Discard(name) => spool.discard(&name).inspect(|()| wake_archiver()),
+                // The archiver has given up on the refused file, with others behind it.
+                Task::Discard(name) if name.ends_with(".partial") => {
+                    spool.discard(&name).inspect(|()| wake_archiver())
+                }
+                Task::Discard(name) => spool.discard(&name),
                 Task::HandOver(name) => spool.hand_over(&name).inspect(|()| wake_archiver()),
                 Task::Archive(name, timeout) => {
                     let mut shell = installation.shell(&command::expand(
