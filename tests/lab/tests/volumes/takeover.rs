@@ -90,7 +90,15 @@ fn postgresql_is_taken_over_from_a_plain_container_and_loses_no_write() {
 
     let example = commands(PAGE, 0).trim().replace("20G", "400M");
     let deploy = format!("cd /root/shop; {example} --yes");
-    let rows = || sql(servers, "select n from done").unwrap();
+    let rows = || {
+        // A guest that is busy with a returning node may not answer in time.
+        let mut rows = None;
+        servers.until("the rows are read", || {
+            rows = sql(servers, "select n from done");
+            rows.is_some()
+        });
+        rows.unwrap()
+    };
     let write = |number| {
         // Each connection starts a process, which is expensive in a guest.
         std::thread::sleep(Duration::from_secs(2));
