@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use cib_model::container::RunOptions;
+use cib_model::container::copy::image_volume_name;
 
 use super::command::Command;
 use super::config::Config;
@@ -42,19 +43,12 @@ pub(super) fn mount(command: &Command, config: &mut Config) -> Result<Vec<String
     let mut names = Vec::new();
     for option in &mut config.run_opts {
         if let Some(path) = option.strip_prefix("--volume=").filter(|path| !path.contains(':')) {
-            let name = volume_name(&config.name, &normal(path));
+            let name = image_volume_name(&config.name, &normal(path));
             *option = format!("--volume={name}:{path}");
             names.push(name);
         }
     }
     Ok(names)
-}
-
-/// The digest keeps `/a_b` and `/a/b` apart.
-fn volume_name(container: &str, path: &str) -> String {
-    let readable = path.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-    let digest = cib_xml::digest::md5_hex(path.as_bytes());
-    format!("{container}{readable:.100}-{digest:.6}")
 }
 
 fn normal(path: &str) -> String {
@@ -81,7 +75,10 @@ mod tests {
 
     #[test]
     fn similar_paths_get_different_volumes() {
-        assert!(volume_name("db-podman-0", "/a/b").starts_with("db-podman-0_a_b-"));
-        assert_ne!(volume_name("db-podman-0", "/a/b"), volume_name("db-podman-0", "/a_b"));
+        assert!(image_volume_name("db-podman-0", "/a/b").starts_with("db-podman-0_a_b-"));
+        assert_ne!(
+            image_volume_name("db-podman-0", "/a/b"),
+            image_volume_name("db-podman-0", "/a_b")
+        );
     }
 }

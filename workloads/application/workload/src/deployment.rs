@@ -37,7 +37,7 @@ use self::recovery::PATIENCE;
 use self::task::{Context, Outcome, Tolerance, Work, running};
 use crate::application::history::{self, History};
 use crate::application::relocation::Relocation;
-use crate::application::{self, Definition, Service, exits};
+use crate::application::{self, Definition, Service, exits, new_data};
 
 /// The limit of a wait that a task ends by itself.
 const UNLIMITED_S: u64 = u64::MAX;
@@ -290,6 +290,11 @@ impl Deployment {
             if *purpose == Purpose::Deploy {
                 for task in &self.tasks {
                     exits::forget_earlier_definitions(cib, &task.service);
+                }
+
+                let remembered = history.replicated.as_ref().map(|one| &one.storage);
+                if let Some(storage) = relocation.as_ref().map(|one| &one.storage).or(remembered) {
+                    new_data::order_image_volumes(cib, application, storage, previous, wanted);
                 }
             }
             history.write(cib, application);

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use cib_model::container::copy::Storage;
 use cib_model::new_data::{application_of, order_id, order_id_for_image};
 use cib_xml::{Doc, Node, NodeId};
 
 use super::history::History;
+use super::relocation::image_volume_path;
 use super::{Definition, image_volumes};
 
 /// The ids that the orders for all of a definition's data would have.
@@ -28,10 +30,36 @@ fn order_ids(cib: &Doc, application: &str, definition: &Definition) -> BTreeSet<
 
 /// Orders the data that `wanted` has, and `previous` does not.
 pub fn order(cib: &mut Doc, application: &str, previous: &Definition, wanted: &Definition) {
-    let Some(options) = cib_model::section(cib.root(), "crm_config").map(Node::id) else { return };
     let known = order_ids(cib, application, previous);
+    let ids = order_ids(cib, application, wanted);
+    add(cib, ids.difference(&known));
+}
 
-    for id in order_ids(cib, application, wanted).difference(&known) {
+/// Like [`order`], for the directories on `storage` that hold the volumes of images. Only a deployment that has pulled
+/// the images knows them.
+pub(crate) fn order_image_volumes(
+    cib: &mut Doc,
+    application: &str,
+    storage: &Storage,
+    previous: &Definition,
+    wanted: &Definition,
+) {
+    let ids_of = |definition: &Definition| {
+        let mut ids = BTreeSet::new();
+        for service in &definition.services {
+            for target in service.image_volumes_on(storage) {
+                let path = image_volume_path(storage, &service.id, target);
+                ids.insert(order_id(application, &path, None));
+            }
+        }
+        ids
+    };
+    add(cib, ids_of(wanted).difference(&ids_of(previous)));
+}
+
+fn add<'a>(cib: &mut Doc, ids: impl Iterator<Item = &'a String>) {
+    let Some(options) = cib_model::section(cib.root(), "crm_config").map(Node::id) else { return };
+    for id in ids {
         if cib.node(options).children().all(|block| block.attr("id") != Some(id)) {
             cib.append_with(options, "cluster_property_set", &[("id", id)]);
         }
