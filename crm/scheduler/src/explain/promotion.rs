@@ -137,6 +137,11 @@ fn refusal(plan: &Ordered, instance: RscIx, node: NodeIx) -> Vec<Fact> {
     if !plan[instance].is(RscFlags::MANAGED) {
         return Vec::new();
     }
+    if plan.config.is_quorum_ending {
+        let text =
+            "nothing is promoted, because the nodes that are shutting down take quorum with them";
+        return vec![Fact::new(Origin::Node, text)];
+    }
 
     let clone = plan.outermost(instance);
     let mut rivals = instances(plan, clone, None);
