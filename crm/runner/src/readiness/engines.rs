@@ -19,7 +19,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// With less free space or fewer free inodes, a store is running full.
 const FREE_PERCENT_MIN: u64 = 10;
 /// A large disk has enough room with this much, whatever its share.
-const FREE_BYTES_ENOUGH: u64 = 20 << 30;
+const FREE_BYTES_ENOUGH: u64 = 10 << 30;
 
 struct Engine(PathBuf);
 
@@ -133,7 +133,10 @@ impl Stores {
         match nix::sys::statvfs::statvfs(&directory) {
             Ok(usage) => {
                 let bytes = |blocks| usage.fragment_size().saturating_mul(blocks);
-                let space = (bytes(usage.blocks_available()), bytes(usage.blocks()));
+                // As for `df`, reserved blocks are not part of the total.
+                let used = bytes(usage.blocks().saturating_sub(usage.blocks_free()));
+                let available = bytes(usage.blocks_available());
+                let space = (available, used.saturating_add(available));
                 judge_room(&directory, space, (usage.files_available(), usage.files()))
             }
             Err(error) => {
