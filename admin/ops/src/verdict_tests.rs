@@ -223,6 +223,9 @@ fn a_node_that_never_heard_its_peers_names_only_known_causes() {
         let mut facts = facts(settled(cluster(3, WEB), &[Event::Quorum("0")], &[]));
         facts.facts.info.quorate = false;
         facts.facts.membership = Some(ring);
+        for (_, name, is_member) in &mut facts.facts.info.nodes {
+            *is_member = name == "n1";
+        }
         Status::of(&facts).health.problems.remove(0).remedy
     };
 

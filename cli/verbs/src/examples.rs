@@ -30,6 +30,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("resource op add", "web monitor interval=30s"),
     ("resource promotable", "db"),
     ("resource template create", "address ocf:systole:vip cidr_netmask=24"),
+    ("sbd create", "--device /dev/disk/by-id/wwn-0x6001405a"),
     ("secret set", "fence-alpha password"),
     (
         "stonith create",

@@ -236,7 +236,7 @@ impl Bench {
                 let failure = |reason: String| AgentFailure {
                     code: Some(match reason.as_str() {
                         "off" => 2,
-                        "wrong password" => crate::LOGIN_REJECTED,
+                        "login rejected" => crate::LOGIN_REJECTED,
                         _ => 1,
                     }),
                     cause: Cause::Refused,

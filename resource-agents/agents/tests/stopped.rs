@@ -176,7 +176,10 @@ fn a_paused_or_stopping_container_is_not_stopped() {
         assert!(fs::exists(sandbox.path("ended")).unwrap());
     }
     let stuck = Sandbox::new("echo false stopping 0 9");
-    assert_eq!(stuck.container(&[("reuse", "true"), ("CRM_meta_timeout", "500")]), [1, 1]);
+    assert_eq!(
+        stuck.container(&[RESTARTS, ("reuse", "true"), ("CRM_meta_timeout", "500")]),
+        [1, 1]
+    );
 }
 
 #[test]

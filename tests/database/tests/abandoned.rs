@@ -38,7 +38,7 @@ fn the_last_standby_takes_over_from_abandoned_nodes() {
     with_strict(3, |world| {
         inject_all(world, &[A, B], Fault::PowerOff);
         wait(world, 20);
-        assert_eq!(world.primary(), None);
+        assert!(!world.is_writable(C));
 
         world.allow_loss();
         world.set_abandoned(&[A, B]);

@@ -463,7 +463,7 @@ fn all_members_together_try_a_rejected_password_once_a_minute_at_most() {
     bench.run_until(EVERY_MS, |_, _| Ok(String::new()));
     bench.log.clear();
     let rejects = |_: &str, line: &str| match line.contains("ip=c") {
-        true => Err("wrong password".into()),
+        true => Err("login rejected".into()),
         false => Ok(String::new()),
     };
     let tried = |bench: &Bench| bench.log.iter().filter(|line| line.contains("ip=c")).count();

@@ -49,7 +49,7 @@ impl Place {
              systole resource ban web node3; systole resource ban web node2; systole resource enable web"
         ));
         place.wait_runs_on("node1");
-        place.cluster.must("node1", "resource clear web node2");
+        place.cluster.must("node1", "constraint delete cli-ban-web-on-node2");
         place.cluster.settle();
         place
     }

@@ -255,30 +255,39 @@ fn a_site_is_gone() {
 #[ignore = "needs root and packages"]
 fn a_stop_of_all_nodes_promotes_nothing() {
     let db = super::start("db-full-stop", 3, "");
-    let start_again = || {
+    let promotions = || -> usize {
+        let of_node = |node: &String| db.agent_log(node).matches("promoting the server").count();
+        db.nodes().iter().map(of_node).sum()
+    };
+    // Any node with all commits may win the election after a start.
+    let stop_and_start = |stop: &dyn Fn()| {
+        let before = promotions();
+        stop();
         for node in db.nodes() {
             db.until("the daemon has ended", || db.run(node, "pgrep -fx 'sleep infinity'").is_ok());
         }
+        assert_eq!(promotions(), before, "{}", db.logs());
+
         for node in db.nodes().iter().rev() {
             db.power_off(node).unwrap();
             db.power_on(node).unwrap();
         }
-        assert_eq!(db.wait_redundant(), "node1");
+        let primary = db.wait_redundant();
         super::assert_no_failures(&db, "node1");
+        primary
     };
-    assert_eq!(db.wait_redundant(), "node1");
+    db.wait_redundant();
     let since = Instant::now();
 
     let page = include_str!("../../../../manual/src/maintenance.md");
-    db.must_sh("node2", &block(page, "Stop the whole cluster", 0));
-    start_again();
+    let primary =
+        stop_and_start(&|| _ = db.must_sh("node2", &block(page, "Stop the whole cluster", 0)));
 
-    for node in ["node3", "node1", "node2"] {
-        db.must(node, "cluster stop --force --wait=40");
-    }
-    start_again();
-
-    let was_promoted = |node: &&String| db.agent_log(node).contains("promoting the server");
-    assert_eq!(Vec::from_iter(db.nodes().iter().filter(was_promoted)), ["node1"]);
+    let standbys = Vec::from_iter(db.nodes().iter().filter(|node| **node != primary));
+    stop_and_start(&|| {
+        for node in [standbys[0], &primary, standbys[1]] {
+            db.must(node, "cluster stop --force --wait=40");
+        }
+    });
     assert!(db.fenced(since).is_empty(), "{}", db.logs());
 }

@@ -101,10 +101,12 @@ fn servers_recover_from_lost_shared_memory_and_name_a_port_in_use() {
     let primary = db.wait_redundant();
     let standby = db.another(&[&primary]);
 
-    let pid = format!("$(head -1 {}/data/postmaster.pid)", Database::HOME);
     let started_at = |node: &str| db.sql(node, "select pg_postmaster_start_time()").ok();
     let before = Vec::from_iter(db.nodes().iter().map(|node| started_at(node)));
-    on_all(&db, &format!("rm $(grep -o '/dev/shm/PostgreSQL[.0-9]*' /proc/{pid}/maps)"));
+    on_all(
+        &db,
+        "rm $(grep -ho '/dev/shm/PostgreSQL[.0-9]*' /proc/[0-9]*/maps 2>/dev/null | sort -u)",
+    );
     for (node, before) in db.nodes().iter().zip(before) {
         db.until("the server has restarted", || {
             started_at(node).is_some_and(|now| Some(now) != before)

@@ -235,5 +235,5 @@ fn a_copied_configuration_waits_until_it_is_ordered_to_begin_afresh() {
     db.must("node2", "database initialize pg --yes");
     assert_eq!(client_sql(&db, "host=10.77.0.100", "select 1").unwrap(), "1");
     assert!(!has_table(&db, "node1", "done"));
-    assert_mentions(&db.must("node1", "config show pg"), &["adopt=true"]);
+    assert_mentions(&db.must("node1", "config show"), &["adopt=true"]);
 }
