@@ -1,13 +1,13 @@
 //! The data that a restored or applied configuration expects on the nodes. None of it is created again.
 
-use application_workload::application::{Definition, image_volumes};
+use std::collections::BTreeSet;
+
+use application_workload::application::{Definition, bundles, image_volumes};
 use cib_xml::Doc;
 use common_text::command;
 use crm_procedures::edit;
 use database_workload::database::{has_record, record};
 use database_workload::{creation, databases};
-
-use crate::application;
 
 /// Closes the [orders to create](creation) the databases for which `has_existed` holds.
 pub(crate) fn close_creation_orders(cib: &mut Doc, has_existed: impl Fn(&str) -> bool) {
@@ -54,8 +54,8 @@ pub fn describe(live: &Doc, wanted: &Doc) -> Vec<String> {
         }
     }
 
-    for name in application::names(wanted) {
-        let services = Definition::of(wanted, &name, &[]).services;
+    for name in BTreeSet::from_iter(bundles(wanted).map(|(name, _)| name)) {
+        let services = Definition::of(wanted, name, &[]).services;
         for service in services.iter().filter(|service| is_added(&service.id)) {
             lines.extend(of_service(wanted, service));
         }

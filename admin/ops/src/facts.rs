@@ -89,7 +89,7 @@ pub(crate) fn with_cib(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts>
     facts.checks = cluster.failover_checks()?;
     facts.cib_problems = cluster.cib_problems()?.unwrap_or_default();
     facts.idle_settings = settings::without_effect_here().len();
-    facts.is_on_corosync = crate::watchdog::is_on_corosync();
+    facts.is_on_corosync = crate::on_corosync::is_on_corosync();
     facts.own_procedures = cluster.procedures()?.unwrap_or_default();
     Ok(facts)
 }

@@ -40,6 +40,7 @@ pub mod logs;
 pub mod node;
 pub mod object;
 pub mod objections;
+mod on_corosync;
 pub mod outage;
 pub mod procedure;
 mod procedure_list;

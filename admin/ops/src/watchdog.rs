@@ -3,7 +3,6 @@
 //! Two cluster options hold the whole state: `fencing-watchdog-device` makes every node arm its watchdog, and
 //! `fencing-watchdog-timeout` lets the cluster rely on the armed ones.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use admin_base::dates::Date;
@@ -15,30 +14,12 @@ use crm_api::watchdog::{self, State};
 use crm_api::{Request, Response};
 use membership_conf::Config;
 
+pub use crate::on_corosync::{ON_COROSYNC, is_on_corosync};
 use crate::{Cluster, ErrorKind, property};
 
 const DEVICE: &str = "fencing-watchdog-device";
 const TIMEOUT: &str = "fencing-watchdog-timeout";
 const FORMER_TIMEOUT: &str = "stonith-watchdog-timeout";
-
-/// Exists if the unit uses Corosync for membership.
-pub const ON_COROSYNC: &str = "/usr/lib/systemd/system/systole.service.d/on-corosync.conf";
-
-/// Whether this host's daemon uses Corosync for membership, with the package's unit or with another one.
-pub fn is_on_corosync() -> bool {
-    if Path::new(ON_COROSYNC).exists() {
-        return true;
-    }
-
-    let read = |path: &Path| {
-        common_fs::bounded::read_to_string(path, common_fs::SETTINGS_MAX).unwrap_or_default()
-    };
-    let Ok(pid) = read(&crm_ipc::run_dir().join("systole.lock")).trim().parse::<u32>() else {
-        return false;
-    };
-    let command = read(Path::new(&format!("/proc/{pid}/cmdline")));
-    command.split('\0').any(|word| word == "--on-corosync")
-}
 
 /// A node follows the option within a second, and repeats a failed attempt after five.
 const ARMING_TIME: Duration = Duration::from_secs(20);
