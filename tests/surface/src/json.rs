@@ -80,7 +80,8 @@ impl<'a> Walk<'a> {
 
     fn content(&mut self, item: &str, message: &'a Value) {
         for (media_type, media) in entries(&message["content"]) {
-            self.surface.add(item, media_type.as_str());
+            // Errors have always had this type, but documents up to 0.4.0 called it plain JSON.
+            self.surface.add(item, media_type.replace("problem+json", "json"));
             self.schema(item, &media["schema"], false);
         }
     }

@@ -627,7 +627,11 @@ mod tests {
         }
 
         // A gauge without values is not printed, and the recorded cluster has no volume or database.
-        for source in [include_str!("metrics.rs"), include_str!("metrics/health.rs")] {
+        for source in [
+            include_str!("metrics.rs"),
+            include_str!("metrics/health.rs"),
+            include_str!("metrics/readiness.rs"),
+        ] {
             let code = source.split("#[cfg(test)]\nmod tests").next().unwrap();
             for name in
                 code.split('"').filter(|word| word.starts_with("systole_") && !word.contains(' '))
