@@ -1,5 +1,7 @@
 //! `app deploy --replicated` with an existing storage resource.
 
+use std::time::Duration;
+
 use tests_lab::{Runtime, Shop};
 
 /// `keeper` has the volume `/data` in its image. `web` fails in the versions `broken-N`.
@@ -88,7 +90,12 @@ fn moved_data_stays_in_use_through_an_undo_a_rollback_and_a_failover() {
     let owner = shop.run("node1", "stat -c '%u %g %a' /srv/disk/shop.data/files/files");
     assert_eq!(owner.unwrap(), "70 71 750\n");
 
-    assert!(deploy(&shop, "2", "").unwrap().contains("shop would survive"));
+    // The other node checks its readiness again after the rollback.
+    shop.wait_for(Duration::from_secs(120), "the forecast is known", || {
+        let preview = shop.run("node1", "TAG=2 systole app deploy --dry-run");
+        preview.unwrap_or_else(|output| output).contains("shop would survive")
+    });
+    deploy(&shop, "2", "").unwrap();
     assert!(deploy(&shop, "2", "").unwrap().contains("up to date"));
     shop.run("node1", "systole app rollback shop --to 1 --yes --healthy-time 1s").unwrap();
     assert_has(&shop, IN_SERVICE, "before\nafter\n");

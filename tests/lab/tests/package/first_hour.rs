@@ -57,7 +57,9 @@ fn setup_names_each_mistake_and_then_succeeds() {
     };
     let right = format!("{SETUP}{}", devices(BMC_PASSWORD));
 
-    cluster.sh("node1", "cp /etc/hosts /run/hosts; echo 127.0.1.1 node1 >/run/own; mount --bind /run/own /etc/hosts").unwrap();
+    cluster
+        .sh("node1", "echo 127.0.1.1 node1 >/run/own-hosts; mount --bind /run/own-hosts /etc/hosts")
+        .unwrap();
     fails(&cluster, &right.replace("node1=10.77.0.1", "node1"), "/etc/hosts");
     cluster.sh("node1", "umount /etc/hosts").unwrap();
 
