@@ -21,6 +21,8 @@ pub fn sites(scenario: &Scenario) -> Report {
     let mut past = Past::boot(scenario, shape, World::enable_readiness);
     past.load_for_forecasts();
     past.world.assign_sites();
+    // The first backup, to which a repair may return, must have the sites.
+    past.world.spend(1000, 1000);
 
     for _ in 0..COMPARISONS {
         if past.rng.chance(500) {
