@@ -14,12 +14,15 @@ use crate::host::{self, Host};
 /// Longer than the kernel tries to find a neighbour.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const PROBE: &[u8] = b"systole probe";
+/// A probe may be lost, or arrive before its socket is open.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
+/// The first probe may also have to wait for the neighbour's address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A node's address on a link, as the daemon on this host would resolve it.
 pub fn resolve(config: &Config, node: &Node, link: u8) -> anyhow::Result<SocketAddr> {
-    let (name, here) = (host::name(node), Host::here().name);
+    let name = host::name(node);
+    let here = Host::here().name;
     let text = node
         .addresses
         .get(&link)
@@ -145,7 +148,8 @@ pub fn while_probing<T>(
 /// Waits at each socket for a packet of [`while_probing`].
 pub fn await_probes(sockets: &[UdpSocket]) -> anyhow::Result<()> {
     for socket in sockets {
-        let (address, until) = (socket.local_addr()?, Instant::now() + PROBE_TIMEOUT);
+        let address = socket.local_addr()?;
+        let until = Instant::now() + PROBE_TIMEOUT;
         socket.set_read_timeout(Some(PROBE_EVERY))?;
 
         let mut packet = [0; PROBE.len()];

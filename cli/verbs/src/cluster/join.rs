@@ -62,9 +62,12 @@ pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
         };
 
         let config = parse_named(CONF, conf)?;
-        let own = config.nodes.iter().find(|node| host::name(node) == grant.name);
-        // Otherwise the host may not have its addresses yet.
-        let own = own.filter(|_| verb.start);
+        // Without `--start`, the host may not have its addresses yet.
+        let own = if verb.start {
+            config.nodes.iter().find(|node| host::name(node) == grant.name)
+        } else {
+            None
+        };
         if let Some(own) = own {
             links::check_addresses(&config, own)?;
         }
