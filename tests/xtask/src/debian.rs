@@ -8,9 +8,9 @@ use anyhow::anyhow;
 use crate::packages::{self, UNPACKED_IN};
 use crate::{in_repository, run};
 
-/// Installed in addition to the basic packages of the lab.
-const PACKAGES: &str = "ansible-core ca-certificates crmsh dbus dpkg-dev gcc git iputils-arping iputils-ping \
+const FOR_TESTS: &str = "ansible-core ca-certificates crmsh dbus dpkg-dev gcc git iputils-arping iputils-ping \
     libc6-dev openssh-server pcs python3-apt sbd systemd-sysv";
+const FOR_BENCHMARKS: &str = "corosync-qdevice corosync-qnetd fence-agents-ipmilan sbd";
 /// Installed, and also kept in the cache of apt, because lab hosts have no network.
 const STACK: &str = "corosync pacemaker pacemaker-cli-utils pacemaker-common";
 
@@ -45,15 +45,23 @@ pub(crate) const SHARED_TESTS: [&str; 12] = [
 
 #[derive(Clone, Copy)]
 pub(crate) struct Release {
-    number: u32,
+    /// The name of its directory.
+    name: &'static str,
     codename: &'static str,
+    /// Installed in addition to the basic packages of the lab.
+    packages: &'static str,
 }
 
-pub(crate) const DEBIAN_12: Release = Release { number: 12, codename: "bookworm" };
-pub(crate) const DEBIAN_13: Release = Release { number: 13, codename: "trixie" };
+pub(crate) const DEBIAN_12: Release =
+    Release { name: "debian-12", codename: "bookworm", packages: FOR_TESTS };
+pub(crate) const DEBIAN_13: Release =
+    Release { name: "debian-13", codename: "trixie", packages: FOR_TESTS };
+/// Pacemaker 3 for the benchmarks. The tests' hosts boot systemd, which would start its quorum device.
+pub(crate) const BASELINE: Release =
+    Release { name: "baseline", codename: "trixie", packages: FOR_BENCHMARKS };
 
 fn system(release: Release) -> PathBuf {
-    Path::new(UNPACKED_IN).join(format!("debian-{}", release.number))
+    Path::new(UNPACKED_IN).join(release.name)
 }
 
 pub(crate) fn run_inside(release: Release, command: &Command) -> anyhow::Result<()> {
@@ -75,14 +83,15 @@ pub(crate) fn install(release: Release) -> anyhow::Result<()> {
     if system(release).exists() {
         return Ok(());
     }
-    println!("Installing Debian {} in {}", release.number, system(release).display());
+    println!("Installing Debian {} in {}", release.codename, system(release).display());
     // An incomplete system must not have the final name.
     let new = system(release).with_extension("new");
     run(Command::new("rm").args(["-rf", "--one-file-system"]).arg(&new))?;
     std::fs::create_dir_all(&new)?;
     let mut make = Command::new("mmdebstrap");
     make.args(["--mode=unshare", "--quiet", "--variant=apt", "--skip=cleanup/apt"]);
-    make.arg(format!("--include={PACKAGES} {STACK} {}", packages::BASIC.names().join(" ")));
+    let basic = packages::BASIC.names().join(" ");
+    make.arg(format!("--include={} {STACK} {basic}", release.packages));
     make.arg(format!(
         "--chrooted-customize-hook=apt-get install -qy --download-only --reinstall {STACK}"
     ));

@@ -8,6 +8,8 @@ use crate::{cargo, conda, deny, in_repository, nextest, quiet, root, run, target
 const RUFF_VERSION: &str = "0.16.9";
 const ACTIONLINT_VERSION: &str = "1.7";
 
+const WORKFLOWS: [&str; 2] = [".github/workflows/ci.yml", ".github/workflows/release.yml"];
+
 /// The shell scripts that are linted.
 const SCRIPTS: [&str; 18] = [
     ".ci/run",
@@ -51,7 +53,7 @@ pub(crate) fn run_all(steps: &mut Steps, missing: Missing) {
     });
     steps.run_with("shellcheck", missing, in_path("shellcheck"), |program| shellcheck(&program));
     steps.run_with("actionlint", missing, find("actionlint", ACTIONLINT_VERSION), |actionlint| {
-        run(in_repository(actionlint).arg(".github/workflows/ci.yml"))
+        run(in_repository(actionlint).args(WORKFLOWS))
     });
     steps.run("clippy", clippy);
 }
@@ -79,7 +81,7 @@ fn in_path(name: &str) -> Result<PathBuf, String> {
 }
 
 /// conda-forge's build of a linter, or else the user's own.
-fn find(name: &str, version: &str) -> Result<PathBuf, String> {
+pub(crate) fn find(name: &str, version: &str) -> Result<PathBuf, String> {
     let prefix = prefix(name, version);
     let program = prefix.join("bin").join(name);
     if !program.exists()

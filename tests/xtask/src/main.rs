@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod architectures;
+mod book;
 mod conda;
 mod conformance;
 mod cross;
@@ -17,6 +18,7 @@ mod package;
 mod packages;
 mod previous;
 mod record;
+mod release;
 mod selection;
 mod soak;
 mod steps;
@@ -33,6 +35,7 @@ const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   setup [--full]          installs the Debian packages of 'ci', or of the full run; starts and enables no service
+  setup --release         installs those of 'release'
   lint                    rustfmt, clippy, cargo-deny, ruff, shellcheck and actionlint
   end-to-end [NAME]...    the end-to-end tests of 'ci', or all whose names contain a NAME; needs root
       --on-corosync       before the names: runs the clusters on Corosync, and leaves out .ci/own-ring.txt
@@ -50,12 +53,15 @@ usage: cargo xtask COMMAND
   chaos --database N      N faults on a PostgreSQL database with writers
   debian-12 COMMAND...    runs a command in a Debian 12 system with Pacemaker; needs mmdebstrap
   debian-13 COMMAND...    the same with Debian 13
+  baseline COMMAND...     the same with what the benchmarks need to measure Pacemaker 3
   previous [COMMIT]       upgrades a cluster of the last release, or of that commit, to this version
   ratchet                 adds newly passing conformance cases to the lists
   libraries               makes Corosync's client libraries
   package                 makes the .deb and .rpm packages
   package source          makes a source tarball with vendored crates, and its RPM spec
-  manual                  makes web pages of the manual and the developers' book, with mdBook";
+  manual                  makes web pages of the manual and the developers' book, with mdBook
+  release [TAG]           makes all packages, the tarballs of the programs, the manual and the source, and checksums
+      --profile PROFILE   in place of TAG: tries that with an existing build";
 
 /// The build profile for tests.
 const PROFILE: &str = "ci";
@@ -71,6 +77,7 @@ fn main() -> ExitCode {
     let result = match words[..] {
         ["setup"] => packages::setup(),
         ["setup", "--full"] => packages::setup_full(),
+        ["setup", "--release"] => packages::setup_release(),
         ["lint"] => lint::command(),
         ["end-to-end", ref names @ ..] => selection::command(names),
         ["ci"] => gate::ci(Missing::Skip),
@@ -90,11 +97,17 @@ fn main() -> ExitCode {
         ["debian-13", program, ref words @ ..] => {
             debian::run_inside(debian::DEBIAN_13, Command::new(program).args(words))
         }
+        ["baseline", program, ref words @ ..] => {
+            debian::run_inside(debian::BASELINE, Command::new(program).args(words))
+        }
         ["previous"] => upgrade(previous::LAST_RELEASE),
         ["previous", commit] if !commit.starts_with('-') => upgrade(commit),
         ["libraries", ..] => libraries::make(rest),
         ["package", ..] => package::make(rest),
-        ["manual"] => manual(),
+        ["manual"] => book::render(),
+        ["release"] => release::make(None, &[]),
+        ["release", "--profile", _] => release::make(None, rest),
+        ["release", tag] if !tag.starts_with('-') => release::make(Some(tag), &[]),
         ["help" | "--help" | "-h"] | ["test", "--help" | "-h"] => {
             println!("{USAGE}");
             Ok(())
@@ -226,17 +239,4 @@ fn chaos(arguments: &[String]) -> anyhow::Result<()> {
     run(cargo(&["build", "--bin", "systole", "--bin", "tests-chaos"]).args(nextest::WORKSPACE))?;
     let mut chaos = Command::new(built(PROFILE).join("tests-chaos"));
     run(chaos.args(arguments).env("SYSTOLE_BIN", built(PROFILE).join("systole")))
-}
-
-/// Renders the operator's manual and the developers' book as HTML.
-fn manual() -> anyhow::Result<()> {
-    // The manual comes first, because mdBook empties its directory, which contains the other book.
-    for book in ["manual", "manual/src/developers"] {
-        let status = in_repository("mdbook").args(["build", book]).status();
-        let status = status.context("cannot run mdbook; 'cargo install mdbook' installs it")?;
-        ensure!(status.success(), "mdbook failed for {book} ({status})");
-    }
-    println!("The manual begins with target/manual/index.html");
-    println!("The developers' book begins with target/manual/developers/index.html");
-    Ok(())
 }

@@ -9,6 +9,7 @@ mod files;
 mod glibc;
 mod rpm;
 mod source;
+mod tarball;
 mod tree;
 
 use std::fs;
@@ -32,6 +33,8 @@ enum Product {
     Source,
     /// The file trees of the RPMs, for a build that `rpmbuild` has started.
     Stage,
+    /// The packages and all tarballs.
+    All,
 }
 
 struct Options {
@@ -73,6 +76,11 @@ impl Options {
         options.is_for_tests = options.profile.as_ref().is_some_and(|name| name != RELEASE);
         Ok(options)
     }
+
+    /// The directory with the programs.
+    fn built(&self) -> PathBuf {
+        built(self.profile.as_deref().unwrap_or(RELEASE))
+    }
 }
 
 /// dpkg and RPM sort `0.2.0~dev.TIME.gCOMMIT` by the commit's time, and before `0.2.0`.
@@ -96,7 +104,15 @@ pub(crate) fn build() -> anyhow::Result<()> {
 
 /// Builds the packages.
 pub(crate) fn make(words: &[String]) -> anyhow::Result<()> {
-    let mut options = Options::read(words)?;
+    produce(Options::read(words)?)
+}
+
+/// Builds the packages, and the tarballs of the programs, the rendered manual and the source.
+pub(crate) fn make_all(words: &[String], to: &Path) -> anyhow::Result<()> {
+    produce(Options { product: Product::All, to: to.to_owned(), ..Options::read(words)? })
+}
+
+fn produce(mut options: Options) -> anyhow::Result<()> {
     if options.profile.is_none() && options.product != Product::Source {
         build()?;
     }
@@ -109,15 +125,23 @@ pub(crate) fn make(words: &[String]) -> anyhow::Result<()> {
         Product::Source => source::pack(&work, &options),
         Product::Stage => binaries(&options.to, &options),
         Product::DebAndRpm | Product::Deb | Product::Rpm => binaries(&work, &options),
+        Product::All => everything(&work, &options),
     };
     let removed = fs::remove_dir_all(&work);
     made.and_then(|()| removed.context("cannot remove what the packages were made from"))
 }
 
+fn everything(work: &Path, options: &Options) -> anyhow::Result<()> {
+    binaries(work, options)?;
+    tarball::programs(work, options)?;
+    tarball::manual(work, options)?;
+    source::pack(work, options)
+}
+
 /// Creates a file tree for each package in `trees`, and packs them.
 fn binaries(trees: &Path, options: &Options) -> anyhow::Result<()> {
-    let built = built(options.profile.as_deref().unwrap_or(RELEASE));
-    let wants_deb = matches!(options.product, Product::DebAndRpm | Product::Deb);
+    let built = options.built();
+    let wants_deb = matches!(options.product, Product::All | Product::DebAndRpm | Product::Deb);
     for package in PACKAGES.iter().filter(|package| wants_deb || package.has_rpm) {
         let program = built.join(package.program);
         if !program.exists() {
@@ -138,7 +162,7 @@ fn binaries(trees: &Path, options: &Options) -> anyhow::Result<()> {
             rpm::add_files(&tree, package)?;
         }
     }
-    if matches!(options.product, Product::DebAndRpm | Product::Rpm) {
+    if matches!(options.product, Product::All | Product::DebAndRpm | Product::Rpm) {
         rpm::pack(trees, options)?;
     }
     Ok(())

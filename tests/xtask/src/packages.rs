@@ -44,6 +44,9 @@ pub(crate) const FULL: Packages =
 /// Additional packages for the chaos tests.
 pub(crate) const CHAOS: Packages = Packages { installed: FOR_CHAOS, unpacked: &[], fetched: &[] };
 
+const FOR_RELEASE: &[(&str, &str)] =
+    &[("dpkg-dev", "/usr/bin/dpkg-shlibdeps"), ("rpm", "/usr/bin/rpmbuild")];
+
 const FOR_CHAOS: &[(&str, &str)] = &[
     ("libfaketime", "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"),
     ("postgresql-15", "/usr/lib/postgresql/15/bin/initdb"),
@@ -270,6 +273,12 @@ pub(crate) fn setup_full() -> anyhow::Result<()> {
     setup()?;
     install(&FULL)?;
     install_from_conda()
+}
+
+/// Installs what `cargo xtask release` needs.
+pub(crate) fn setup_release() -> anyhow::Result<()> {
+    can_install().map_err(|reason| anyhow!(reason))?;
+    install(&Packages { installed: FOR_RELEASE, unpacked: &[], fetched: &[] })
 }
 
 /// Fails with the reason if [`setup`] is still necessary.

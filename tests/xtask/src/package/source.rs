@@ -2,10 +2,9 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use super::files::{copy, write};
-use super::{Options, git, rpm};
+use super::{Options, rpm, tarball};
 use crate::{cargo, in_repository, output, quiet, root};
 
 /// Makes Cargo use the tarball's crates.
@@ -29,14 +28,7 @@ pub(super) fn pack(work: &Path, options: &Options) -> anyhow::Result<()> {
     let config = tree.join(".cargo/config.toml");
     write(&config, fs::read_to_string(&config)? + VENDORED)?;
 
-    let file = options.to.join(format!("{name}.tar.gz"));
-    let mut tar = Command::new("tar");
-    // The archive does not depend on who creates it, or when.
-    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mode=go=rX"]);
-    tar.arg(format!("--mtime=@{}", output(&mut git("%ct"))?.trim()));
-    tar.args(["--use-compress-program", if options.is_for_tests { "gzip -n1" } else { "gzip -n" }]);
-    quiet(tar.arg("-cf").arg(&file).arg(&name).current_dir(work))?;
-    println!("{}", file.display());
+    tarball::pack(work, &name, options)?;
     println!("{}", rpm::write_spec(&options.to, &options.version)?.display());
     Ok(())
 }
