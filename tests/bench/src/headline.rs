@@ -45,6 +45,7 @@ fn measure(stack: Stack, resources: usize, report: &mut Report) -> anyhow::Resul
     testbed.start_daemons()?;
     let dc = testbed.wait_ready()?;
     report.add_time(stack, "daemons started until cluster ready", began.elapsed());
+    testbed.ignore_shared_load()?;
 
     let owner = testbed.another(&[&dc]);
     testbed.configure(&config::fenced_vip(&testbed, "ocf:heartbeat:IPaddr2", owner)?)?;

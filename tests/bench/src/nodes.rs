@@ -56,6 +56,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
             let lab = Lab::cluster("nodes", args.count.into()).bmc(bmc);
             let testbed = Testbed::boot(*stack, lab)?;
             let result = start(&testbed, &mut report).and_then(|()| {
+                testbed.ignore_shared_load()?;
                 stay(&testbed, args.stay, &mut report)?;
                 cut_all(&testbed, &args.cut, &mut report)?;
                 lose_node(&testbed, &testbed.wait_ready()?, &mut report)

@@ -1,4 +1,5 @@
-//! Debian's Pacemaker, made runnable from the packages that are unpacked for the tests.
+//! Debian's Pacemaker: the one that is installed, as under `cargo xtask baseline`, or else the packages that are
+//! unpacked for the tests.
 
 use std::ffi::OsString;
 use std::fs;
@@ -32,10 +33,20 @@ const LIBRARY_PACKAGES: [&str; 10] = [
     "libstonithd26",
 ];
 
-/// Checks that Pacemaker's packages are unpacked.
+/// Systole's package has a link of this name.
+fn is_installed() -> bool {
+    fs::symlink_metadata("/usr/sbin/pacemakerd").is_ok_and(|file| file.is_file())
+}
+
+/// The directory that stands for `/` in the paths of a package.
+fn root_of(package: &str) -> PathBuf {
+    if is_installed() { PathBuf::from("/") } else { Path::new(UNPACKED).join(package) }
+}
+
+/// Checks that Pacemaker's packages are installed or unpacked.
 pub(crate) fn check_packages() -> anyhow::Result<()> {
     for package in PROGRAM_PACKAGES.iter().chain(&LIBRARY_PACKAGES).chain(&[SCHEMA_PACKAGE]) {
-        let directory = Path::new(UNPACKED).join(package);
+        let directory = root_of(package);
         ensure!(
             directory.is_dir(),
             "{} is missing: 'cargo xtask setup --full' unpacks it",
@@ -53,11 +64,11 @@ pub(crate) fn check_daemons() -> anyhow::Result<()> {
 
 /// The path of Debian's `fence_ipmilan`.
 pub(crate) fn debian_ipmi_agent() -> PathBuf {
-    Path::new(UNPACKED).join("fence-agents/usr/sbin/fence_ipmilan")
+    root_of("fence-agents").join("usr/sbin/fence_ipmilan")
 }
 
 fn sbd() -> PathBuf {
-    Path::new(UNPACKED).join("sbd/usr/sbin/sbd")
+    root_of("sbd").join("usr/sbin/sbd")
 }
 
 /// Makes the nodes run `sbd` without disks. The hosts have no watchdog device, which does not change how long the
@@ -91,9 +102,14 @@ impl Installation {
         let this = Self { directory: tempfile::Builder::new().prefix("pacemaker-").tempdir()? };
         // Most daemons run as the user hacluster.
         fs::set_permissions(this.directory.path(), fs::Permissions::from_mode(0o755))?;
-        link_all(&PROGRAM_PACKAGES, "usr/sbin", &this.programs())?;
-        let libraries = format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH);
-        link_all(&LIBRARY_PACKAGES, &libraries, &this.libraries())?;
+        fs::create_dir(this.programs())?;
+        fs::create_dir(this.libraries())?;
+        if !is_installed() {
+            link_all(&PROGRAM_PACKAGES, "usr/sbin", &this.programs())?;
+            let libraries = format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH);
+            link_all(&LIBRARY_PACKAGES, &libraries, &this.libraries())?;
+        }
+
         for agent in ["fence_systole_ipmi", "fence_systole_redfish"] {
             symlink(systole(), this.program(agent))?;
         }
@@ -119,21 +135,22 @@ impl Installation {
 
     /// The environment that the programs need.
     pub(crate) fn env(&self) -> [(&'static str, OsString); 5] {
-        let schemas = format!("{UNPACKED}/{SCHEMA_PACKAGE}/usr/share/pacemaker");
+        let schemas = root_of(SCHEMA_PACKAGE).join("usr/share/pacemaker");
+        let tools = if is_installed() { PathBuf::from("/usr/sbin") } else { self.programs() };
         let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.programs().display());
         [
             ("LD_LIBRARY_PATH", self.libraries().into()),
             ("PCMK_schema_directory", schemas.into()),
             // The hosts have no syslog.
             ("PCMK_logfacility", "none".into()),
-            ("HA_SBIN_DIR", self.programs().into()),
+            ("HA_SBIN_DIR", tools.into()),
             ("PATH", path.into()),
         ]
     }
 
     /// Replaces Systole's tools by Pacemaker's on the hosts of a lab.
     pub(crate) fn add_to(&self, lab: LabBuilder) -> LabBuilder {
-        let lab = lab.persistent("/usr/lib/pacemaker");
+        let lab = if is_installed() { lab } else { lab.persistent("/usr/lib/pacemaker") };
         self.env().into_iter().fold(lab, |lab, (name, value)| lab.env(name, value))
     }
 
@@ -143,14 +160,18 @@ impl Installation {
     pub(crate) fn boot_script(&self) -> String {
         let programs = self.programs();
         let programs = programs.display();
+        let package = root_of("pacemaker");
+        let package = package.display();
         format!(
             "set -e
             for file in /proc/sysrq-trigger /proc/sys/kernel/sysrq; do
                 [ ! -e $file ] || mount --bind /dev/null $file
             done
-            agents=/usr/lib/ocf/resource.d/pacemaker
-            mount --bind {UNPACKED}/pacemaker/usr/lib/pacemaker /usr/lib/pacemaker
-            mount -t overlay overlay -o lowerdir={UNPACKED}/pacemaker$agents:$agents $agents
+            if [ {package} != / ]; then
+                agents=/usr/lib/ocf/resource.d/pacemaker
+                mount --bind {package}/usr/lib/pacemaker /usr/lib/pacemaker
+                mount -t overlay overlay -o lowerdir={package}$agents:$agents $agents
+            fi
             mount -t overlay overlay -o lowerdir={programs}:/usr/sbin /usr/sbin
             cd /var/lib/pacemaker
             install -d -o hacluster -g haclient -m 750 cib pengine cores blackbox /var/log/pacemaker"
@@ -158,9 +179,8 @@ impl Installation {
     }
 }
 
-/// Creates the directory `to` with links to the files in `subdirectory` of each package.
+/// Fills the directory `to` with links to the files in `subdirectory` of each package.
 fn link_all(packages: &[&str], subdirectory: &str, to: &Path) -> anyhow::Result<()> {
-    fs::create_dir(to)?;
     for package in packages {
         let from = Path::new(UNPACKED).join(package).join(subdirectory);
         for entry in fs::read_dir(&from).with_context(|| format!("read {}", from.display()))? {

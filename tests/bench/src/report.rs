@@ -11,7 +11,7 @@ struct Figure {
     /// The name of the measured stack.
     stack: &'static str,
     name: String,
-    /// `s`, `KiB` or `MiB`; empty for a count.
+    /// `s`, `ms`, `KiB` or `MiB`; empty for a count.
     unit: &'static str,
     /// One value for each run, in order.
     values: Vec<f64>,
@@ -36,7 +36,7 @@ impl Figure {
 
     fn shown(&self, value: f64) -> String {
         match self.unit {
-            "s" => format!("{value:.3}"),
+            "s" | "ms" => format!("{value:.3}"),
             "MiB" => format!("{value:.1}"),
             _ => format!("{value:.0}"),
         }

@@ -81,10 +81,20 @@ impl Testbed {
         }
         testbed.start_daemons()?;
         testbed.wait_ready()?;
+        testbed.ignore_shared_load()?;
         if stack == Stack::Pacemaker {
             testbed.run(&testbed.nodes()[0], &["cibadmin", "--delete", "--xml-text", &options])?;
         }
         Ok(testbed)
+    }
+
+    /// All hosts see the load average of this machine, by which each of Pacemaker's nodes would throttle itself.
+    pub(crate) fn ignore_shared_load(&self) -> anyhow::Result<()> {
+        if self.stack == Stack::Pacemaker {
+            let raise = ["crm_attribute", "--name", "load-threshold", "--update", "4000%"];
+            self.run(&self.nodes()[0], &raise)?;
+        }
+        Ok(())
     }
 
     /// Like `start`, for [`Testbed::enable_watchdogs`]. Systole uses no watchdog in a container, so its nodes are

@@ -123,9 +123,6 @@ fn lab(disturbance: &Disturbance) -> LabBuilder {
 /// Adds a fence device and a recorder for each node, and the address on `owner`.
 fn configure(testbed: &Testbed, owner: &str) -> anyhow::Result<()> {
     let nodes = testbed.nodes();
-    // Pacemaker would throttle itself by the load of the whole machine.
-    testbed.run(owner, &["crm_attribute", "--name", "load-threshold", "--update", "4000%"])?;
-
     let install = format!(
         "install /dev/stdin /usr/lib/ocf/resource.d/systole/recorder <<'END'\n{RECORDER}\nEND"
     );
