@@ -76,8 +76,8 @@ pub use maintained::{
 };
 pub use metadata::{AgentAction, AgentMetadata, AgentParameter, SUPPLIED_FENCE_PARAMETERS};
 pub use model::{
-    Configuration, Model, NodeDef, NodeType, TicketState, cluster_options, depends_on_time,
-    has_access_control, has_resource_value, remote_port,
+    Configuration, Model, NodeDef, NodeType, PROCEDURE_PREFIX, TicketState, cluster_options,
+    depends_on_time, has_access_control, has_resource_value, remote_port,
 };
 pub use nvpair::{Block, Blocks, Nvpair};
 pub use options::{NoQuorumPolicy, OPTIONS, OptionDef, Options, Part, preserves_options};

@@ -53,6 +53,9 @@ pub struct TicketState {
     pub attrs: Vec<(Str, Str)>,
 }
 
+/// The start of the ids of the option blocks that record procedures.
+pub const PROCEDURE_PREFIX: &str = "systole-procedure-";
+
 /// The configuration in a CIB as typed data.
 #[derive(Clone, Debug)]
 pub struct Configuration {
@@ -78,6 +81,8 @@ pub struct Configuration {
     pub next_change: NextChange,
     /// The rolling update in progress.
     pub update: Option<Staged>,
+    /// Whether planned work is in progress.
+    pub has_procedure: bool,
     /// Problems in the configuration.
     notes: Vec<Note>,
 }
@@ -149,6 +154,10 @@ impl Configuration {
                 .any(wants_unfencing),
             next_change,
             update: Staged::read(&reader, root),
+            has_procedure: section("crm_config")
+                .into_iter()
+                .flat_map(Node::children)
+                .any(|block| block.attr("id").is_some_and(|id| id.starts_with(PROCEDURE_PREFIX))),
             notes: Vec::new(),
         };
         configuration.read_resources(&reader);

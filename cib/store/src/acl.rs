@@ -81,7 +81,7 @@ impl Marks {
 }
 
 /// The start of the ids of the option blocks that record procedures. Only administrators have access to them.
-pub const PROCEDURE_PREFIX: &str = "systole-procedure-";
+pub const PROCEDURE_PREFIX: &str = cib_model::PROCEDURE_PREFIX;
 
 /// Whether rules apply to this user at all.
 pub fn required(who: &Requester) -> bool {

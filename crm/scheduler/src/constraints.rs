@@ -10,6 +10,7 @@ mod implied;
 mod location;
 mod order;
 mod orders;
+mod services;
 mod sources;
 mod ticket;
 mod unfencing;
@@ -73,6 +74,7 @@ impl Constrained {
         constrained.apply_node_health();
         constrained.unpack_constraints();
         constrained.apply_node_criteria();
+        constrained.ban_failed_services();
         constrained.avoid_failed_unfencing();
         constrained.catch_up_on_unfencing();
         constrained.disregard_misfit_addresses();

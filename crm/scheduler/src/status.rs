@@ -37,6 +37,7 @@ pub use deleting::DELETING;
 pub(crate) use failcount::Count;
 pub(crate) use history::{Agent, active_range, agent_of, sorted_ops};
 pub(crate) use locations::{Places, Where};
+pub(crate) use native_container::is_service;
 
 /// Data that only this phase can modify. Later phases can read it, and affect it in three ways: by requesting
 /// fencing ([`Status::fence_node`]), by reporting where a remote connection was assigned, and by creating or

@@ -45,7 +45,7 @@ impl Constrained {
             && self.is_address(coloc.dependent)
     }
 
-    fn is_address(&self, rsc: RscIx) -> bool {
+    pub(super) fn is_address(&self, rsc: RscIx) -> bool {
         if self.is_group(rsc) {
             let members = &self[rsc].children;
             return !members.is_empty() && members.iter().all(|member| self.is_address(*member));

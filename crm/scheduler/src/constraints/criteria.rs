@@ -1,6 +1,7 @@
 //! Scores from location constraints, node health, stickiness, failures and shutdown locks.
 
 use cib_model::container::STAYS_ATTRIBUTE;
+use cib_model::not_ready::{self, Lack};
 use cib_model::{
     INFINITY, NoQuorumPolicy, Role, Str, add_scores, is_true, parse_score_with, scan_int,
     seconds_of_ms,
@@ -185,7 +186,11 @@ impl Constrained {
         let containers: Vec<RscIx> = ids.filter_map(|id| self.find_rsc(id)).collect();
 
         for container in containers {
-            if self[container].active.iter().any(|node| *node != home) {
+            let has_moved = self[container].active.iter().any(|node| *node != home);
+            let lacks_engine = self
+                .attr(home, &format!("{}{}", not_ready::ATTRIBUTE, self[container].id))
+                == Some(Lack::Engine.name());
+            if has_moved || lacks_engine {
                 continue;
             }
             let (failures, _) = self.failcount(home, container, Count::EFFECTIVE, None);

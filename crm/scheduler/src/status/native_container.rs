@@ -45,7 +45,7 @@ pub(super) fn adapt(stock: ResourceDef, bundle: &ResourceDef) -> ResourceDef {
 }
 
 /// Whether a bundle is a service of an application. Its containers get no settings for a remote executor.
-pub(super) fn is_service(bundle: &ResourceDef) -> bool {
+pub(crate) fn is_service(bundle: &ResourceDef) -> bool {
     bundle.children.is_empty() && container::parameter(bundle, container::APPLICATION).is_some()
 }
 
