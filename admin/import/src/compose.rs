@@ -69,7 +69,7 @@ const ID_MAX: usize = 200;
 #[derive(Default)]
 pub struct Options {
     pub purpose: Purpose,
-    /// By default, the one that the application has, or else the one that is installed.
+    /// By default, the one that the application or its Compose project has, or else the one that is installed.
     pub engine: Option<Engine>,
     /// The directory for named volumes; by default, the one that the application has, or else `/srv`.
     pub volumes: Option<PathBuf>,
@@ -281,7 +281,7 @@ fn read_with(
             .map(|base| std::path::absolute(base.join(&name)))
             .transpose()?,
         variables,
-        engine: engine(options, &previous),
+        engine: engine(options, &previous, &name),
         cib: &cib,
         local_node: found
             .info
@@ -336,18 +336,29 @@ fn read_with(
     Ok(())
 }
 
-fn engine(options: &Options, previous: &Definition) -> Engine {
+fn engine(options: &Options, previous: &Definition, project: &str) -> Engine {
+    if let Some(engine) = options.engine {
+        return engine;
+    }
+
     let is_installed = |name: &str| {
         let directories = std::env::var_os("PATH").unwrap_or_default();
         std::env::split_paths(&directories).any(|directory| directory.join(name).is_file())
     };
+    let is_taken_from_docker = || {
+        let Some(survey) = options.survey.filter(|_| options.replicated.is_some()) else {
+            return false;
+        };
+        let containers = survey().containers;
+        containers.iter().any(|one| plain(&one.project) == project && one.plain.engine == "docker")
+    };
+
     let has_docker = match previous.services.first() {
         Some(service) => service.runtime() == "docker",
-        None => {
-            options.purpose == Purpose::Deploy && !is_installed("podman") && is_installed("docker")
-        }
+        None if options.purpose != Purpose::Deploy => false,
+        None => (!is_installed("podman") && is_installed("docker")) || is_taken_from_docker(),
     };
-    options.engine.unwrap_or(if has_docker { Engine::Docker } else { Engine::Podman })
+    if has_docker { Engine::Docker } else { Engine::Podman }
 }
 
 /// Writes the services. New ones are stopped.

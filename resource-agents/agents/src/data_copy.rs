@@ -5,6 +5,7 @@
 //! - a destination that has data is never replaced;
 //! - the only thing that is ever deleted is the staging directory, which no service has used.
 
+pub(crate) mod links;
 mod writers;
 
 use std::fs::{self, File};
@@ -96,6 +97,7 @@ impl Copying<'_> {
         }
         let root = self.open_storage()?;
         let origins = self.origins()?;
+        links::ensure_self_contained(&self.job.transfers)?;
         self.ensure_vacant()?;
 
         let space = nix::sys::statvfs::fstatvfs(&root).map_err(|error| error.to_string())?;
@@ -369,6 +371,7 @@ mod tests {
             let transfer = |name| Transfer {
                 origin: Origin::Path(self.own.path().join(name).display().to_string()),
                 destination: self.copy(name).display().to_string(),
+                inner_mounts: Vec::new(),
             };
             let job = Job {
                 step,

@@ -32,6 +32,7 @@ mod stateful;
 mod vip;
 
 pub use container::spec as container_spec;
+pub use data_copy::links::ensure_self_contained;
 pub use ocf::ExitCode;
 pub use vip::own::{adopt_address, needed_address, node_address};
 pub use vip::watch::{Fault, Findings, Watcher};

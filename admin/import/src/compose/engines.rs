@@ -1,6 +1,7 @@
 //! What the container engines of this host have outside the cluster, as Compose leaves it.
 
 use std::io::ErrorKind;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, ensure};
@@ -40,9 +41,12 @@ pub(super) struct Mounted {
 }
 
 impl Mounted {
-    /// Both engines give such a volume a random name of this form.
+    /// Both engines name such a volume with 64 hexadecimal digits. podman-compose puts `PROJECT_SERVICE_` before them.
     pub(super) fn is_anonymous(&self) -> bool {
-        self.source.len() == 64 && self.source.bytes().all(|byte| byte.is_ascii_hexdigit())
+        let digits = self.source.rsplit('_').next().unwrap_or_default();
+        !self.source.starts_with('/')
+            && digits.len() == 64
+            && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
     }
 }
 
@@ -63,6 +67,8 @@ impl Engines {
                 .and_then(|containers| Ok((containers, describe(engine, "volume", &[])?)));
             match described {
                 Ok((containers, volumes)) => engines.add(engine, &containers, &volumes),
+                // Only the client is installed.
+                Err(_) if engine == "docker" && !has_had_docker_daemon() => {}
                 Err(error) => engines.failures.push(format!("{error:#}")),
             }
         }
@@ -93,6 +99,12 @@ impl Engines {
             }
         }
     }
+}
+
+fn has_had_docker_daemon() -> bool {
+    ["/etc/docker/daemon.json", "/var/lib/docker", "/var/snap/docker"]
+        .iter()
+        .any(|path| Path::new(path).exists())
 }
 
 fn text(json: &Value) -> String {

@@ -21,6 +21,7 @@ use application_workload::application::relocation::{Relocation, image_volume_pat
 use cib_model::container::copy::{Storage, Transfer};
 use common_text::command;
 use resource_agents_agents::container_spec::{FILES_MAX, Volume};
+use resource_agents_agents::ensure_self_contained;
 
 use super::extension::Home;
 use super::mounts::{Mount, Origin};
@@ -266,12 +267,7 @@ impl<'a> Relocator<'a> {
             return Ok(None);
         };
 
-        let own = match Path::new(&root).strip_prefix(&self.project.directory) {
-            Ok(relative) if self.project.is_beside_file(&root) => Path::new("files").join(relative),
-            _ => Path::new("host").join(root.trim_start_matches('/')),
-        };
-        let own = own.display().to_string().trim_end_matches('/').to_owned();
-
+        let own = on_storage(self.project, &root);
         let stays = self.placed.iter().any(|placed| overlap(placed, &root))
             || storage::detected_home(self.project, path).is_some()
             || self.is_used_by_others(&root);
@@ -284,11 +280,35 @@ impl<'a> Relocator<'a> {
                     "{root} contains the storage {}; say in x-systole where it stays",
                     self.result.storage.id
                 );
+                self.ensure_no_part_in_use(&root, &own)?;
                 let found = self.origins.of_path(&root)?;
                 self.fill(&own, &root, found)?;
+                self.note_inner_mount(&own, path[root.len()..].trim_matches('/'));
             }
         }
         Ok(Some(own + &path[root.len()..]))
+    }
+
+    /// The original of such a part is outdated, and the storage lacks the rest.
+    fn ensure_no_part_in_use(&self, root: &str, own: &str) -> anyhow::Result<()> {
+        if let Some(part) = self.in_use.keys().find(|used| Path::new(used).starts_with(own)) {
+            bail!(
+                "a part of {root} has moved to {}, and the rest has not; keep the mount of that part, and mount the \
+                 other parts separately",
+                self.absolute(part)
+            );
+        }
+        Ok(())
+    }
+
+    fn note_inner_mount(&mut self, own: &str, inner: &str) {
+        let destination = self.absolute(own);
+        let transfer = self.result.transfers.iter_mut().find(|one| one.destination == destination);
+        if let Some(transfer) = transfer
+            && !inner.is_empty()
+        {
+            transfer.inner_mounts.push(inner.to_owned());
+        }
     }
 
     fn of_volume(
@@ -352,18 +372,21 @@ impl<'a> Relocator<'a> {
             .retain(|line| *line != format!("begin {label} without data, in {destination}"));
         self.changes.push(format!("copy {} on {node} to {destination}", origin.source()));
         self.result.node = node;
-        self.result.transfers.push(Transfer { origin, destination });
+        self.result.transfers.push(Transfer { origin, destination, inner_mounts: Vec::new() });
         Ok(())
     }
 
     /// People edit a mounted file of settings, and expect the next deployment to use it.
     fn warn_if_changed(&mut self, original: &str, path: &str, since_s: i64) {
         if has_changed_since(Path::new(original), since_s) {
-            self.notes.push(format!(
-                "{original} has changed, but the services use its copy {}; change that, or mount it with :ro to have \
-                 each deployment store it",
+            let mut note = format!(
+                "{original} has changed, but the services use its copy {}; change that",
                 self.absolute(path)
-            ));
+            );
+            if Path::new(original).is_file() {
+                note += ", or mount it with :ro to have each deployment store it";
+            }
+            self.notes.push(note);
         }
     }
 
@@ -445,6 +468,11 @@ impl<'a> Relocator<'a> {
         if relocation.transfers.is_empty() {
             relocation.node = local_node.clone().unwrap_or_default();
         }
+        // Another node checks that before it copies.
+        if local_node.as_ref() == Some(&relocation.node) {
+            ensure_self_contained(&relocation.transfers).map_err(anyhow::Error::msg)?;
+        }
+
         let may_have_containers = previous.services.is_empty() || !relocation.transfers.is_empty();
         if may_have_containers && local_node.as_ref() == Some(&relocation.node) {
             relocation.containers = self.origins.containers(&relocation.transfers)?;
@@ -459,6 +487,38 @@ impl<'a> Relocator<'a> {
         source.relocation = Some(self.result);
         Ok(())
     }
+}
+
+/// The path that a path of the host has in the application's directory on the storage.
+fn on_storage(project: &Project<'_>, path: &str) -> String {
+    let own = match Path::new(path).strip_prefix(&project.directory) {
+        Ok(relative) if project.is_beside_file(path) => Path::new("files").join(relative),
+        _ => Path::new("host").join(path.trim_start_matches('/')),
+    };
+    own.display().to_string().trim_end_matches('/').to_owned()
+}
+
+/// Whether a path that is mounted read-only has its data elsewhere, so that storing its files would serve old ones.
+/// `written` are the paths that the services write to.
+pub(super) fn is_superseded(project: &Project<'_>, path: &str, written: &[String]) -> bool {
+    if project.replicated.is_none() {
+        return false;
+    }
+
+    let real = |path: &str| Some(Path::new(path).canonicalize().ok()?.display().to_string());
+    if let Some(own) = real(path)
+        && written.iter().filter_map(|other| real(other)).any(|other| overlap(&own, &other))
+    {
+        return true;
+    }
+
+    let own = on_storage(project, path);
+    let mut copies = project.history.replicated.iter().flat_map(|earlier| &earlier.paths);
+    let Some((_, since_s)) = copies.find(|(copy, _)| overlap(copy, &own)) else { return false };
+
+    // A file of settings that has been edited since is meant to replace its copy.
+    let original = Path::new(path);
+    !(original.is_file() && has_changed_since(original, *since_s))
 }
 
 fn is_system(path: &str) -> bool {

@@ -227,7 +227,9 @@ fn data_of(
 
     let overlaps =
         |other: &String| Path::new(other).starts_with(path) || Path::new(path).starts_with(other);
-    let is_constant = mount.is_read_only() && !written.iter().any(overlaps);
+    let is_constant = mount.is_read_only()
+        && !written.iter().any(overlaps)
+        && !relocation::is_superseded(project, path, written);
     if (is_relative || project.is_beside_file(path))
         && is_constant
         && mount.extension.home.is_none()

@@ -23,6 +23,9 @@ pub struct Storage {
 pub struct Transfer {
     pub origin: Origin,
     pub destination: String,
+    /// The paths in it that are mounted by themselves too, relative to it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub inner_mounts: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -148,6 +148,7 @@ fn the_volumes_and_containers_of_compose_are_taken_over() {
     let file = "services: {db: {image: x, volumes: ['db:/db', 'nfs:/n']}}\nvolumes: {db: , nfs: {external: true}}";
     let shop = directory.deploy(file).unwrap();
 
+    assert_eq!(shop.service("db").runtime(), "docker");
     assert_eq!(shop.origins(), ["shop_db", &"a".repeat(64)]);
     let names = shop.relocation().containers.iter().map(|container| container.name.as_str());
     assert_eq!(Vec::from_iter(names), ["shop-db-1", "backup"]);
@@ -170,4 +171,42 @@ fn what_the_storage_cannot_take_is_refused() {
         assert!(error.contains(reason), "{error}");
     }
     "20".parse::<Replication>().unwrap_err();
+}
+
+#[test]
+fn links_that_a_copy_would_break_are_refused() {
+    let directory = directory("disk");
+    let own = directory.path.path();
+    std::fs::create_dir(own.join("big")).unwrap();
+    for (link, target) in [("alias", "data"), ("data/uploads", "../big"), ("data/current", "sub")] {
+        std::os::unix::fs::symlink(target, own.join(link)).unwrap();
+    }
+    let with = |mount: &str| {
+        directory.deploy(&format!(
+            "services: {{db: {{image: db, volumes: ['./data:/data', '{mount}']}}}}"
+        ))
+    };
+
+    for (mount, reason) in [
+        ("./alias:/alias", "would become two copies"),
+        ("./alias/sub:/sub:ro", "would become two copies"),
+        ("./data/uploads:/uploads", "would still lead to ../big"),
+    ] {
+        let error = with(mount).err().unwrap();
+        assert!(error.contains(reason), "{error}");
+    }
+    assert_eq!(with("./data/current:/current").unwrap().origins().len(), 1);
+}
+
+#[test]
+fn an_original_is_never_used_again_in_place_of_its_copy() {
+    let file = |mount: &str| format!("services: {{db: {{image: db, volumes: ['{mount}']}}}}");
+    let directory = directory("disk");
+    let first = directory.deploy(&file("./data/sub:/sub")).unwrap();
+
+    let read_only = directory.deploy_onto(&first.recorded(0), &file("./data/sub:/sub:ro")).unwrap();
+    assert_eq!(read_only.sources("db"), ["/mnt/disk/shop.data/files/data/sub"]);
+
+    let error = directory.deploy_onto(&first.recorded(0), &file("./data:/data")).err().unwrap();
+    assert!(error.contains("has moved to /mnt/disk/shop.data/files/data/sub"), "{error}");
 }
