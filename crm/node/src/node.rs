@@ -182,6 +182,8 @@ pub struct Node {
     reprobes: Reprobes,
     /// When the failures of fence devices were last cleared here.
     cleaned_devices: BTreeMap<String, Instant>,
+    /// The starts of fence devices that wait for a first check. The executor bounds their number and their time.
+    device_starts: Vec<crm_executor::Effect>,
     tasks: tasks::Tasks,
     /// See [`Node::end_inherited_waits`].
     may_inherit_waits: bool,
@@ -281,6 +283,7 @@ impl Node {
             preparations: Preparations::default(),
             reprobes: Reprobes::default(),
             cleaned_devices: BTreeMap::new(),
+            device_starts: Vec::new(),
             tasks: tasks::Tasks::default(),
             may_inherit_waits: true,
             readiness: None,
@@ -916,6 +919,8 @@ impl Node {
                 self.fencer_effect(now, effect);
             } else if let Some(effect) = self.executor.poll_effect() {
                 self.executor_effect(now, effect);
+            } else if let Some(start) = self.take_device_start() {
+                self.executor_effect(now, start);
             } else if let Some((node, effect)) = self.remotes.poll_effect() {
                 self.remote_effect(now, node, effect);
             } else if let Some((host, operation)) = self.preparations.poll_effect() {

@@ -232,6 +232,10 @@ pub async fn query(
                 (result @ Err(_), None) => result,
                 (result, _) => return result,
             };
+        // Another attempt would only bring the account closer to its lock.
+        if result.as_ref().is_err_and(|failure| failure.code == Some(crm_fencer::LOGIN_REJECTED)) {
+            return result;
+        }
         if number == tries {
             info!(
                 "Attempted to execute agent {agent} ({action}) the maximum number of times \

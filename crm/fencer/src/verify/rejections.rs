@@ -9,7 +9,7 @@ use membership_base::Instant;
 use super::{FAILURES, REASON_MAX};
 use crate::fault::Fault;
 use crate::readiness::Check;
-use crate::{Effect, Fencer, Message};
+use crate::{Effect, Fencer, Message, is_bmc_agent};
 
 /// After each rejection in a row. The first outlasts the time for which iDRAC and Supermicro count failures. Others
 /// count until a login succeeds.
@@ -36,6 +36,14 @@ impl Fencer {
     pub fn pause_of(&self, now: Instant, device: &str) -> Option<&str> {
         let rejection = self.verifier.rejections.get(device)?;
         (now < rejection.until).then_some(&rejection.reason)
+    }
+
+    /// Whether a member is trying the credentials of a BMC for the first time.
+    pub fn is_first_login(&self, device: &str) -> bool {
+        let is_bmc =
+            self.config.devices.get(device).is_some_and(|known| is_bmc_agent(&known.agent));
+        let mut checks = self.verifier.checks.values().flatten();
+        is_bmc && self.is_claimed(device) && checks.all(|check| check.device != device)
     }
 
     pub(super) fn next_login(&self, device: &str) -> Instant {
@@ -88,9 +96,15 @@ impl Fencer {
         }
     }
 
-    pub(crate) fn retry_logins(&mut self) {
+    /// Has each node's devices checked once, as soon as that cannot lock an account.
+    pub(crate) fn retry_logins(&mut self, now: Instant) {
         for rejection in self.verifier.rejections.values_mut() {
             rejection.until = rejection.until.min(rejection.at + PAUSES[0]);
+        }
+
+        let own = self.verifier.tasks.keys().filter(|key| self.leads_check(key));
+        for key in Vec::from_iter(own.cloned()) {
+            self.verifier.tasks.entry(key).and_modify(|task| task.due = task.due.min(now));
         }
     }
 }

@@ -327,6 +327,9 @@ impl Node {
         }
 
         match effect {
+            E::Run { ref operation, .. } if self.awaits_first_login(operation) => {
+                self.device_starts.push(effect);
+            }
             E::Run { run, mut operation, keep } => {
                 // During an emergency stop, the other nodes recover this node's resources.
                 assert!(
@@ -352,7 +355,11 @@ impl Node {
             E::Keep { resource, with } => {
                 self.effects.push_back(Effect::KeepStarted { resource, with });
             }
-            E::Kill { run } => self.effects.push_back(Effect::KillAgent { run }),
+            E::Kill { run } => {
+                if !self.end_device_start(now, run) {
+                    self.effects.push_back(Effect::KillAgent { run });
+                }
+            }
             // `AllStopped` occurs only during an emergency stop, which handles it itself.
             E::AllStopped { .. } | E::Unchanged(_) => {}
             E::Tolerated(report) => {
