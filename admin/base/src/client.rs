@@ -18,6 +18,9 @@ use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 use crate::cib::{env, groups_from_env};
 use crate::qdevice;
 
+/// The ring's record that a member has told this node of its abandonment.
+const ABANDONED: &str = "/var/lib/pacemaker/ring/abandoned";
+
 /// Connects to the cluster.
 ///
 /// # Errors
@@ -32,7 +35,7 @@ pub fn connect() -> Result<Client, Error> {
             errln!("warning: CIB_server has no effect without CIB_port: using the local cluster");
         });
     }
-    let mut client = Client::connect().map_err(on_witness)?;
+    let mut client = Client::connect().map_err(with_true_remedy)?;
     let Some(user) = env("CIB_user") else { return Ok(client) };
     match client.ask(&Request::ActFor { user, groups: groups_from_env() }) {
         // As in Pacemaker, unprivileged users keep their own identity.
@@ -47,13 +50,21 @@ pub fn connect() -> Result<Client, Error> {
     Ok(client)
 }
 
-/// The usual advice, to start the daemon, is wrong on a host that is only a witness.
-fn on_witness(error: Error) -> Error {
-    if !matches!(error, Error::Connect { .. }) || !qdevice::is_only_witness(Path::new("/")) {
+/// The usual advice, to start the daemon, is wrong on a host that is only a witness, or has been abandoned.
+fn with_true_remedy(error: Error) -> Error {
+    if !matches!(error, Error::Connect { .. }) {
         return error;
     }
-    let reason = "this host is a witness, and not a node of a cluster: run this command on a node. \
-        'corosync-qnetd-tool -l' lists the clusters that use this witness";
+
+    let reason = if qdevice::is_only_witness(Path::new("/")) {
+        "this host is a witness, and not a node of a cluster: run this command on a node. \
+         'corosync-qnetd-tool -l' lists the clusters that use this witness"
+    } else if Path::new(ABANDONED).exists() {
+        "the cluster has abandoned this node, so its daemon does not start. To use the host again, run \
+         'systole cluster node add' on a member, and 'systole cluster join --start --force' here"
+    } else {
+        return error;
+    };
     Error::Failed { code: exit::DISCONNECT, reason: reason.to_owned() }
 }
 

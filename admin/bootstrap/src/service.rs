@@ -46,6 +46,10 @@ pub fn control(action: Action, quiet: bool) -> anyhow::Result<()> {
         Action::Enable => "enable",
         Action::Disable => "disable",
     };
+    if action == Action::Start {
+        // After several failures in a row, systemd refuses even a start that would now succeed.
+        let _ = Command::new("systemctl").args(["reset-failed", UNIT]).output();
+    }
     ensure!(
         systemctl(&[verb, UNIT], quiet)?,
         "systemctl {verb} {UNIT} failed; see 'journalctl -u {UNIT}'"

@@ -32,6 +32,8 @@ use sd_notify::NotifyState;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
+use membership_transport::StartError;
+
 use crate::clock::Clock;
 use crate::event_queue::{self, Incoming};
 use crate::heartbeat::{Heartbeat, notify_manager};
@@ -80,7 +82,16 @@ pub fn run(options: Options, log: &Log) -> anyhow::Result<i32> {
         };
 
         let run_dir = options.run_dir.clone();
-        let status = Daemon::start(options, storage, log.clone())?.serve(signals).await?;
+        let daemon = match Daemon::start(options, storage, log.clone()) {
+            // With any other status, systemd would restart the daemon until it gives up on the unit.
+            Err(error) if matches!(error.downcast_ref(), Some(StartError::Abandoned { .. })) => {
+                tracing::error!("{error}");
+                return Ok(effects::EXIT_FATAL);
+            }
+            started => started?,
+        };
+
+        let status = daemon.serve(signals).await?;
         if status == effects::EXIT_DISK {
             full_disk::count_exit(&run_dir);
         }

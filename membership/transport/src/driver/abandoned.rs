@@ -25,7 +25,14 @@ pub(super) fn ensure_not_recorded(state_dir: &Path, key: NoticeKey) -> Result<()
     let path = record_in(state_dir);
     match common_fs::bounded::read_to_string(&path, common_fs::SETTINGS_MAX) {
         Ok(record) if record == record_of(key) => Err(StartError::Abandoned { path }),
-        _ => Ok(()),
+        Ok(_) => {
+            // The host has been added again. Tools take the file to mean that it has not.
+            if let Err(error) = std::fs::remove_file(&path) {
+                tracing::warn!(%error, file = %path.display(), "cannot delete an outdated record");
+            }
+            Ok(())
+        }
+        Err(_) => Ok(()),
     }
 }
 
