@@ -165,10 +165,17 @@ impl Backup {
         ) {
             return Some(conflict.reason);
         }
-        let (_, offline, _) = info.nodes.iter().find(|(_, _, is_member)| !is_member)?;
-        (!owned(&[saved]).is_subset(&owned(&[live]))).then(|| {
-            format!("resource agents must find out again which replica has the latest data, so start {offline} first")
-        })
+
+        let offline = info.nodes.iter().filter(|(_, _, is_member)| !is_member);
+        let offline = Vec::from_iter(offline.map(|(_, name, _)| name.as_str()));
+        if offline.is_empty() || owned(&[saved]).is_subset(&owned(&[live])) {
+            return None;
+        }
+        Some(format!(
+            "resource agents must find out again which replica has the latest data, so start {} first. For nodes that \
+             will never return, run 'systole node abandon' before the restore, and again after it",
+            offline.join(" and ")
+        ))
     }
 
     /// Warnings about the parts that an unprivileged process cannot restore.

@@ -79,6 +79,10 @@ pub(crate) fn with_cib(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts>
     let device = facts.membership.as_ref().and_then(|membership| membership.device.as_ref());
     if device.is_some_and(|(_, holders)| holders.is_empty()) {
         add_prospects(cluster, &mut facts)?;
+
+        let prefix = crm_api::witness::CONNECTED.to_owned();
+        let response = if_available(cluster.ask(Request::Cmap { prefix }))?;
+        facts.reaches_witness = matches!(response, Some(Response::Cmap(keys)) if !keys.is_empty());
     }
 
     let fences = if_available(cluster.fencing_history())?.unwrap_or_default();

@@ -198,6 +198,37 @@ fn a_witness_without_a_vote_degrades_the_cluster() {
     facts.facts.witness_address = Some("gamma:5403".to_owned());
     let remedy = &Status::of(&facts).health.problems[0].remedy;
     assert_eq!(remedy, "Check the witness at gamma:5403, and the network to it.");
+
+    let members = [1, 2].map(|id| (NodeId(id), format!("n{id}"), 1, String::new())).into();
+    let device = Some((1, vec![NodeId(1)]));
+    facts.facts.membership = Some(Membership { device, members, ..Membership::default() });
+    assert_eq!(found(&facts), ["witness-down n2"]);
+}
+
+#[test]
+fn a_witness_that_votes_for_the_other_side_is_not_down_and_that_side_is_not_given_up() {
+    let mut facts = facts(settled(cluster(2, WEB), &[Event::Quorum("0")], &[]));
+    facts.facts.info.quorate = false;
+    facts.facts.info.nodes[1].2 = false;
+
+    let mut ring = Membership { device: Some((1, Vec::new())), quorum: 2, ..Membership::default() };
+    ring.members.push((NodeId(1), "n1".to_owned(), 1, String::new()));
+    ring.health.peers.push(crm_api::PeerHealth {
+        node: NodeId(2),
+        name: "n2".to_owned(),
+        state: "lost".to_owned(),
+        for_ms: 0,
+        links: Vec::new(),
+    });
+    facts.facts.membership = Some(ring);
+
+    for reaches_witness in [false, true] {
+        facts.facts.reaches_witness = reaches_witness;
+        let text = format!("{:?}", Status::of(&facts).health.problems);
+        assert_eq!(text.contains("WitnessDown"), !reaches_witness, "{text}");
+        assert_eq!(text.contains("node abandon n2"), !reaches_witness, "{text}");
+        assert_eq!(text.contains("votes for the other nodes"), reaches_witness, "{text}");
+    }
 }
 
 #[test]

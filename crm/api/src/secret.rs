@@ -172,7 +172,13 @@ impl Place {
 
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "parameter {} of {}", self.parameter, self.resource)
+        if *self == Place::of_witness() {
+            f.write_str("the credentials for the witness")
+        } else if *self == Place::of_remote_key() {
+            f.write_str("the key of the remote nodes")
+        } else {
+            write!(f, "parameter {} of {}", self.parameter, self.resource)
+        }
     }
 }
 

@@ -1,9 +1,11 @@
-//! The address of the witness, from a daemon's settings.
+//! What a daemon's cmap says about the witness.
 
 use crate::Response;
 
 /// The prefix of its keys in `corosync.conf`.
 pub const KEYS: &str = "quorum.device.net.";
+/// This key exists while the daemon itself has a connection to the witness.
+pub const CONNECTED: &str = "stats.systole.witness.connected";
 /// As in corosync-qdevice(8).
 const DEFAULT_PORT: &str = "5403";
 

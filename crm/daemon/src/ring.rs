@@ -64,6 +64,10 @@ impl Ring {
         self.transport.synced(view);
     }
 
+    pub(crate) fn reaches_witness(&self) -> bool {
+        self.device.lock().is_connected()
+    }
+
     pub(crate) fn yield_vote(&self, ring: u64, yields: bool) {
         self.device.lock().yields(ring, yields);
     }

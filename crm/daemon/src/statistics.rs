@@ -39,6 +39,13 @@ pub(crate) fn queues(all: &[(&str, usize)]) -> Vec<CmapEntry> {
     all.iter().map(|(name, length)| entry(&format!("queue.{name}"), value(*length))).collect()
 }
 
+pub(crate) fn witness(is_connected: bool) -> Vec<CmapEntry> {
+    if !is_connected {
+        return Vec::new();
+    }
+    vec![CmapEntry { key: crm_api::witness::CONNECTED.to_owned(), value: CmapValue::U32(1) }]
+}
+
 /// Histogram of this node's planning times since startup.
 #[derive(Debug, Default)]
 pub(crate) struct Durations {

@@ -38,6 +38,8 @@ pub struct Facts {
     pub prospects: Option<Prospects>,
     /// The host and port of the witness, for messages.
     pub witness_address: Option<String>,
+    /// Whether this node is known to be connected to the witness. Collected only if it lacks the vote.
+    pub reaches_witness: bool,
     /// The latest outages of nodes, oldest first.
     pub absences: Vec<Absence>,
     /// The reports of each replicated service's servers.
@@ -75,6 +77,7 @@ impl Facts {
             voting: None,
             prospects: None,
             witness_address: None,
+            reaches_witness: false,
             absences: Vec::new(),
             reports: BTreeMap::new(),
             checks: Some(crm_readiness::Results::new()),
@@ -103,6 +106,17 @@ impl Facts {
     /// Whether a configured node is not a member.
     pub fn is_absent(&self, node: &str) -> bool {
         self.info.nodes.iter().any(|(_, name, is_member)| name == node && !is_member)
+    }
+
+    /// Whether the witness answers, and withholds a vote that would give this partition quorum. It does so only while
+    /// absent nodes are connected to it, or were a moment ago.
+    pub fn witness_prefers_others(&self) -> bool {
+        let Some(ring) = &self.membership else { return false };
+        let Some((_, holders)) = &ring.device else { return false };
+
+        // A witness never votes for less than half of the nodes, unless it uses `lms`.
+        let is_half = ring.members.len() * 2 == ring.health.peers.len() + 1;
+        self.reaches_witness && holders.is_empty() && is_half
     }
 
     /// Whether the other members keep quorum without a node; `None` if the votes are not known.

@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -54,13 +55,22 @@ pub struct Device {
     /// The device's identity and the channel to its thread, which exits when this is dropped.
     running: Option<(u64, mailbox::Sender)>,
     quorate: bool,
+    /// The thread keeps it current.
+    is_connected: Arc<AtomicBool>,
 }
 
 impl Device {
     /// Creates the handle, with no device configured. `credentials` is the file in which the cluster keeps the
     /// certificates that `systole quorum device setup` has fetched.
     pub fn new(me: NodeId, vote: Vote, credentials: PathBuf) -> Device {
-        Device { me, vote, credentials, running: None, quorate: false }
+        Device {
+            me,
+            vote,
+            credentials,
+            running: None,
+            quorate: false,
+            is_connected: Arc::default(),
+        }
     }
 
     /// Applies a configuration that the members have adopted. A new device is connected once the next ring is
@@ -80,7 +90,7 @@ impl Device {
                 *running = identity;
                 mail.send(DeviceEvent::Replace(Box::new((settings, device))));
             }
-            None => match start(settings, device, self.vote.clone(), self.credentials.clone()) {
+            None => match self.start(settings, device) {
                 Ok(mail) => {
                     self.running = Some((identity, mail));
                     self.input(Input::Quorate(self.quorate));
@@ -121,36 +131,47 @@ impl Device {
         self.input(Input::PoweredOff { ring, nodes });
     }
 
+    /// Whether the witness has accepted this node, and keeps answering. It may vote for other nodes all the same.
+    pub fn is_connected(&self) -> bool {
+        self.running.is_some() && self.is_connected.load(Ordering::Relaxed)
+    }
+
     fn input(&self, input: Input) {
         if let Some((_, mail)) = &self.running {
             mail.send(DeviceEvent::Input(input));
         }
     }
-}
 
-fn start(
-    settings: Settings,
-    device: membership_conf::Device,
-    vote: Vote,
-    credentials: PathBuf,
-) -> io::Result<mailbox::Sender> {
-    let (mail, inbox) = mailbox::channel();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let run = move || {
-        let driver = Driver {
-            machine: Client::new(settings),
-            clock: Clock::start(),
-            device,
-            vote,
-            credentials,
-            stream: None,
-            opening: None,
-            checking: None,
+    fn start(
+        &mut self,
+        settings: Settings,
+        device: membership_conf::Device,
+    ) -> io::Result<mailbox::Sender> {
+        // The thread of an earlier device may not have ended yet.
+        self.is_connected = Arc::default();
+        let is_connected = Arc::clone(&self.is_connected);
+        let vote = self.vote.clone();
+        let credentials = self.credentials.clone();
+
+        let (mail, inbox) = mailbox::channel();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let run = move || {
+            let driver = Driver {
+                machine: Client::new(settings),
+                clock: Clock::start(),
+                device,
+                vote,
+                credentials,
+                is_connected,
+                stream: None,
+                opening: None,
+                checking: None,
+            };
+            runtime.block_on(driver.run(inbox));
         };
-        runtime.block_on(driver.run(inbox));
-    };
-    thread::Builder::new().name("qdevice".to_owned()).spawn(run)?;
-    Ok(mail)
+        thread::Builder::new().name("qdevice".to_owned()).spawn(run)?;
+        Ok(mail)
+    }
 }
 
 fn settings(config: &Config, device: &membership_conf::Device, me: NodeId) -> Settings {
@@ -178,6 +199,7 @@ struct Driver {
     device: membership_conf::Device,
     vote: Vote,
     credentials: PathBuf,
+    is_connected: Arc<AtomicBool>,
     stream: Option<Stream>,
     /// The task that connects or performs the TLS handshake.
     opening: Option<JoinHandle<anyhow::Result<Stream>>>,
@@ -211,6 +233,8 @@ impl Driver {
         });
         let mut buffer = [0; READ];
         loop {
+            self.is_connected.store(self.machine.status().connected, Ordering::Relaxed);
+
             let timeout = self.machine.poll_timeout();
             let input = tokio::select! {
                 mail = inbox.recv() => Some(match mail {

@@ -155,7 +155,10 @@ fn archiver(primary: &Report) -> Option<Archiver> {
 
 fn guarantee(durability: Durability, nodes: usize) -> &'static str {
     match durability {
-        Durability::Strict if nodes <= 2 => {
+        Durability::Strict if nodes < 2 => {
+            "commits are on one disk until a second node has a standby"
+        }
+        Durability::Strict if nodes == 2 => {
             "every commit is on two nodes, and writes stop while either node is down"
         }
         Durability::Strict => {
@@ -234,6 +237,12 @@ fn outlook(snapshot: &Snapshot) -> (bool, String) {
             command!("systole database promote {}", id)
         );
         return (false, text);
+    }
+    if database.awaits_data() {
+        return (
+            false,
+            "No node has the data of the database; 'systole health' names the remedies.".to_owned(),
+        );
     }
     let (Some(record), Some(service)) = (&database.record, cluster.service(id)) else {
         return (false, "The database has not been created yet.".to_owned());

@@ -7,6 +7,7 @@ use admin_bootstrap::conf::{self, Witness};
 use admin_bootstrap::files;
 use admin_ops::edit::unknown;
 use admin_ops::settings::CONF;
+use admin_ops::status::ClusterState;
 use admin_ops::{ErrorKind, abandon, facts};
 use anyhow::{Context, ensure};
 use common_text::command;
@@ -84,6 +85,8 @@ impl Plan {
             return Ok(Plan { names, text: None, witness: Witness::Kept });
         }
 
+        ensure_possible(&facts::state(session)?, &names)?;
+
         let witness = fate_of_witness(&ring, config.expected_votes());
         let key = files::read_key(Path::new(CONF), &config)?;
         let text = conf::with_abandoned(&text, &config, key.as_deref(), &gone, witness)?;
@@ -114,6 +117,27 @@ impl Plan {
             format!("the nodes are abandoned, but steps are left; to repeat those, run {again}")
         })
     }
+}
+
+fn ensure_possible(state: &ClusterState, names: &[String]) -> anyhow::Result<()> {
+    if state.witness_prefers_others() {
+        return Err(ErrorKind::Refused.error(
+            "the witness votes for the absent nodes, so they are running, and only cut off from this one. Restore \
+             the network between the nodes; or power those off, and repeat the command",
+        ));
+    }
+
+    let mut others = state.abandoned_together();
+    others.retain(|other| !names.contains(other));
+    if let Some(other) = others.first() {
+        let together = command!("systole node abandon").with([names, &others[..]].concat());
+        let confirm = command!("systole stonith confirm {} --i-have-checked", other);
+        return Err(ErrorKind::Refused.error(format!(
+            "{other} is lost too, and has not been fenced, so the change could not be stored. If it will never \
+             return either, run {together}. Otherwise make sure that it is off, and run {confirm} first"
+        )));
+    }
+    Ok(())
 }
 
 /// Survivors that need the witness's vote, and do not get it, would stay without quorum.

@@ -25,7 +25,7 @@ use crate::planner;
 use crate::self_fence::{host, watchdog};
 
 /// The exit status of a daemon that must not be restarted automatically.
-const EXIT_FATAL: i32 = 100;
+pub(super) const EXIT_FATAL: i32 = 100;
 /// The exit status of a daemon that left because it cannot write the CIB. It may be restarted, and joins once
 /// it can write.
 pub(super) const EXIT_DISK: i32 = 74;
@@ -78,6 +78,7 @@ impl Daemon {
         let workloads = self.node.workloads();
         let membership = self.membership();
         let witness_address = self.witness_address();
+        facts.reaches_witness = self.ring.reaches_witness();
         let sender = self.sender.clone();
         tasks::spawn(async move {
             facts.membership = membership.await;

@@ -84,6 +84,7 @@ impl Daemon {
             ("alerts", self.node.alerts_in_flight()),
         ];
         let disks = self.disks.as_ref().map(Disks::statistics).unwrap_or_default();
-        [disks, statistics::queues(&queues), self.planning.statistics()].concat()
+        let witness = statistics::witness(self.ring.reaches_witness());
+        [disks, witness, statistics::queues(&queues), self.planning.statistics()].concat()
     }
 }

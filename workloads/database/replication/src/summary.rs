@@ -159,6 +159,11 @@ impl Database {
             } else if service.has(primary, |member| member.writes == Writes::Slow) {
                 found.push(self.slow_commits(primary));
             }
+
+            let is_alone = self.instances < 2 && record.quorum.copies == 0;
+            if is_alone && self.durability == Durability::Strict {
+                found.push(self.commits_on_one_disk());
+            }
         }
 
         for (node, standby) in &self.reports {
@@ -193,6 +198,20 @@ impl Database {
             ));
         }
         problem
+    }
+
+    /// With more instances, the missing standbys are reported.
+    fn commits_on_one_disk(&self) -> Problem {
+        let id = &self.id;
+        let cause = format!(
+            "Commits of {id} are on one disk in spite of durability=strict: it has one node"
+        );
+        let words = ["database", "set", id, "durability=degrade"];
+        let remedy = Remedy::repair("Add a node, and back up the database until then").then(
+            ". To accept one copy instead, run",
+            Command::of_workload(&words, Some(Sacrifice::Safety)),
+        );
+        Problem::new(Code::NoSuccessor, cause, remedy).of(id)
     }
 
     /// A commit needs only the fastest standbys. If there are more, what they share is the primary's own link.

@@ -14,12 +14,20 @@ pub(super) fn or_abandon_node(cluster: &ClusterState, remedy: Remedy, node: &str
     if !cluster.info.quorate || !absent.iter().any(|name| name == node) {
         return remedy;
     }
-    or_abandon(cluster, remedy, vec![node.to_owned()])
+
+    let mut nodes = cluster.abandoned_together();
+    if !nodes.iter().any(|name| name == node) {
+        nodes.push(node.to_owned());
+    }
+    or_abandon(cluster, remedy, nodes)
 }
 
 fn or_abandon(cluster: &ClusterState, remedy: Remedy, nodes: Vec<String>) -> Remedy {
     let running = partial::running_outside(cluster);
-    let is_possible = cluster.is_live && !cluster.is_on_corosync && !cluster.is_in_takeover();
+    let is_possible = cluster.is_live
+        && !cluster.is_on_corosync
+        && !cluster.is_in_takeover()
+        && !cluster.witness_prefers_others();
     if !is_possible || nodes.is_empty() || nodes.iter().any(|node| running.contains(node.as_str()))
     {
         return remedy;
@@ -41,4 +49,19 @@ fn absent(cluster: &ClusterState) -> Vec<String> {
         }
     }
     absent
+}
+
+impl ClusterState {
+    /// The lost nodes that can only be abandoned in one command. Members that owe their quorum to a witness store no
+    /// change while one of them may be running.
+    pub fn abandoned_together(&self) -> Vec<String> {
+        let absent = absent(self);
+        if !self.info.quorate || absent.len() * 2 < self.info.nodes.len() {
+            return Vec::new();
+        }
+
+        let is_unfenced =
+            |name: &String| self.view.nodes.iter().any(|node| *node.name == **name && node.unclean);
+        absent.into_iter().filter(is_unfenced).collect()
+    }
 }

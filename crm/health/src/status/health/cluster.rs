@@ -74,13 +74,17 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         found.push(problem);
     }
 
-    if let Some(witness) = silent_witness(status) {
+    if let Some(witness) = silent_witness(status)
+        && !waits_for_others(cluster)
+    {
         let cause = "The witness gives this partition no vote";
         let client =
             if uses_qdevice(cluster) { "that corosync-qdevice runs on the nodes, " } else { "" };
         let remedy = Remedy::repair(format!("Check {client}the {witness}, and the network to it"));
         found.push(Problem::new(Code::WitnessDown, cause, remedy));
     }
+
+    found.extend(without_witness(cluster, status));
 
     // Without quorum, nothing starts anyway.
     if info.quorate
@@ -125,6 +129,34 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
 
 fn silent_witness(status: &Status) -> Option<&Witness> {
     status.witness.as_ref().filter(|witness| !witness.voting)
+}
+
+/// The members that lack the witness's vote, although others have it.
+fn without_witness(cluster: &ClusterState, status: &Status) -> Option<Problem> {
+    let witness = status.witness.as_ref().filter(|witness| witness.voting)?;
+    let ring = cluster.membership.as_ref()?;
+    let (_, holders) = ring.device.as_ref()?;
+
+    let lacking = ring.members.iter().filter(|(id, ..)| !holders.contains(id));
+    let names = Vec::from_iter(lacking.map(|(_, name, ..)| name.as_str()));
+    if names.is_empty() {
+        return None;
+    }
+
+    let listed = names.join(", ");
+    let cause = format!(
+        "The witness gives {listed} no vote, so it cannot replace the other nodes' votes there"
+    );
+    let remedy = Remedy::repair(format!(
+        "Check that the {witness} can be resolved and reached from {listed}"
+    ));
+    Some(names.into_iter().fold(Problem::new(Code::WitnessDown, cause, remedy), Problem::on))
+}
+
+/// A witness that answers gives no vote while it waits for nodes that are out of reach, or prefers them.
+fn waits_for_others(cluster: &ClusterState) -> bool {
+    let mut peers = cluster.membership.iter().flat_map(|ring| &ring.health.peers);
+    cluster.reaches_witness && peers.any(|peer| peer.state != "heard")
 }
 
 /// Whether `corosync-qdevice` connects to the witness, instead of the daemon.
@@ -191,7 +223,13 @@ fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
     let cause =
         format!("No quorum: only {online} of {all} nodes are online; no resources will be started");
 
-    if silent_witness(status).is_some() {
+    if cluster.witness_prefers_others() {
+        let remedy = "The witness votes for the other nodes, so they are running and have quorum. Restore the \
+                      network between the nodes";
+        return Problem::new(Code::NoQuorum, cause, Remedy::repair(remedy));
+    }
+
+    if silent_witness(status).is_some() && !waits_for_others(cluster) {
         let lead = "Restore the witness or the other nodes. If you know that those nodes are off,";
         let mut price =
             " continues without them; if they are running, both sides then fence each other"

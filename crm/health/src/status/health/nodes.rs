@@ -326,7 +326,7 @@ fn outdated_secrets(cluster: &ClusterState) -> Vec<Problem> {
             .naming(&set);
     let problem = |places| {
         let cause = format!(
-            "The secret value of {places} may be outdated, because a member has lost its copy"
+            "The secret value of {places} may be outdated, because a member is new or has lost its copy"
         );
         Problem::new(Code::SecretOutdated, cause, remedy.clone())
     };

@@ -28,8 +28,7 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
     let mut found = Vec::new();
     for (node, reports) in by_node(cluster, &[EXCLUDED]) {
         let cause = format!("Node {node} is kept out of the cluster: {}", reports.cause());
-        let remedy =
-            "Check its cables, switch ports and firewall. It rejoins by itself once they work";
+        let remedy = "Check its cables, switch ports and firewall, and that its corosync.conf lists all nodes. It rejoins by itself once they work";
         found.push(Problem::new(Code::NodeExcluded, cause, Remedy::repair(remedy)).on(node));
     }
 

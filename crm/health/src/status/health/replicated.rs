@@ -102,6 +102,16 @@ fn unchecked(cluster: &ClusterState, service: &Service, clone: &Resource) -> Vec
     found
 }
 
+/// The lost nodes whose fence every change of the CIB waits for, because the members have no majority by themselves.
+fn unfenced_rivals(cluster: &ClusterState) -> Option<String> {
+    let ring = cluster.membership.as_ref()?;
+    let own_votes: u32 = ring.members.iter().map(|(_, _, votes, _)| votes).sum();
+    let lost =
+        cluster.view.nodes.iter().filter(|node| node.unclean && cluster.is_absent(&node.name));
+    let names = Vec::from_iter(lost.map(|node| &*node.name));
+    (own_votes * 2 <= ring.highest_expected && !names.is_empty()).then(|| names.join(" and "))
+}
+
 fn replication(cluster: &ClusterState, service: &Service) -> Vec<Problem> {
     let id = &service.id;
     let problem = |code, cause: String| Problem::new(code, cause, service.see_also.clone()).of(id);
@@ -110,6 +120,13 @@ fn replication(cluster: &ClusterState, service: &Service) -> Vec<Problem> {
     };
 
     let mut found = service.problems.clone();
+    if let Some(rivals) = unfenced_rivals(cluster) {
+        for blocked in found.iter_mut().filter(|problem| problem.code == Code::WritesBlocked) {
+            blocked.set_remedy(Remedy::repair(format!(
+                "Bring {rivals} back, or let the fence succeed. Until then, no change of a setting can be stored"
+            )));
+        }
+    }
 
     // Maintenance is a problem of its own.
     let is_managed = service.mode == Mode::Managed && !cluster.view.in_maintenance;
