@@ -27,6 +27,8 @@ mod passed_secrets;
 mod references;
 mod resources;
 mod settings;
+mod sites;
+mod storage;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -80,6 +82,7 @@ pub const RULES: &[Rule] = &[
     rule("agent-dangers", dangers::in_parameters),
     rule("export-order", dangers::exports_after_addresses),
     rule("ticket-order", dangers::tickets_without_order),
+    rule("site-names", sites::misspelt),
     rule("started-at-boot", boot::check).about(Topic::Host),
     rule("host-files", values::idle_in_host_files),
     // Fencing

@@ -73,6 +73,9 @@ impl Change<'_> {
         if self.writer != Writer::Forced {
             review.refusals.extend(crate::takeover::abandoned(self.before, self.after));
         }
+        if self.writer == Writer::Native {
+            review.refusals.extend(super::storage::withdrawn(self.before, self.after));
+        }
 
         let mut rules = Vec::from_iter(RULES.iter().filter(|rule| is_wanted(rule)));
         rules.sort_by_key(|rule| rule.is_slow);

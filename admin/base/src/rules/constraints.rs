@@ -111,11 +111,22 @@ impl<'a> Checker<'a> {
 
     fn colocation(&mut self, colocation: &'a Colocation) {
         self.begin(&colocation.id, colocation.dependent.as_ref(), &colocation.sets);
+        let score = colocation.score.as_deref().and_then(cib_model::parse_score);
+        if score == Some(0) && colocation.sets.is_empty() {
+            self.warn("a colocation with the score 0 has no effect");
+        }
+
         if let (Some(dependent), Some(primary)) = (&colocation.dependent, &colocation.primary) {
             self.role(dependent, colocation.dependent_role.as_deref());
             self.role(primary, colocation.primary_role.as_deref());
             if dependent == primary {
                 self.report(impossible(format!("{dependent} cannot be colocated with itself")));
+            } else if score == Some(-cib_model::INFINITY)
+                && self.resources.are_in_one_group(dependent, primary)
+            {
+                self.warn(&format!(
+                    "{dependent} and {primary} are in one group, which runs on one node, so they never both run"
+                ));
             }
         }
         for set in &colocation.sets {

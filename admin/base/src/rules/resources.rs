@@ -64,6 +64,13 @@ impl<'a> Resources<'a> {
         self.by_id.values()
     }
 
+    pub(super) fn are_in_one_group(&self, one: &str, other: &str) -> bool {
+        let mut groups = self.all().filter(|resource| resource.def.kind == ResourceKind::Group);
+        groups.any(|group| {
+            [one, other].iter().all(|id| group.def.children.iter().any(|member| *member.id == **id))
+        })
+    }
+
     /// The resources that a name in a constraint stands for: itself, or those of a tag or template.
     pub(super) fn expand(&self, name: &Str) -> Vec<Str> {
         if self.get(name).is_some() {

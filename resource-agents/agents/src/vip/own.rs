@@ -78,10 +78,27 @@ pub fn needed_address(ip: IpAddr) -> Option<String> {
         return Some(format!("{ip} is a gateway of this node; {REMEDY}"));
     }
 
+    let own = resource_agents_netlink::Netlink::open().and_then(|mut netlink| netlink.addresses());
+    if let Some(own) =
+        own.unwrap_or_default().iter().find(|own| is_reserved(ip, own.ip, own.prefix_len))
+    {
+        let network = format!("{}/{}", own.ip, own.prefix_len);
+        return Some(format!("{ip} is the network or broadcast address of {network}; {REMEDY}"));
+    }
+
     let text = common_fs::read(Path::new(COROSYNC_CONF)).ok()?;
     let witness = membership_conf::parse(&text).ok()?.quorum.device?.host;
     let is_witness = cached(&witness, Instant::now() + RESOLVE_TIMEOUT).contains(&ip);
     is_witness.then(|| format!("{ip} is the address of the witness; {REMEDY}"))
+}
+
+/// Whether `ip` is the first or last address of an IPv4 network. The smallest networks reserve none (RFC 3021).
+fn is_reserved(ip: IpAddr, member: IpAddr, prefix_len: u8) -> bool {
+    let (IpAddr::V4(ip), IpAddr::V4(member), 1..=30) = (ip, member, prefix_len) else {
+        return false;
+    };
+    let host_bits = u32::MAX >> prefix_len;
+    [member.to_bits() & !host_bits, member.to_bits() | host_bits].contains(&ip.to_bits())
 }
 
 /// Like [`node_address`], for an agent action.
@@ -207,6 +224,15 @@ fn evidence(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_ends_of_a_network_are_reserved() {
+        let is = |ip: &str, prefix_len| {
+            is_reserved(ip.parse().unwrap(), "10.0.0.1".parse().unwrap(), prefix_len)
+        };
+        assert!(is("10.0.0.0", 24) && is("10.0.0.255", 24) && is("10.0.255.255", 16));
+        assert!(!is("10.0.0.255", 16) && !is("10.0.1.0", 24) && !is("10.0.0.0", 31));
+    }
     use crate::vip::place::tests::{address, link, route};
 
     #[test]

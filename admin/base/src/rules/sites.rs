@@ -1,0 +1,58 @@
+//! Names of sites.
+
+use cib_model::{SITE_ATTRIBUTE, Sites};
+
+use super::{Finding, Input, doubtful};
+
+/// A mistyped name makes one room count as two, so that both copies of a commit may be in it.
+pub(super) fn misspelt(input: &Input<'_>) -> Vec<Finding> {
+    let sites = Sites::of(input.cib.root());
+    let all = Vec::from_iter(sites.nodes_by_site());
+
+    let mut found = Vec::new();
+    for (at, (one, nodes)) in all.iter().enumerate() {
+        for (other, other_nodes) in all.iter().take(at) {
+            if !is_misspelling(one, other) {
+                continue;
+            }
+
+            let [nodes, other_nodes] =
+                [nodes, other_nodes].map(|nodes| Vec::from_iter(nodes.iter().copied()).join(", "));
+            let what = format!(
+                "'{other}' ({other_nodes}) and '{one}' ({nodes}) count as different sites, although their names \
+                 are nearly the same"
+            );
+            let repair = format!("if they are one site, give its nodes the same {SITE_ATTRIBUTE}");
+            found.push(doubtful(what).with_repair(repair));
+        }
+    }
+    found
+}
+
+/// A replaced character or an added number does not count, because that is how sites are numbered.
+fn is_misspelling(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|name| {
+        let characters = name.chars().filter(|character| character.is_alphanumeric());
+        String::from_iter(characters).to_lowercase()
+    });
+
+    let have_same_digits = one.matches(char::is_numeric).eq(other.matches(char::is_numeric));
+    let is_replacement = strsim::hamming(&one, &other) == Ok(1);
+    strsim::osa_distance(&one, &other) <= 1 && have_same_digits && !is_replacement
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_misspelling;
+
+    #[test]
+    fn numbered_sites_are_no_misspellings() {
+        for typo in ["North", "north ", "nort", "nroth", "norrth"] {
+            assert!(is_misspelling("north", typo), "{typo}");
+        }
+        for (one, other) in [("dc1", "dc2"), ("room-a", "room-b"), ("dc", "dc2"), ("east", "west")]
+        {
+            assert!(!is_misspelling(one, other), "{one} {other}");
+        }
+    }
+}
