@@ -126,19 +126,26 @@ pub struct Channel {
     noise: TransportState,
 }
 
+fn not_invited(member: std::net::SocketAddr, error: std::io::Error) -> anyhow::Error {
+    let firewall = format!("a firewall blocks TCP port {}", member.port());
+    let causes = match error.kind() {
+        std::io::ErrorKind::ConnectionRefused => {
+            format!("it may have expired or been used, or {firewall}")
+        }
+        _ => format!("{firewall}, or that host is unreachable"),
+    };
+    anyhow::Error::new(error).context(format!(
+        "no invitation at {member}: {causes}; rerun the command that printed the token"
+    ))
+}
+
 impl Channel {
     /// Connects to the member specified in the token.
     pub fn connect(token: &Token) -> anyhow::Result<Channel> {
         let until = Instant::now() + CONNECT_TIMEOUT;
         let mut stream = loop {
-            let stream =
-                TcpStream::connect_timeout(&token.member, HANDSHAKE_TIMEOUT).with_context(|| {
-                    format!(
-                        "no invitation at {}: it may have expired or been used, or a firewall blocks the \
-                         port; rerun the command that printed the token",
-                        token.member
-                    )
-                })?;
+            let stream = TcpStream::connect_timeout(&token.member, HANDSHAKE_TIMEOUT)
+                .map_err(|error| not_invited(token.member, error))?;
             let mut stream = DeadlineStream::new(stream, RESPONSE_TIMEOUT)?;
             match stream.read_exact(&mut [0]) {
                 Ok(()) => break stream,

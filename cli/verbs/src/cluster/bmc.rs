@@ -38,6 +38,7 @@ pub(super) fn detect(
 
     match result {
         Ok(()) => Ok(redfish),
+        Err(failure) if failure.obstacle == Some(Obstacle::RejectedLogin) => Err(failure),
         Err(TestFailure { reason, obstacle }) => Err(TestFailure {
             reason: format!("neither protocol works.\n  {of_ipmi}\n  {reason}"),
             obstacle,

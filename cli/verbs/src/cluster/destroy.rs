@@ -47,6 +47,7 @@ pub(super) fn run(verb: &Destroy, json: bool) -> anyhow::Result<()> {
         }
     }
 
+    let witness = files::read(Path::new(CONF)).ok().and_then(|(_, config)| config.quorum.device);
     let others = other_nodes();
     let mut left = Vec::new();
     for other in others {
@@ -59,6 +60,13 @@ pub(super) fn run(verb: &Destroy, json: bool) -> anyhow::Result<()> {
     let mut text = "This host is no longer in a cluster.".to_owned();
     if !left.is_empty() {
         text += &format!(" Run the same command on {}, if it was set up there.", left.join(", "));
+    }
+    if let Some(witness) = witness {
+        text += &format!(
+            " The witness on {} keeps running; unless another cluster uses it, run 'systemctl disable --now \
+             systole-witness' there.",
+            witness.host
+        );
     }
     print_done(json, "destroyed", &[&name], &text);
     ensure!(!verb.ssh || left.is_empty(), "it could not be done with ssh on {}", left.join(", "));

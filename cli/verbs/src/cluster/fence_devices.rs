@@ -400,6 +400,10 @@ fn ask_for_login(
     reuses: bool,
     answers: &mut BTreeMap<String, String>,
 ) -> anyhow::Result<Vec<String>> {
+    // It may have been copied from a browser.
+    let address = address.strip_prefix("https://").unwrap_or(address);
+    let address = address.split('/').next().unwrap_or(address);
+
     let mut parameters = vec![format!("ip={address}")];
     for name in ["username", "password"] {
         let value = match answers.get(name) {

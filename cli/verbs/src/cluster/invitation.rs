@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use admin_bootstrap::firewall::{self, Role};
+use admin_bootstrap::host::Host;
 use admin_bootstrap::invitation::{Channel, Invitation, TokenUses};
 use anyhow::{Context, bail};
 use clap::Args;
@@ -58,9 +59,10 @@ impl InvitationOptions {
 
     fn accept(&self, invitation: &Invitation, logins: &Logins) -> anyhow::Result<Channel> {
         let until = Instant::now() + Duration::from_secs(60 * self.expires);
-        logins
+        let (channel, _) = logins
             .wait(invitation, until)?
-            .context("the token has expired, and nothing was changed; run the command again")
+            .context("the token has expired, and nothing was changed; run the command again")?;
+        Ok(channel)
     }
 }
 
@@ -127,10 +129,10 @@ impl Logins {
         &self,
         invitation: &Invitation,
         until: Instant,
-    ) -> anyhow::Result<Option<Channel>> {
+    ) -> anyhow::Result<Option<(Channel, Host)>> {
         while Instant::now() < until {
-            if let Some((channel, _)) = invitation.wait(Instant::now() + POLL_INTERVAL) {
-                return Ok(Some(channel));
+            if let Some(guest) = invitation.wait(Instant::now() + POLL_INTERVAL) {
+                return Ok(Some(guest));
             }
             self.check()?;
         }

@@ -295,7 +295,8 @@ fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow:
     ensure!(
         crm_ipc::Client::connect().is_err(),
         "this node is in another cluster, and its daemon is running; to change that cluster, use \
-         'systole cluster node add' and 'systole cluster node remove'. 'systole cluster destroy' undoes its setup"
+         'systole cluster node add' and 'systole cluster node remove'. If it has no resources, --force replaces it; \
+         'systole cluster destroy' also undoes its setup"
     );
     ensure!(
         verb.force || !files::belongs_to_a_cluster(file),

@@ -1,5 +1,6 @@
 //! `systole cluster stop`: makes this node leave the cluster, and waits until its daemon has exited.
 
+use std::collections::BTreeSet;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -21,6 +22,8 @@ use crate::{note, print_done};
 const TIMEOUT_S: &str = "1800";
 /// How long `--no-wait` checks whether the shutdown is blocked.
 const DECISION_TIME: Duration = Duration::from_secs(1);
+/// How often a stop that takes long says which fence it waits for.
+const LOOK_INTERVAL: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args)]
@@ -58,9 +61,18 @@ fn stop_all(session: &mut Session) -> anyhow::Result<bool> {
         disruption::ensure_all_may_leave(session, &members)?;
     }
 
+    let view = admin_ops::status::view_of(session.cib()?);
+    let unmanaged = view.resources.iter().filter(|rsc| !rsc.managed && rsc.active);
+    let unmanaged =
+        BTreeSet::from_iter(unmanaged.filter(|rsc| rsc.parent.is_none()).map(|rsc| &*rsc.id));
+
     let updates = members.iter().map(|name| admin_ops::node::shutdown(name)).collect();
     session.ask(Request::UpdateAttributes(updates))?;
     progress!(session.json, "Stopping all resources, and then {}.", members.join(", "));
+    if !unmanaged.is_empty() {
+        let ids = Vec::from_iter(unmanaged).join(", ");
+        session.warn(&format!("what is unmanaged or in maintenance keeps running: {ids}"));
+    }
     for name in absent {
         session.warn(&format!("{name} is not a member, so this command does not stop it"));
     }
@@ -90,11 +102,16 @@ fn request_and_wait(
     }
     let timeout = if args.no_wait { DECISION_TIME } else { Duration::from_secs(args.wait) };
     let mut obstacle = None;
+    let mut look_at = LOOK_INTERVAL;
     while daemon.is_running() {
         // The connection breaks shortly before the daemon exits.
         let info = session.info().ok();
         let found = info.and_then(|i| i.detained.into_iter().find(|(node, _)| *node == i.name));
         let found = found.map(|(_, why)| why);
+        if found.is_none() && began.elapsed() >= look_at {
+            look_at += LOOK_INTERVAL;
+            note_unfenced(session);
+        }
         if let Some(why) = found.as_ref().filter(|_| found != obstacle) {
             note(session.json, &format!("The node cannot leave yet: {why}"));
         }
@@ -118,6 +135,19 @@ fn request_and_wait(
         print_done(session.json, "stopped", &[&name], "Stopped: this node has left the cluster.");
     }
     Ok(())
+}
+
+/// Resources may have to stop after those of a node that is lost.
+fn note_unfenced(session: &mut Session) {
+    let Ok(cib) = session.cib() else { return };
+    let view = admin_ops::status::view_of(cib);
+    for node in view.nodes.iter().filter(|node| node.unclean) {
+        let text = format!(
+            "{} is lost, and the stop waits for its fence; see 'systole health'.",
+            node.name
+        );
+        note(session.json, &text);
+    }
 }
 
 /// A handle for checking whether the daemon is still running.

@@ -21,6 +21,7 @@ use crm_api::Request;
 use crm_api::secret::{Change, Place, Secret};
 use membership_conf::{Config, parse_named};
 
+use super::destroy;
 use super::invitation::{self, Logins};
 use super::join::read_token;
 use crate::session::Session;
@@ -70,6 +71,11 @@ pub(super) fn run(session: &mut Session, verb: &Setup) -> anyhow::Result<()> {
 /// `systole witness --join`.
 pub(crate) fn join(json: bool) -> anyhow::Result<()> {
     let cluster = witness::admit(&read_token(json)?.parse()?)?;
+    if destroy::is_unfinished(&cluster) {
+        note(json, "An earlier setup without resources had made this host a node. That is undone.");
+        destroy::leave(json)?;
+    }
+
     let mut text = format!("This host is the witness of cluster {cluster}.");
     if !has_systemd() {
         text += &format!(
@@ -153,7 +159,7 @@ pub(super) fn add(session: &mut Session, verb: &Setup) -> anyhow::Result<()> {
         bail!("{name} is not a member, and would miss the change: start it first");
     }
 
-    let credentials = fetch_credentials(session, verb, &old.totem.cluster_name)?;
+    let credentials = fetch_credentials(session, verb, &old)?;
     await_port(&device.host, device.port)?;
 
     let old_credentials = admin_base::secrets::read(&Place::of_witness()).ok();
@@ -172,7 +178,11 @@ pub(super) fn add(session: &mut Session, verb: &Setup) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn fetch_credentials(session: &mut Session, verb: &Setup, cluster: &str) -> anyhow::Result<Secret> {
+fn fetch_credentials(
+    session: &mut Session,
+    verb: &Setup,
+    config: &Config,
+) -> anyhow::Result<Secret> {
     let Setup { host, expires, .. } = verb;
     let json = session.json;
     let invitation = invitation::open(session, verb.port, TokenUses::One)?;
@@ -190,9 +200,20 @@ fn fetch_credentials(session: &mut Session, verb: &Setup, cluster: &str) -> anyh
     }
 
     let until = Instant::now() + Duration::from_secs(60 * expires);
-    let mut channel =
+    let (mut channel, guest) =
         logins.wait(&invitation, until)?.context("the token has expired; run the command again")?;
-    let credentials = witness::apply(&mut channel, cluster)?;
+
+    // Only the host knows its name and its other addresses, such as a virtual one.
+    if let Some(node) = guest.find_node(config) {
+        bail!(
+            "{host} leads to the host {}, which has the name or an address of the node {}: correct the addresses, or \
+             choose a host outside the cluster",
+            guest.name,
+            host::name(node)
+        );
+    }
+
+    let credentials = witness::apply(&mut channel, &config.totem.cluster_name)?;
     note(json, &format!("{host} has issued the cluster's certificate. Waiting for its witness."));
     Ok(credentials)
 }
@@ -232,16 +253,21 @@ pub(super) fn keep_credentials(session: &mut Session, value: Option<Secret>) -> 
 }
 
 fn await_votes(session: &mut Session) -> anyhow::Result<()> {
-    let until = Instant::now() + VOTE_TIME;
+    let mut until = Instant::now() + VOTE_TIME;
     loop {
         let lacking = without_vote(session)?;
         if lacking.is_empty() {
             return Ok(());
         }
+
+        // Once the witness votes, it does so for all members that reach it.
+        if lacking.len() < session.membership()?.members.len() {
+            until = until.min(Instant::now() + FIREWALL_TIME);
+        }
         ensure!(
             Instant::now() < until,
-            "the witness gives {} no vote; search the log there for 'witness'. Every node must reach it, and run \
-             this release",
+            "the witness gives {} no vote; search the log there for 'witness'. Every node must resolve its name, \
+             reach its TCP port, and run this release",
             lacking.join(", ")
         );
         std::thread::sleep(POLL_INTERVAL);
