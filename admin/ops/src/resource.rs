@@ -418,17 +418,22 @@ pub fn set_target_role(cib: &Doc, id: &str, role: Option<Role>) -> anyhow::Resul
     set_meta(cib, id, "target-role", &role.map(|role| format!("{role:?}")).unwrap_or_default())
 }
 
-/// Builds the operation that enables a resource. A clone or bundle is enabled only with the resource inside it.
+/// Builds the operation that enables a resource. As with pcs, a clone or bundle and the resource inside it are
+/// enabled together.
 ///
 /// # Errors
 /// If there is no such resource.
 pub fn enable(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
     let resource = find(cib, id)?;
     let mut ids = vec![id];
-    if matches!(resource.name(), "clone" | "master" | "bundle") {
+
+    let is_wrapper = |element: &Node<'_>| matches!(element.name(), "clone" | "master" | "bundle");
+    if is_wrapper(&resource) {
         let inner = resource.children().filter(|child| KINDS.contains(&child.name()));
         ids.extend(inner.filter_map(|child| child.attr("id")));
     }
+    ids.extend(resource.parent().filter(is_wrapper).and_then(|wrapper| wrapper.attr("id")));
+
     edit::each(cib, &ids, |cib, id| set_target_role(cib, id, None))
 }
 

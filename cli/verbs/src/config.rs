@@ -59,8 +59,24 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             let kinds: Vec<&str> = kinds.iter().map(String::as_str).collect();
             objects::print(session, &kinds, show_secrets)
         }
-        Verb::Add { words } => session.change_as(&|cib| addition::add(cib, &words[0], &words[1..])),
+        Verb::Add { words } => {
+            let words = unquoted(words)?;
+            session.change_as(&|cib| addition::add(cib, &words[0], &words[1..]))
+        }
     }
+}
+
+/// An entry may be one quoted argument, as with `crm configure`.
+fn unquoted(words: Vec<String>) -> anyhow::Result<Vec<String>> {
+    let [entry] = &words[..] else { return Ok(words) };
+
+    let mut script = common_text::words::script(entry, common_text::words::Dialect::Shell);
+    anyhow::ensure!(script.is_complete, "a quotation mark is missing in the entry");
+    anyhow::ensure!(
+        script.commands.len() < 2,
+        "give one entry, and quote the characters |&;<>() in it"
+    );
+    Ok(script.commands.pop().filter(|split| !split.is_empty()).unwrap_or(words))
 }
 
 fn commands(cib: &Doc) -> Vec<String> {

@@ -25,7 +25,14 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
     let node = args.node.as_deref();
     match (&args.resource, session.json) {
         (Some(resource), true) => print_json(&resource_json(&cluster, resource, node)?),
-        (Some(resource), false) => out!("{}", resource_text(&cluster, resource, node)?),
+        (Some(name), false) => {
+            let mut texts = Vec::new();
+            for resource in admin_ops::resource::untagged(&cluster.cib, std::slice::from_ref(name))
+            {
+                texts.push(resource_text(&cluster, &resource, node)?);
+            }
+            out!("{}", texts.join("\n"));
+        }
         (None, true) => print_json(&explain_plan(&cluster.model, cluster.now)),
         (None, false) => out!("{}", plan_text(&cluster)),
     }

@@ -447,8 +447,16 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
         Verb::Update { id, words, .. } => update(session, &id, &words),
         Verb::Meta { id, pairs } => {
             let pairs = all_respelled(&pairs);
-            let operation = resource::set(&session.cib()?, &id, "meta_attributes", &pairs)?;
-            operation.map_or(Ok(()), |operation| session.change(operation))
+            let cib = session.cib()?;
+            let mut operations = Vec::new();
+            for id in resource::untagged(&cib, &[id]) {
+                operations.extend(resource::set(&cib, &id, "meta_attributes", &pairs)?);
+            }
+            if operations.is_empty() {
+                Ok(())
+            } else {
+                session.change(admin_ops::edit::all(operations))
+            }
         }
         Verb::Enable { ids } => {
             act_on_each(session, &ids, &ResourceAction::Enable)?;
@@ -480,7 +488,9 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
             let end = placement::after(&period)?;
             let who = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
             let who = who.map_or_else(|| "somebody".to_owned(), |user| user.name);
-            hold::begin(session, &id, end, &format!("{who}: {}", reason.trim()))?;
+            for id in resource::untagged(&session.cib()?, std::slice::from_ref(&id)) {
+                hold::begin(session, &id, end, &format!("{who}: {}", reason.trim()))?;
+            }
             progress!(
                 session.json,
                 "{id} is protected from planned interruptions until {}.",
@@ -489,7 +499,9 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
             Ok(())
         }
         Verb::Release { id } => {
-            hold::end(session, &id)?;
+            for id in resource::untagged(&session.cib()?, std::slice::from_ref(&id)) {
+                hold::end(session, &id)?;
+            }
             session.report(&format!("Released the hold on {id}."));
             Ok(())
         }
@@ -649,12 +661,21 @@ fn warn_of_disabled(session: &mut Session, ids: &[String]) -> anyhow::Result<()>
     for id in ids {
         let own = view.resources.iter().find(|rsc| *rsc.def.id == **id);
         let above = |rsc: &&RscView| rsc.parent.map(|ix| &view.resources[ix]);
-        let above = std::iter::successors(own.as_ref().and_then(above), above);
-        if let Some(other) = above.filter(|rsc| is_stopped(rsc)).last() {
+        let ancestors = std::iter::successors(own.as_ref().and_then(above), above);
+        if let Some(other) = ancestors.filter(|rsc| is_stopped(rsc)).last() {
             let other = &other.def.id;
             session.warn(&format!(
                 "{id} stays stopped because {other} is disabled: see {}",
                 command!("systole resource enable {}", other)
+            ));
+        }
+
+        let is_member = |rsc: &&RscView| above(rsc).is_some_and(|group| *group.def.id == **id);
+        if let Some(member) = view.resources.iter().filter(is_member).find(|rsc| is_stopped(rsc)) {
+            let member = &member.def.id;
+            session.warn(&format!(
+                "{member} is disabled, so it and the later members of {id} stay stopped: see {}",
+                command!("systole resource enable {}", member)
             ));
         }
     }
