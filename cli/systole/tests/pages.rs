@@ -14,7 +14,7 @@ use crate::tools::{run, tools};
 const BY_COMMANDS: &str = "commands.xml";
 const BY_XML: &str = "applied.xml";
 
-/// The idle cluster of the quick start. Its nodes have the promotion scores that `db` would set.
+/// An idle cluster of three nodes. Its nodes have the promotion scores that `db` would set.
 fn empty_cluster() -> String {
     let mut nodes = String::new();
     let mut states = String::new();

@@ -286,7 +286,7 @@ fn wrong_commands_are_found() {
 
 #[test]
 fn the_manual_has_all_exit_statuses() {
-    let text = fs::read_to_string(root().join("manual/src/command-line.md")).unwrap();
+    let text = fs::read_to_string(root().join("manual/src/commands.md")).unwrap();
     for (status, meaning) in crate::outcome::STATUSES {
         let row = format!("| {status} | {meaning} |");
         assert!(text.lines().any(|line| line == row), "{row}");

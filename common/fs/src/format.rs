@@ -5,8 +5,8 @@
 //! release 0.1.0 read those too. A directory without a marker has the format of 0.1.0 or an older one.
 //!
 //! Readers call [`Format::check`] before they read, and writers call [`Format::claim`] before they
-//! write. Neither changes anything in a directory that it refuses. `manual/src/stored-data.md` lists
-//! the files and explains how to change a format.
+//! write. Neither changes anything in a directory that it refuses. The developers' book
+//! (`stored-formats.md`) lists the files and explains how to change a format.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};

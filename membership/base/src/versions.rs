@@ -112,7 +112,7 @@ mod tests {
         let previous = headings.filter_map(|heading| heading.split(' ').next()).nth(1);
         assert_eq!(previous, Some(PREVIOUS_RELEASE));
 
-        let manual = include_str!("../../../manual/src/upgrade.md");
+        let manual = include_str!("../../../manual/src/upgrade-older.md");
         let row = format!("| {PREVIOUS_RELEASE} | its version | {}, ", PROTOCOL.lowest);
         assert!(manual.contains(&row), "the lowest version is not that of {PREVIOUS_RELEASE}");
     }

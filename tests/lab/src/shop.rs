@@ -59,7 +59,7 @@ impl Deref for Shop {
 impl Shop {
     pub const REGISTRY: &str = "10.77.0.99:5000";
     pub const DIRECTORY: &str = "/run/shop";
-    pub const WEB: SocketAddr = address(100, 8080);
+    pub const WEB: SocketAddr = address(130, 8080);
     pub const DATABASE: SocketAddr = address(101, 5432);
     pub const BALANCER: SocketAddr = address(99, 80);
 

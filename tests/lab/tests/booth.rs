@@ -6,7 +6,7 @@ use tests_lab::{Cluster, Lab, ONE_NODE, UNPACKED, commands, section, systole};
 
 const PAGE: &str = include_str!("../../../manual/src/two-sites.md");
 /// The sites and their `booth` addresses.
-const SITES: [(&str, &str); 2] = [("node1", "10.77.0.101"), ("node2", "10.77.0.102")];
+const SITES: [(&str, &str); 2] = [("node1", "10.77.0.151"), ("node2", "10.77.0.152")];
 const ARBITRATOR: &str = "arbitrator";
 /// An address stands in for the database, so that a client can see which site has it.
 const DATABASE: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);

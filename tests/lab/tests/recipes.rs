@@ -21,9 +21,9 @@ fn wait_home<'a>(cluster: &'a Cluster, what: &str, command: &str) -> &'a str {
     home.unwrap()
 }
 
-/// The quick start for two nodes, on hosts with systemd that are not in a cluster yet.
+/// A setup of two nodes with a token, on hosts with systemd that are not in a cluster yet.
 fn begin(lab: Lab) -> Cluster {
-    let page = include_str!("../../../manual/src/quick-start.md");
+    let page = include_str!("../../../manual/src/setup.md");
     for file in [CONF, "/etc/systemd/system/multi-user.target.wants/systole.service"] {
         for node in lab.nodes() {
             fs::remove_file(lab.disk(node, Path::new(file)).unwrap()).unwrap();
@@ -35,7 +35,7 @@ fn begin(lab: Lab) -> Cluster {
     cluster.wait("the hosts are up", || cluster.nodes().iter().all(booted));
 
     // Without a terminal, setup does not prompt for fence devices.
-    let setup = commands(page, 1).replace(" node3=10.77.0.3", "");
+    let setup = commands(page, 0).replace(" node3=10.77.0.3", "");
     let setup = format!("({setup}) </dev/null >/run/setup 2>&1; touch /run/ended");
     cluster.spawn("node1", &["sh", "-c", &setup]).unwrap();
     let mut token = String::new();
@@ -44,7 +44,7 @@ fn begin(lab: Lab) -> Cluster {
         token = said.lines().find(|line| line.contains('@')).unwrap_or_default().trim().to_owned();
         !token.is_empty()
     });
-    let joined = cluster.follow("node2", &format!("echo {token} | {}", commands(page, 2)));
+    let joined = cluster.follow("node2", &format!("echo {token} | {}", commands(page, 1)));
     assert!(joined.contains("configured as node2 of cluster first"), "{joined}");
     cluster.wait("node1 is ready", || cluster.sh("node1", "test -e /run/ended").is_ok());
     let said = cluster.sh("node1", "cat /run/setup").unwrap();
@@ -52,7 +52,7 @@ fn begin(lab: Lab) -> Cluster {
     assert!(cluster.must("node1", "resource defaults").contains("resource-stickiness=1"));
 
     let device =
-        commands(page, 3).replace("username=fence", &format!("username={BMC_USER} cipher=3"));
+        commands(page, 2).replace("username=fence", &format!("username={BMC_USER} cipher=3"));
     for node in cluster.nodes() {
         let address = cluster.bmc_address(node).unwrap().to_string();
         cluster.follow("node1", &device.replace("node1", node).replace("10.0.1.1", &address));
@@ -61,10 +61,6 @@ fn begin(lab: Lab) -> Cluster {
     assert!(warning.contains("a loss of power is not recovered for node1, node2"), "{warning}");
     let refusal = cluster.must_fail("node1", "stonith watchdog enable");
     assert!(refusal.contains("add a third node, or a witness"), "{refusal}");
-
-    cluster.follow("node1", &commands(page, 5));
-    cluster.follow("node1", &commands(page, 6));
-    cluster.must("node1", "resource delete vip --wait=60");
     cluster
 }
 
@@ -84,7 +80,7 @@ fn look_around(cluster: &Cluster) {
         }
     };
     let trouble = include_str!("../../../manual/src/troubleshooting.md");
-    follow(include_str!("../../../manual/src/two-nodes.md"), &[0]);
+    follow(section(include_str!("../../../manual/src/two-nodes.md"), "Without a witness"), &[0]);
     follow(trouble, &[0, 2, 3, 5, 7, 8]);
     cluster.sh("node1", &format!("cp {CONF} /run")).unwrap();
     // The other blocks need Pacemaker.
@@ -121,7 +117,7 @@ fn a_web_server_moves_with_its_address_and_is_asked_for_its_status() {
     // An address that prefers a node, and then follows a service.
     cluster.follow("node1", &commands(address, 0));
     cluster.follow("node1", &commands(address, 1));
-    let has_address = "ip -brief address | grep 10.77.0.100/";
+    let has_address = "ip -brief address | grep 10.77.0.106/";
     cluster.wait("it is where it prefers to be", || cluster.sh("node1", has_address).is_ok());
     cluster.must("node1", "resource create database ocf:systole:dummy");
     cluster.must("node1", "constraint location database prefers node2");
@@ -132,8 +128,10 @@ fn a_web_server_moves_with_its_address_and_is_asked_for_its_status() {
 
     let all = include_str!("../../../manual/src/recipes.md");
     cluster.follow("node1", &commands(all, 1));
-    cluster.follow("node1", &commands(server, 1));
-    let answers = || cluster.sh(CLIENT, "curl --silent --fail --max-time 1 http://10.77.0.100/");
+    let tutorial = include_str!("../../../manual/src/tutorial.md");
+    cluster.follow("node1", &commands(section(tutorial, "3. A web service"), 1));
+    let has_address = "ip -brief address | grep 10.77.0.105/";
+    let answers = || cluster.sh(CLIENT, "curl --silent --fail --max-time 1 http://10.77.0.105/");
     cluster.wait("it answers", || answers().is_ok());
     let home = wait_home(&cluster, "a node has the address", has_address);
     cluster.must(home, &format!("node standby {home} --wait=60"));
@@ -142,15 +140,14 @@ fn a_web_server_moves_with_its_address_and_is_asked_for_its_status() {
     cluster.must(home, &format!("node unstandby {home} --wait=60"));
     cluster.follow("node1", &commands(all, 2));
 
-    cluster.must("node1", "resource delete web-server --wait=60");
-    cluster.follow("node1", &commands(server, 2).replace("interval=10s", "interval=1s"));
+    cluster.follow("node1", &commands(server, 0).replace("interval=10s", "interval=1s"));
     cluster.wait("it answers", || answers().is_ok());
     cluster.settle();
     let home = wait_home(&cluster, "a node has the address", has_address);
     let hide = "sed -i s/stub_status/deny\\ all/ /etc/nginx/conf.d/status.conf; nginx -s reload";
     cluster.sh(home, hide).unwrap();
     cluster.wait("the monitor fails", || {
-        cluster.must(home, "resource failcount").contains("web-server")
+        cluster.must(home, "resource failcount").contains("www-server")
     });
 }
 

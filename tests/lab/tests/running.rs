@@ -180,7 +180,8 @@ fn an_operator_unblocks_a_cluster_that_cannot_recover_automatically() {
     let cluster = Cluster::of(Cluster::lab("helpless", 2).build().unwrap());
     cluster.power_on("node1").unwrap();
     cluster.wait("node1 waits for node2", || is_quorate(&cluster, "node1") == Some(false));
-    cluster.follow("node1", &commands(include_str!("../../../manual/src/two-nodes.md"), 1));
+    let page = include_str!("../../../manual/src/two-nodes.md");
+    cluster.follow("node1", &commands(section(page, "Without a witness"), 1));
     cluster.wait("it goes on alone", || is_quorate(&cluster, "node1") == Some(true));
     cluster.power_on("node2").unwrap();
     cluster.wait_formed();

@@ -66,10 +66,10 @@ fn a_lost_node_resets_itself_if_its_watchdog_does_not_fire() {
     assert!(!consoles.contains("cannot turn on promote_secondaries"), "{consoles}");
 }
 
-const QUICK_START: &str = include_str!("../../../manual/src/quick-start.md");
+const SETUP_PAGE: &str = include_str!("../../../manual/src/setup.md");
 const LOAD_SOFTDOG: &str = "insmod $(find /usr/lib/uml/modules -name softdog.ko) nowayout=0";
 
-/// Three nodes with BMCs, as after step 3 of the quick start. node3 has no watchdog driver at boot.
+/// Three nodes with BMCs, as on the manual's page on setup. node3 has no watchdog driver at boot.
 fn with_bmcs(name: &str) -> Guests {
     let lab = Lab::cluster(name, 3).bmc(Bmc::Embedded);
     let guests = Guests::build(lab, include_str!("../guests/fallback.sh"), "").unwrap();
@@ -79,7 +79,7 @@ fn with_bmcs(name: &str) -> Guests {
     guests.wait_complete();
 
     for node in guests.cluster.nodes() {
-        let device = commands(QUICK_START, 3)
+        let device = commands(SETUP_PAGE, 2)
             .replace("username=fence", &format!("username={BMC_USER}"))
             .replace("node1", node)
             .replace("10.0.1.1", &guests.cluster.bmc_address(node).unwrap().to_string());
@@ -99,7 +99,7 @@ fn wait_for(guests: &Guests, node: &str, script: &str, text: &str) {
 
 #[test]
 #[ignore = "needs root and packages"]
-fn the_quick_start_survives_a_pulled_power_cord() {
+fn three_nodes_survive_a_pulled_power_cord() {
     let guests = with_bmcs("power-cord");
     let cluster = &guests.cluster;
     let warning = "a loss of power is not recovered for";
@@ -113,12 +113,14 @@ fn the_quick_start_survives_a_pulled_power_cord() {
     // Fencing levels exclude every device that they do not name.
     must(&guests, "node1", "systole stonith level add node3 1 fence-node3");
     must(&guests, "node3", LOAD_SOFTDOG);
-    let said = must(&guests, "node1", &commands(QUICK_START, 4));
+    let said = must(&guests, "node1", &commands(SETUP_PAGE, 3));
     assert_eq!(said.matches("counts as fenced 15.7 s after its loss").count(), 3, "{said}");
     assert!(!must(&guests, "node1", "systole readiness || true").contains(warning));
 
     let watch = cluster.watch("10.77.0.100".parse().unwrap());
-    must(&guests, "node1", &commands(QUICK_START, 5));
+    let create =
+        "systole resource create vip ocf:systole:vip ip=10.77.0.100 op monitor interval=2s";
+    must(&guests, "node1", create);
     must(&guests, "node1", "systole constraint location vip prefers node3");
     wait_for(&guests, "node3", "ip -brief address", "10.77.0.100/");
     assert_eq!(cluster.wait_owner(&watch, None), "node3");

@@ -124,7 +124,7 @@ fn a_witness_is_added_changed_and_removed_by_an_operator() {
     const CONF: &str = "cat /etc/corosync/corosync.conf";
     let cluster = Cluster::start("witness-verbs", 2);
     start_qnetd(&cluster, "off");
-    let add = commands(include_str!("../../../manual/src/witness.md"), 2);
+    let add = commands(include_str!("../../../manual/src/witness.md"), 0);
     let added = cluster.follow("node1", &add.replace("witness.example.org", "10.77.0.3"));
     assert!(added.contains("All members have loaded corosync.conf"), "{added}");
     cluster.wait("both nodes have the vote", || {

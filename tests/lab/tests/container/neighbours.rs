@@ -125,7 +125,7 @@ fn haproxy_as_a_service_balances_the_replicas_behind_one_address() {
     shop.write("node1", "haproxy.cfg", &Shop::balancer_settings()).unwrap();
     assert!(!shop.deploy("1").unwrap().contains("resolve"));
 
-    let address = SocketAddr::from(([10, 77, 0, 100], 80));
+    let address = SocketAddr::from(([10, 77, 0, 130], 80));
     let pages = || BTreeSet::from_iter((0..6).map(|_| shop.get(address).unwrap_or_default()));
     for replica in 0..3 {
         let mark = format!(

@@ -106,7 +106,7 @@ fn create_a_clone(db: &Database, primary: &str) {
     let create = block(PAGE, "Create a database from a backup", 0);
     db.must_sh(primary, &format!("{} --hba '{}'", create.trim(), Database::HBA));
 
-    let clone = "host=10.77.0.101 port=5433";
+    let clone = "host=10.77.0.109 port=5433";
     client_sql(db, clone, "insert into precious values (100)").unwrap();
     assert_eq!(client_sql(db, clone, "select sum(number) from precious").unwrap(), "110");
     assert_eq!(client_sql(db, clone, "show archive_mode").unwrap(), "off");

@@ -38,7 +38,7 @@ fn mariadb_keeps_its_commits() {
     servers.run(home, &block(page, "Set up", 2));
 
     let sql = |statement: &str| {
-        let client = "timeout 20 mariadb --connect-timeout=5 -h 10.77.0.101 -u app -psecret app";
+        let client = "timeout 20 mariadb --connect-timeout=5 -h 10.77.0.108 -u app -psecret app";
         servers.sh(CLIENT, &format!("{client} -Ne '{statement}'"))
     };
     servers.until("a client connects", || {
