@@ -7,6 +7,7 @@ mod rpm;
 mod selinux;
 mod source;
 mod stubs;
+mod tutorial;
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -158,7 +159,7 @@ fn web_server(cluster: &Cluster) {
     let run = |script: &str| cluster.sh("node1", script).unwrap();
     run(&format!("dpkg -i {}/systole-web_1.0-1_*.deb", debs().display()));
     run("test -e /usr/share/man/man8/systole-web.8.gz");
-    run("dpkg --listfiles systole | grep -x /usr/share/doc/systole/manual/quick-start.md");
+    run("dpkg --listfiles systole | grep -x /usr/share/doc/systole/manual/tutorial.md");
     run("systemctl start systole-web || { systemctl status systole-web >&2; exit 1; }");
     let ask = "curl --silent --show-error --fail --insecure";
     let health = run(&format!("{ask} https://10.77.0.1:7630/health"));
@@ -292,7 +293,7 @@ fn one_command_sets_up_two_nodes_and_their_witness() {
         cluster.sh("node1", &format!("echo '{device}' >>/run/fences")).unwrap();
     }
 
-    let setup = commands(include_str!("../../../manual/src/witness.md"), 0);
+    let setup = commands(include_str!("../../../manual/src/two-nodes.md"), 0);
     let setup = format!("{} --fence @/run/fences </dev/null 2>&1", setup.trim());
     let said = cluster.exec("node1", &["sh", "-c", &setup], Duration::from_secs(300)).unwrap();
     assert!(

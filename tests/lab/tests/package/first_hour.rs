@@ -9,7 +9,8 @@ use super::{allow_ssh, boot, install};
 const SETUP: &str = "systole cluster setup first node1=10.77.0.1 node2=10.77.0.2 --witness 10.77.0.3 --ssh --no-watchdog";
 const TIME_LIMIT: Duration = Duration::from_secs(300);
 
-fn hosts(name: &str, directory: &tempfile::TempDir) -> Cluster {
+/// Three hosts with the package. node1 can log in to the others.
+pub(super) fn hosts(name: &str, directory: &tempfile::TempDir) -> Cluster {
     let cluster =
         boot(Lab::builder(name, 3).packages().build().expect("a lab (root, systemd, dbus)"));
     std::thread::scope(|scope| {
@@ -24,7 +25,7 @@ fn hosts(name: &str, directory: &tempfile::TempDir) -> Cluster {
 }
 
 /// Whether the script succeeded on node1, and all its output.
-fn run(cluster: &Cluster, script: &str) -> (bool, String) {
+pub(super) fn run(cluster: &Cluster, script: &str) -> (bool, String) {
     let output =
         cluster.exec("node1", &["sh", "-c", &format!("exec 2>&1; {script}")], TIME_LIMIT).unwrap();
     (output.success(), output.stdout)
