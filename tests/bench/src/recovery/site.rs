@@ -8,7 +8,7 @@
 //! | three nodes | `stonith watchdog enable` | diskless `sbd` as the second fencing level |
 //!
 //! Systole uses no watchdog in a container, so with watchdogs its nodes are guests, where programs start far more
-//! slowly. Three nodes always have them, as in the quick start. A pair with a witness has them for the loss of power.
+//! slowly. Three nodes always have them. A pair with a witness has them for the loss of power.
 
 use std::time::Instant;
 
