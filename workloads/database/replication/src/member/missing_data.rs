@@ -10,7 +10,13 @@ impl Member {
     pub(super) fn awaits_data(&self, local: &Local, record: Option<&Record>) -> bool {
         let has_existed = record.is_some() || (self.policy.adopts && !self.policy.follows_outside);
         let is_idle = local.job.is_none() && local.staged.is_none();
-        has_existed && is_idle && matches!(local.data, Data::Missing | Data::Unusable)
+
+        // Files that have replaced an unfinished copy count as unusable until they are adopted.
+        let is_to_be_adopted = record.is_none() && local.is_replaced;
+        has_existed
+            && is_idle
+            && !is_to_be_adopted
+            && matches!(local.data, Data::Missing | Data::Unusable)
     }
 
     /// The wait for an operator, if no running instance has data.
