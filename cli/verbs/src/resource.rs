@@ -670,6 +670,10 @@ fn warn_of_disabled(session: &mut Session, ids: &[String]) -> anyhow::Result<()>
             ));
         }
 
+        // The members of a disabled group count as disabled too, as they still do in a preview.
+        if own.is_some_and(is_stopped) {
+            continue;
+        }
         let is_member = |rsc: &&RscView| above(rsc).is_some_and(|group| *group.def.id == **id);
         if let Some(member) = view.resources.iter().filter(is_member).find(|rsc| is_stopped(rsc)) {
             let member = &member.def.id;

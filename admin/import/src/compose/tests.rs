@@ -62,7 +62,7 @@ impl Directory {
 
         let options = Options {
             purpose: Purpose::Deploy,
-            engine: Some(Engine::Podman),
+            engine: self.survey.is_none().then_some(Engine::Podman),
             replicated: self.replicated.clone(),
             survey: self.survey,
             ..Options::default()
