@@ -204,6 +204,12 @@ impl Hosts {
         Ok(())
     }
 
+    /// Makes a host's embedded BMC lock its accounts once this many logins in a row have failed.
+    pub fn lock_bmc_after(&self, name: &str, failed_logins: u32) -> Result<(), Error> {
+        self.embedded_bmc(name)?.lock_after(failed_logins);
+        Ok(())
+    }
+
     /// The number of sessions of a host's embedded BMC, as of its last request.
     pub fn bmc_sessions(&self, name: &str) -> Result<usize, Error> {
         Ok(self.embedded_bmc(name)?.session_count())

@@ -134,6 +134,9 @@ pub struct Bmc {
     entropy: Box<dyn Entropy + Send>,
     sessions: BTreeMap<u32, BmcSession>,
     limits: SessionLimits,
+    /// Since the last login that succeeded.
+    failed_logins: u32,
+    failed_logins_max: Option<u32>,
 }
 
 impl Bmc {
@@ -146,11 +149,23 @@ impl Bmc {
             assert!(user.name.len() <= USER_BYTES_MAX, "user name too long");
             assert!(user.password.bytes().len() <= PASSWORD_BYTES_MAX, "password too long");
         }
-        Self { config, entropy, sessions: BTreeMap::new(), limits: SessionLimits::DEFAULT }
+        Self {
+            config,
+            entropy,
+            sessions: BTreeMap::new(),
+            limits: SessionLimits::DEFAULT,
+            failed_logins: 0,
+            failed_logins_max: None,
+        }
     }
 
     pub fn set_session_limits(&mut self, limits: SessionLimits) {
         self.limits = limits;
+    }
+
+    /// Locks all accounts for good once this many logins in a row have failed.
+    pub fn lock_after(&mut self, failed_logins: u32) {
+        self.failed_logins_max = Some(failed_logins);
     }
 
     /// Forgets all sessions, as a restart does.
@@ -281,7 +296,12 @@ impl Bmc {
             Some(_) => return refuse(status::INVALID_SESSION, console_session),
             None => {}
         }
-        let verdict = authorize(&self.config.users, &message);
+        let is_locked = self.failed_logins_max.is_some_and(|max| self.failed_logins >= max);
+        let verdict = if is_locked {
+            Err(status::UNAUTHORIZED_NAME)
+        } else {
+            authorize(&self.config.users, &message)
+        };
         let user = match verdict {
             Ok(user) => user,
             Err(status) => {
@@ -337,6 +357,7 @@ impl Bmc {
         };
         if message.status != status::OK {
             // The client aborted the login, most likely because of a wrong password.
+            self.failed_logins = self.failed_logins.saturating_add(1);
             self.sessions.remove(&number);
             return None;
         }
@@ -354,6 +375,7 @@ impl Bmc {
             user: &proposed.message.user,
         };
         if !same(&exchange.code3(), &message.code) {
+            self.failed_logins = self.failed_logins.saturating_add(1);
             self.sessions.remove(&number);
             return refuse(status::INVALID_CODE, console_session);
         }
@@ -376,6 +398,7 @@ impl Bmc {
             login: (message, answer.clone()),
             last: None,
         };
+        self.failed_logins = 0;
         session.last_seen = now;
         session.phase = Phase::Active(Box::new(active));
         Some(answer)

@@ -74,6 +74,11 @@ impl BmcHandle {
         self.state().bmc.set_session_limits(limits);
     }
 
+    /// See [`Bmc::lock_after`].
+    pub fn lock_after(&self, failed_logins: u32) {
+        self.state().bmc.lock_after(failed_logins);
+    }
+
     /// Number of sessions, half-open ones included.
     pub fn session_count(&self) -> usize {
         self.state().bmc.session_count()

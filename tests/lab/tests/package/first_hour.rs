@@ -57,6 +57,9 @@ fn setup_names_each_mistake_and_then_succeeds() {
         device("node1") + &device("node2")
     };
     let right = format!("{SETUP}{}", devices(BMC_PASSWORD));
+    for node in ["node1", "node2"] {
+        cluster.lock_bmc_after(node, 3).unwrap();
+    }
 
     cluster
         .sh("node1", "echo 127.0.1.1 node1 >/run/own-hosts; mount --bind /run/own-hosts /etc/hosts")
@@ -81,6 +84,13 @@ fn setup_names_each_mistake_and_then_succeeds() {
 
     let (is_done, said) = run(&cluster, &right);
     assert!(is_done && said.contains("Cluster first is ready"), "{said}");
+
+    // The check of the device and the start of its resource must not both try a new password.
+    cluster.must("node1", "stonith update fence-node2 password=wrong");
+    cluster.wait_says("node1", "stonith readiness", "wrong password");
+    cluster.settle();
+    cluster.must("node1", &format!("stonith update fence-node2 password={BMC_PASSWORD}"));
+    cluster.wait_says("node1", "stonith readiness", "Node node2 can be fenced");
 
     let bmc = cluster.bmc_address("node2").unwrap();
     for (address, cause) in [("10.77.0.3".to_owned(), "witness"), (bmc.to_string(), "fence device")]
