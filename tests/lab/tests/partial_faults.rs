@@ -127,13 +127,12 @@ fn of_two_nodes_the_one_with_a_hung_disk_leaves_and_the_other_says_why() {
     assert!(cluster.fenced(began).is_empty());
 }
 
-/// A container runtime that reports a running container, once the script in `/run/delay` has ended.
-const SLOW_RUNTIME: &str = "cat >/run/runtime <<'END'
+/// An agent that succeeds once the script in `/run/delay` has ended. Its provider makes it count as built in.
+const SLOW_AGENT: &str = "install /dev/stdin /usr/lib/ocf/resource.d/systole/slow <<'END'
 #!/bin/sh
+if [ $1 = meta-data ]; then echo '<resource-agent name=\"slow\"><parameters/><actions/></resource-agent>'; fi
 if [ -e /run/delay ]; then mv /run/delay /run/delaying; sh /run/delaying; touch /run/delayed; fi
-echo true running 0 0
-END
-chmod +x /run/runtime";
+END";
 
 /// Each of four loops gets a quarter of a processor at most.
 const STARVED: &str =
@@ -143,12 +142,11 @@ const STARVED: &str =
 #[ignore = "needs root and packages"]
 fn a_built_in_agent_may_exceed_its_timeout_only_while_the_host_holds_it_up() {
     let cluster = Cluster::start("overload", 1);
-    cluster.sh("node1", SLOW_RUNTIME).unwrap();
+    cluster.sh("node1", SLOW_AGENT).unwrap();
     cluster.must("node1", "property set stonith-enabled=false");
     cluster.must(
         "node1",
-        "resource create web ocf:systole:container image=web runtime=/run/runtime \
-         op monitor interval=1s timeout=3s on-fail=ignore --wait=60",
+        "resource create web ocf:systole:slow op monitor interval=1s timeout=3s on-fail=ignore --wait=60",
     );
     let delay = |script: &str| {
         cluster.sh("node1", &format!("echo '{script}' >/run/new; mv /run/new /run/delay")).unwrap();

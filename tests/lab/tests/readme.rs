@@ -33,8 +33,13 @@ fn prepare(db: &Database, command: &str) -> String {
     let words: Vec<&str> = command.split(' ').skip(1).collect();
     match words[..] {
         ["status", "--watch"] => format!("timeout 3 {command} | grep vip"),
-        ["app", "deploy", file] => format!("printf '{COMPOSE_FILE}' >{file}; {command} --yes"),
-        // These hosts have no DRBD. `volumes.rs` runs the command in guests.
+        // Its exit status says that this pair would not survive a pulled cord.
+        ["check"] => format!("{command} | grep 'If this happened now'"),
+        // These hosts have no DRBD. `volumes.rs` runs the next two commands in guests.
+        ["app", "deploy", "--replicated", _] => format!(
+            "printf '{COMPOSE_FILE}' >compose.yaml
+             {command} --yes 2>&1 | grep 'install drbd-utils' && systole app deploy --yes"
+        ),
         ["volume", "create", ..] => format!("{command} 2>&1 | grep 'install drbd-utils'"),
         ["resource", "update", id, ..] => {
             db.must(
