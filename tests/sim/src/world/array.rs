@@ -121,7 +121,9 @@ impl World {
 
         if call.options["action"] == "on" {
             let daemon = self.hosts[&target].daemon.as_ref();
-            let has_rejoined = daemon.is_some_and(|daemon| daemon.view.members.len() > 1);
+            // Once the others are abandoned, a node is the whole cluster.
+            let has_rejoined =
+                daemon.is_some_and(|daemon| daemon.view.members.len() > 1 || daemon.view.exclusive);
             if has_rejoined {
                 self.array.fenced.remove(&target);
             }
