@@ -240,3 +240,22 @@ fn replace(path: &std::path::Path, content: &str) {
     std::fs::set_permissions(&new, std::fs::Permissions::from_mode(0o755)).unwrap();
     std::fs::rename(&new, path).unwrap();
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_mistyped_new_password_does_not_lock_the_account() {
+    let cluster =
+        Cluster::start_lab(Cluster::lab("lockout", 2).bmc(Bmc::Embedded).build().unwrap());
+    cluster.make_fence_devices();
+    cluster.wait_says("node1", "stonith readiness", "Node node2 can be fenced");
+    cluster.lock_bmc_after("node2", 2).unwrap();
+
+    // The check of the device and the start of its resource must not both try it.
+    cluster.must("node1", "stonith update fence-node2 password=mistyped");
+    cluster.wait_says("node1", "stonith readiness", "Node node2 cannot be fenced");
+    cluster.settle();
+
+    let right = format!("stonith update fence-node2 password={BMC_PASSWORD}");
+    cluster.must("node1", &right);
+    cluster.wait_says("node1", "stonith readiness", "Node node2 can be fenced");
+}

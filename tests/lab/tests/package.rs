@@ -138,9 +138,9 @@ fn allow_ssh(cluster: &Cluster, shared: &Path, hosts: &[&str]) {
     let shared = shared.display();
     cluster.sh("node1", &format!("ssh-keygen -q -N '' -f {shared}/id")).unwrap();
     let serve = format!(
-        "ssh-keygen -q -N '' -f /run/key && mkdir /run/sshd && \
-         useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd && \
-         {UNPACKED}/openssh-server/usr/sbin/sshd -f /dev/null -h /run/key -o StrictModes=no \
+        "ssh-keygen -q -N '' -f /run/key && mkdir -p /run/sshd && \
+         (id sshd || useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd) && \
+         $(command -v sshd || echo {UNPACKED}/openssh-server/usr/sbin/sshd) -f /dev/null -h /run/key -o StrictModes=no \
          -o AuthorizedKeysFile={shared}/id.pub"
     );
     for host in hosts {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, Lab};
 
-use super::{allow_ssh, boot, install};
+use super::{allow_ssh, boot, debs};
 
 const SETUP: &str = "systole cluster setup first node1=10.77.0.1 node2=10.77.0.2 --witness 10.77.0.3 --ssh --no-watchdog";
 const TIME_LIMIT: Duration = Duration::from_secs(300);
@@ -22,6 +22,15 @@ pub(super) fn hosts(name: &str, directory: &tempfile::TempDir) -> Cluster {
     cluster.sh("node3", "cd /etc/corosync; [ ! -e qnetd ] || mv qnetd qnetd.debian").unwrap();
     allow_ssh(&cluster, directory.path(), &["node2", "node3"]);
     cluster
+}
+
+/// The system of Debian 13 has Pacemaker, which only apt removes, and sbd, which asks for a watchdog.
+fn install(cluster: &Cluster, node: &str) {
+    let package = format!("{}/systole_1.0-1_*.deb", debs().display());
+    let script =
+        format!("dpkg --purge sbd && apt-get install -qy --no-install-recommends {package}");
+    let output = cluster.exec(node, &["sh", "-c", &script], TIME_LIMIT).unwrap();
+    assert!(output.success(), "{}{}", output.stdout, output.stderr);
 }
 
 /// Whether the script succeeded on node1, and all its output.
@@ -86,7 +95,7 @@ fn setup_names_each_mistake_and_then_succeeds() {
     assert!(is_done && said.contains("Cluster first is ready"), "{said}");
 
     // The check of the device and the start of its resource must not both try a new password.
-    cluster.must("node1", "stonith update fence-node2 password=wrong");
+    cluster.must("node1", "stonith update fence-node2 password=mistyped");
     cluster.wait_says("node1", "stonith readiness", "wrong password");
     cluster.settle();
     cluster.must("node1", &format!("stonith update fence-node2 password={BMC_PASSWORD}"));
