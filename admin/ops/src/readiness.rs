@@ -38,17 +38,10 @@ pub fn report(cluster: &mut Cluster, effort: Effort) -> anyhow::Result<Report> {
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn recheck(cluster: &mut Cluster) -> anyhow::Result<()> {
-    if !cluster.is_live() {
+    if cluster.failover_checks()?.is_none_or(|results| results.is_empty()) {
         return Ok(());
     }
-    let Some(earlier) = cluster.failover_checks()? else { return Ok(()) };
-
-    // This also has the fence devices checked, so it is needed even without any resource.
     cluster.ask(Request::RepeatFailoverChecks)?;
-    if earlier.is_empty() {
-        return Ok(());
-    }
-
     let since = Instant::now();
     loop {
         let began = Instant::now();

@@ -305,7 +305,7 @@ impl Fencer {
             }
             Input::Finished { run, result } => self.finished(now, run, result),
             Input::LoginRejected { device, reason } => self.login_rejected(now, device, &reason),
-            Input::RetryLogins => self.retry_logins(now),
+            Input::RetryLogins => self.retry_logins(),
             Input::DeviceFailed { device } => self.verify_again(now, &device),
             Input::VerifyEvery(every) => self.verify_every(now, every),
             Input::Disks(announced) => self.disks_announced(now, announced),

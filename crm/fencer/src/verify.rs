@@ -342,17 +342,14 @@ impl Fencer {
         }
     }
 
-    /// Whether no member has a result for this check, and this member is the one to get the first.
-    fn is_first_to_check(&self, key: &Key) -> bool {
-        let (device, target) = key;
+    /// Whether no member has a result for this check, and this member is the one to get the first. Each member
+    /// takes the next one and its own remote nodes, and the first member takes the lists.
+    fn is_first_to_check(&self, (device, target): &Key) -> bool {
         let mut checks = self.verifier.checks.values().flatten();
-        let has_result = checks.any(|check| check.device == *device && check.target == *target);
-        !has_result && self.leads_check(key)
-    }
+        if checks.any(|check| check.device == *device && check.target == *target) {
+            return false;
+        }
 
-    /// Whether this member makes a check that is needed only once. Each member takes the next one and its own remote
-    /// nodes, and the first member takes the lists.
-    fn leads_check(&self, (_, target): &Key) -> bool {
         let first = self.members.first();
         let next = self.members.iter().find(|member| **member > self.local).or(first);
         match target {

@@ -482,19 +482,3 @@ fn all_members_together_try_a_rejected_password_once_a_minute_at_most() {
     bench.run_until(bench.now + 90_000, |_, _| Ok(String::new()));
     assert_eq!(bench.fencers[0].readiness()[2].state, Ready::Yes);
 }
-
-#[test]
-fn a_recheck_tries_each_working_device_once() {
-    let mut bench = bench(&["a", "b", "c"], "");
-    bench.run_until(EVERY_MS / 2, |_, _| Ok(String::new()));
-    bench.log.clear();
-
-    let now = at(bench.now);
-    bench.fencers.iter_mut().for_each(|fencer| fencer.handle(now, Input::RetryLogins));
-    bench.run_until(bench.now + 15_000, |_, _| Ok(String::new()));
-
-    for address in ["ip=a", "ip=b", "ip=c"] {
-        let tried = bench.log.iter().filter(|line| line.contains(address));
-        assert_eq!(tried.count(), 1, "{:?}", bench.log);
-    }
-}

@@ -7,9 +7,11 @@ use std::time::Duration;
 use membership_base::Instant;
 
 use super::{FAILURES, REASON_MAX};
+use crate::agent::built_in_for_bmc;
+use crate::device::Device;
 use crate::fault::Fault;
 use crate::readiness::Check;
-use crate::{Effect, Fencer, Message, is_bmc_agent};
+use crate::{Effect, Fencer, Message};
 
 /// After each rejection in a row. The first outlasts the time for which iDRAC and Supermicro count failures. Others
 /// count until a login succeeds.
@@ -38,12 +40,14 @@ impl Fencer {
         (now < rejection.until).then_some(&rejection.reason)
     }
 
-    /// Whether a member is trying the credentials of a BMC for the first time.
+    /// Whether a member is trying the credentials of a BMC for the first time, with an agent that would report their
+    /// rejection. Another name, such as `fence_ipmilan`, may be that of a stock agent, which does not.
     pub fn is_first_login(&self, device: &str) -> bool {
-        let is_bmc =
-            self.config.devices.get(device).is_some_and(|known| is_bmc_agent(&known.agent));
+        let Some(Device { agent, .. }) = self.config.devices.get(device) else { return false };
+        let is_built_in = built_in_for_bmc(agent) == Some(agent.as_str());
+
         let mut checks = self.verifier.checks.values().flatten();
-        is_bmc && self.is_claimed(device) && checks.all(|check| check.device != device)
+        is_built_in && self.is_claimed(device) && checks.all(|check| check.device != device)
     }
 
     pub(super) fn next_login(&self, device: &str) -> Instant {
@@ -96,15 +100,9 @@ impl Fencer {
         }
     }
 
-    /// Has each node's devices checked once, as soon as that cannot lock an account.
-    pub(crate) fn retry_logins(&mut self, now: Instant) {
+    pub(crate) fn retry_logins(&mut self) {
         for rejection in self.verifier.rejections.values_mut() {
             rejection.until = rejection.until.min(rejection.at + PAUSES[0]);
-        }
-
-        let own = self.verifier.tasks.keys().filter(|key| self.leads_check(key));
-        for key in Vec::from_iter(own.cloned()) {
-            self.verifier.tasks.entry(key).and_modify(|task| task.due = task.due.min(now));
         }
     }
 }
