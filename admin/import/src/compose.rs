@@ -346,9 +346,13 @@ fn engine(options: &Options, previous: &Definition, project: &str) -> Engine {
         std::env::split_paths(&directories).any(|directory| directory.join(name).is_file())
     };
     let is_taken_from_docker = || {
-        let Some(survey) = options.survey.filter(|_| options.replicated.is_some()) else {
+        if options.replicated.is_none() {
+            return false;
+        }
+        let Some(survey) = options.survey else {
             return false;
         };
+
         let containers = survey().containers;
         containers.iter().any(|one| plain(&one.project) == project && one.plain.engine == "docker")
     };

@@ -22,7 +22,8 @@ use crate::{note, print_done};
 const TIMEOUT_S: &str = "1800";
 /// How long `--no-wait` checks whether the shutdown is blocked.
 const DECISION_TIME: Duration = Duration::from_secs(1);
-/// How often a stop that takes long says which fence it waits for.
+/// How often a stop that takes long says which fence it waits for. Long enough that an ordinary
+/// stop prints nothing. It only paces that message, and decides nothing.
 const LOOK_INTERVAL: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
 

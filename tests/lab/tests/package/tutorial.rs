@@ -95,8 +95,9 @@ fn a_pair_keeps_its_web_service_and_its_database() {
     // The package of a host does not survive its loss of power, so node1 does not rejoin.
     cluster.must("node1", "property set stonith-action=off");
     cluster.power_off("node1").unwrap();
-    let (page, query) = (block("3. A web service", 2), block("7. Pull the power cord", 0));
-    let page = page.replace("curl ", "curl --max-time 2 ");
+
+    let page = block("3. A web service", 2).replace("curl ", "curl --max-time 2 ");
+    let query = block("7. Pull the power cord", 0);
     cluster.wait("node2 serves the page", || {
         ask(&cluster, &page).is_ok_and(|home| home.trim() == "node2")
     });
