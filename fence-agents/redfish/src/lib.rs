@@ -28,6 +28,7 @@ mod error;
 mod options;
 mod preference;
 mod response;
+mod source_address;
 mod system;
 mod transport;
 

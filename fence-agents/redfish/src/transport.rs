@@ -10,12 +10,15 @@ use rustls::CertificateError;
 use serde_json::Value;
 use ureq::http::{Method, Request, Response};
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{Connector, RustlsConnector, TcpConnector};
 use ureq::{Agent, Body, Timeout};
 use zeroize::Zeroizing;
 
 use crate::error::Error;
 use crate::options::Options;
 use crate::response::{HttpResponse, RESPONSE_BYTES_MAX};
+use crate::source_address::BindingConnector;
 
 /// Connect timeout when run by a cluster, so that a dead BMC does not delay the next fencing level for the
 /// cluster's whole timeout.
@@ -66,11 +69,17 @@ impl Transport {
             .timeout_recv_response(answer)
             .timeout_recv_body(answer)
             .build();
+
+        let connector = BindingConnector { source_for: common_net::source_for }
+            .chain(TcpConnector::default())
+            .chain(RustlsConnector::default());
+        let agent = Agent::with_parts(config, connector, DefaultResolver::default());
+
         let ip = match options.ip.parse() {
             Ok(IpAddr::V6(ip)) => format!("[{ip}]"),
             _ => options.ip.clone(),
         };
-        Transport { agent: config.into(), address: format!("{ip}:{}", options.port), host: None }
+        Transport { agent, address: format!("{ip}:{}", options.port), host: None }
     }
 
     pub(crate) fn exchange(
