@@ -100,6 +100,7 @@ fn log_in(hosts: &Hosts, from: &str, to: &str) -> Result<Connection, Error> {
         bmc_key: Secret::new([]),
         suites: vec![CipherSuite::Suite17],
         privilege: Privilege::Operator,
+        spares_logins: false,
         timing: Timing { login_timeout: Duration::from_secs(2), ..Timing::default() },
     };
     let address = hosts.bmc_address(to).unwrap().to_string();

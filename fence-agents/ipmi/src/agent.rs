@@ -20,7 +20,7 @@ use std::time::Duration;
 use fence_agents_power::{Command, Device, Limit, Logout, Power, Refusal, Retry};
 
 use crate::chassis::ChassisControl;
-use crate::client::{ClientConfig, Timing};
+use crate::client::{ClientConfig, Level, Timing};
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::rakp::Privilege;
@@ -56,6 +56,7 @@ pub fn run(name: &str, args: &[String]) -> i32 {
             suites: options.suites,
             privilege: options.privilege,
             timing,
+            spares_logins: false,
         };
         Ok(RemoteBmc {
             host: options.ip,
@@ -96,16 +97,42 @@ impl Session {
 }
 
 impl RemoteBmc {
+    fn log_in(&self, level: Level) -> Result<Connection, Error> {
+        let is_cancelled = Arc::clone(&self.session.is_cancelled);
+        Connection::open_cancellable(
+            &self.host,
+            self.port,
+            self.config.clone(),
+            level,
+            is_cancelled,
+        )
+    }
+
+    /// Reads the state before the privilege level is raised, so that "off" takes one round trip less. Returns `None`
+    /// if there is a session already, or if the BMC refuses or ignores the request at that level.
+    fn power_during_login(&self) -> Result<Option<Power>, Error> {
+        let mut slot = self.session.lock();
+        if slot.is_some() || self.target.is_some() {
+            return Ok(None);
+        }
+
+        let mut connection = self.log_in(Level::Initial)?;
+        let status = connection.chassis_status().ok();
+        let power = status.map(|status| if status.power_on { Power::On } else { Power::Off });
+
+        if power != Some(Power::Off) && connection.is_open() {
+            connection.raise_privilege()?;
+            *slot = Some(connection);
+        }
+        Ok(power)
+    }
+
     /// Makes a request, after a login if there is no session.
     fn with<T>(&self, call: impl Fn(&mut Connection) -> Result<T, Error>) -> Result<T, Error> {
         let mut slot = self.session.lock();
         let mut connection = match slot.take() {
             Some(connection) => connection,
-            None => {
-                let is_cancelled = Arc::clone(&self.session.is_cancelled);
-                let config = self.config.clone();
-                Connection::open_cancellable(&self.host, self.port, config, is_cancelled)?
-            }
+            None => self.log_in(Level::Requested)?,
         };
 
         connection.bridge_to(self.target);
@@ -130,6 +157,13 @@ impl Device for RemoteBmc {
         // A lost session is not hidden from the caller: it may mean that the BMC has restarted.
         let is_on = self.with(Connection::chassis_status)?.power_on;
         Ok(if is_on { Power::On } else { Power::Off })
+    }
+
+    fn status(&mut self) -> Result<Power, Error> {
+        match self.power_during_login()? {
+            Some(power) => Ok(power),
+            None => self.power(),
+        }
     }
 
     fn ensure_may_switch(&mut self) -> Result<(), Error> {
@@ -168,6 +202,10 @@ impl Device for RemoteBmc {
             Error::NoFreeSession => Some(Retry::Promptly),
             _ => error.is_busy(command).then_some(Retry::After(Duration::ZERO)),
         }
+    }
+
+    fn spare_logins(&mut self) {
+        self.config.spares_logins = true;
     }
 
     fn obstacle(error: &Error) -> Option<fence_agents_power::Obstacle> {

@@ -74,6 +74,18 @@ pub struct ClientConfig {
     pub privilege: Privilege,
     /// Timeouts and retransmission.
     pub timing: Timing,
+    /// Whether a password that fails under one suite is not tried under the next. A BMC may count each attempt
+    /// towards locking the account.
+    pub spares_logins: bool,
+}
+
+/// The privilege level at which a login is complete.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Level {
+    /// Every session begins at the level "user" (IPMI 2.0 §22.18), which may read the power state.
+    Initial,
+    /// That of the configuration, which takes another round trip.
+    Requested,
 }
 
 /// An event for the session's driver.
@@ -148,6 +160,7 @@ pub struct Client {
     entropy: Box<dyn Entropy + Send>,
     console_session: u32,
     attempts: Attempts,
+    first_level: Level,
     state: State,
     pending: Option<Pending>,
     tag: u8,
@@ -186,6 +199,7 @@ impl Client {
             config,
             entropy,
             console_session: 0,
+            first_level: Level::Requested,
             state: State::Ended,
             pending: None,
             tag: 0,
@@ -214,6 +228,11 @@ impl Client {
     /// Whether a command may be sent.
     pub fn is_idle(&self) -> bool {
         matches!(self.state, State::Idle(_))
+    }
+
+    /// Call it before the first response is handled.
+    pub(crate) fn log_in_at(&mut self, level: Level) {
+        self.first_level = level;
     }
 
     /// Makes the BMC forward all commands to the controller with this IPMB address. Call it before the first one.
@@ -567,15 +586,12 @@ impl Client {
             role: self.role(),
             user: self.config.user.as_bytes(),
         };
-        if !begins_with(code, &exchange.code2()) {
+        let expected_code = exchange.code2();
+        if !begins_with(code, &expected_code) {
             if handshake.is_ambiguous && self.attempts.out_of_step(now) {
                 return self.open(now);
             }
-            // Some BMCs accept a suite that they do not implement. A code of zeros says nothing about the password.
-            return match code.iter().all(|byte| *byte == 0) {
-                true => self.handle_refusal(now, Step::Open, status::NO_MATCHING_SUITE),
-                false => self.handle_refusal(now, Step::Rakp1, status::INVALID_CODE),
-            };
+            return self.handle_wrong_code(now, code, expected_code.len());
         }
 
         let bmc_session = handshake.bmc_session;
@@ -597,6 +613,18 @@ impl Client {
         self.begin_step(now, Step::Rakp3, datagram, "logging in (RAKP message 3)");
     }
 
+    /// Some BMCs accept a suite that they do not implement. They then send zeros, or the shorter code of another
+    /// suite, which says nothing about the password.
+    fn handle_wrong_code(&mut self, now: Duration, code: &[u8], expected_length: usize) {
+        if code.iter().all(|byte| *byte == 0) {
+            return self.handle_refusal(now, Step::Open, status::NO_MATCHING_SUITE);
+        }
+        if self.config.spares_logins && code.len() >= expected_length {
+            return self.fail(Error::WrongPassword { user: self.config.user.clone() });
+        }
+        self.handle_refusal(now, Step::Rakp1, status::INVALID_CODE);
+    }
+
     fn handle_rakp4(&mut self, now: Duration, message: &Rakp34) {
         let Rakp34 { tag, session: console_session, .. } = *message;
         self.attempts.record_response(now, Request { step: Step::Rakp3, tag, console_session });
@@ -612,9 +640,26 @@ impl Client {
             return self.fail(Error::WrongPassword { user: self.config.user.clone() });
         }
 
-        let State::Rakp4 { mut session, .. } = std::mem::replace(&mut self.state, State::Ended)
-        else {
+        let State::Rakp4 { session, .. } = std::mem::replace(&mut self.state, State::Ended) else {
             unreachable!("checked above");
+        };
+        let suite = session.suite;
+        self.state = State::Idle(session);
+        self.pending = None;
+
+        match self.first_level {
+            Level::Initial => self.events.push_back(Event::Ready(suite)),
+            Level::Requested => self.raise_privilege(now),
+        }
+    }
+
+    /// Asks for the configured privilege level, which [`Event::Ready`] confirms.
+    ///
+    /// # Panics
+    /// Unless [`Client::is_idle`].
+    pub(crate) fn raise_privilege(&mut self, now: Duration) {
+        let State::Idle(mut session) = std::mem::replace(&mut self.state, State::Ended) else {
+            panic!("the privilege level was set while the session was not idle");
         };
         let level = [self.config.privilege as u8];
         let request = session.request(code::NET_FN_APP, code::SET_SESSION_PRIVILEGE, &level);

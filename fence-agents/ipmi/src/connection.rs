@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::chassis::{ChassisControl, ChassisStatus, code};
-use crate::client::{Client, ClientConfig, Event};
+use crate::client::{Client, ClientConfig, Event, Level};
 use crate::crypto::{CipherSuite, OsEntropy};
 use crate::error::{CHASSIS_CONTROL, Error};
 use crate::wire::DATAGRAM_BYTES_MAX;
@@ -33,7 +33,7 @@ pub struct Connection {
 impl Connection {
     /// Logs in to the BMC at `host` (name or address) and `port`.
     pub fn open(host: &str, port: u16, config: ClientConfig) -> Result<Self, Error> {
-        Self::open_cancellable(host, port, config, Arc::default())
+        Self::open_cancellable(host, port, config, Level::Requested, Arc::default())
     }
 
     /// Like `open`. Once another thread sets the flag, the login or command in progress fails, as do later ones.
@@ -41,6 +41,7 @@ impl Connection {
         host: &str,
         port: u16,
         config: ClientConfig,
+        level: Level,
         is_cancelled: Arc<AtomicBool>,
     ) -> Result<Self, Error> {
         if is_cancelled.load(Ordering::Relaxed) {
@@ -60,7 +61,8 @@ impl Connection {
         // A connected socket receives only this peer's datagrams and reports ICMP errors.
         socket.connect(peer).map_err(|e| unreachable(e.to_string()))?;
         let user = config.user.clone();
-        let client = Client::new(config, Box::new(OsEntropy), Duration::ZERO)?;
+        let mut client = Client::new(config, Box::new(OsEntropy), Duration::ZERO)?;
+        client.log_in_at(level);
         let mut connection = Self {
             socket,
             address,
@@ -91,6 +93,15 @@ impl Connection {
     /// Whether the session can take further commands.
     pub(crate) fn is_open(&self) -> bool {
         self.client.is_idle()
+    }
+
+    /// Completes a login at [`Level::Initial`].
+    pub(crate) fn raise_privilege(&mut self) -> Result<(), Error> {
+        if !self.client.is_idle() {
+            return Err(Error::Closed);
+        }
+        self.client.raise_privilege(self.epoch.elapsed());
+        self.next_event().map(drop)
     }
 
     /// Drives the session until it emits an event.

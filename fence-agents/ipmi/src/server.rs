@@ -145,12 +145,20 @@ impl Drop for BmcServer {
     }
 }
 
+/// The kernel rounds a socket's timeout up by as much as two ticks, which would lengthen every reply time. A sleep is
+/// precise, so it takes the end of the wait.
+const TIMEOUT_SLACK: Duration = Duration::from_millis(8);
+
 fn serve(socket: &UdpSocket, mut power: Box<dyn PowerControl + Send>, handle: &BmcHandle) {
     let epoch = Instant::now();
     let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
     while !handle.0.ends.load(Ordering::Relaxed) {
         let wait = send_due(socket, &mut handle.state());
-        if socket.set_read_timeout(Some(wait)).is_err() {
+        if wait <= TIMEOUT_SLACK {
+            std::thread::sleep(wait);
+            continue;
+        }
+        if socket.set_read_timeout(Some(wait - TIMEOUT_SLACK)).is_err() {
             return;
         }
         let (length, peer) = match socket.recv_from(&mut buffer) {

@@ -2,6 +2,7 @@
 
 use crate::common;
 
+use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use common::{Switch, agent, bmc, lines, start_agent, tool};
@@ -28,6 +29,46 @@ fn off_on_reboot_status_monitor() {
         let log = switch.log().join(",").replace("power ", "");
         assert_eq!(log, "off,on,off,on,off,off,on");
     }
+}
+
+/// Forwards datagrams to a BMC and back, except for the requests within the first session. Returns its port.
+fn ignore_first_session(bmc: SocketAddr) -> std::io::Result<u16> {
+    const PAYLOAD_TYPE: usize = 5;
+    const AUTHENTICATED: u8 = 0x40;
+    let socket = UdpSocket::bind("127.0.0.1:0")?;
+    let port = socket.local_addr()?.port();
+
+    std::thread::spawn(move || {
+        let mut buffer = [0; 1024];
+        let mut client = bmc;
+        let mut first_session = None;
+        while let Ok((length, from)) = socket.recv_from(&mut buffer) {
+            let datagram = &buffer[..length];
+            if from == bmc {
+                let _ = socket.send_to(datagram, client);
+                continue;
+            }
+
+            client = from;
+            let session = &datagram[PAYLOAD_TYPE + 1..][..4];
+            let is_ignored = datagram[PAYLOAD_TYPE] & AUTHENTICATED != 0
+                && first_session.get_or_insert_with(|| session.to_vec()) == session;
+            if !is_ignored {
+                let _ = socket.send_to(datagram, bmc);
+            }
+        }
+    });
+    Ok(port)
+}
+
+#[test]
+fn a_bmc_that_ignores_a_reading_at_the_initial_level_gets_a_full_login() {
+    let bmc = bmc(SUITES, &Switch::default());
+    let port = ignore_first_session(bmc.address()).unwrap();
+    let options = lines(&bmc, "ADMIN", "secret")
+        .replace(&bmc.address().port().to_string(), &port.to_string());
+
+    assert_eq!(agent(&(options + "action=status\n")).1, "Status: OFF\n");
 }
 
 #[test]

@@ -109,6 +109,10 @@ pub trait Device {
     type Error: fmt::Display;
     /// Reads the state.
     fn power(&mut self) -> Result<Power, Self::Error>;
+    /// Reads the state when no command will follow. A failover may be waiting for "off".
+    fn status(&mut self) -> Result<Power, Self::Error> {
+        self.power()
+    }
     /// Checks that the device is usable, and reads the state unless the device has several hosts.
     fn check(&mut self) -> Result<Option<Power>, Self::Error> {
         self.power().map(Some)
@@ -236,7 +240,7 @@ impl<D: Device, R: Runtime> Fencing<D, R> {
     }
 
     pub(crate) fn status(&mut self) -> Result<Power, Failure<D::Error>> {
-        match self.power()? {
+        match self.read(D::status)? {
             Power::Unknown => Err(Failure::NoState),
             power => Ok(power),
         }

@@ -140,6 +140,7 @@ fn session(meddle: &mut dyn FnMut(usize, Vec<u8>) -> Vec<u8>) {
         bmc_key: Secret::new(""),
         suites: suites.clone(),
         privilege: Privilege::Operator,
+        spares_logins: false,
         timing: Timing::default(),
     };
     let bmc = BmcConfig {

@@ -125,6 +125,7 @@ impl Simulator {
             bmc_key: Secret::new([]),
             suites: vec![CipherSuite::Suite3],
             privilege: Privilege::Operator,
+            spares_logins: false,
             timing: Timing { login_timeout: Duration::from_secs(1), ..Timing::default() },
         };
         let deadline = Instant::now() + Duration::from_secs(20);

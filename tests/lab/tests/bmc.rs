@@ -250,8 +250,8 @@ fn a_mistyped_new_password_does_not_lock_the_account() {
     cluster.wait_says("node1", "stonith readiness", "Node node2 can be fenced");
     cluster.lock_bmc_after("node2", 2).unwrap();
 
-    // The check of the device and the start of its resource must not both try it.
-    cluster.must("node1", "stonith update fence-node2 password=mistyped");
+    // The check of the device and the start of its resource must not both try it, nor try each cipher suite.
+    cluster.must("node1", "stonith update fence-node2 password=mistyped cipher=");
     cluster.wait_says("node1", "stonith readiness", "Node node2 cannot be fenced");
     cluster.settle();
 

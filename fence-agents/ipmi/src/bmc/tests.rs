@@ -69,6 +69,7 @@ fn config(user: &str, password: &str) -> ClientConfig {
         bmc_key: Secret::new([]),
         suites: vec![CipherSuite::Suite17, CipherSuite::Suite3],
         privilege: Privilege::Operator,
+        spares_logins: false,
         timing: Timing::default(),
     }
 }
@@ -204,6 +205,20 @@ fn user_privilege_is_read_only() {
     assert_eq!(pair.command(1, &[]).0, 0);
     assert_eq!(pair.command(2, &[0]).0, 0xd4);
     assert!(pair.power.on);
+}
+
+#[test]
+fn the_power_can_be_read_before_the_privilege_level_is_raised() {
+    let mut pair = Pair::new(config("ADMIN", "secret"), BOTH);
+    pair.client.log_in_at(crate::client::Level::Initial);
+    assert_eq!(pair.login(), Event::Ready(CipherSuite::Suite17));
+    assert_eq!(pair.command(1, &[]).0, 0);
+    assert_eq!(pair.sent, 8, "four round trips");
+    assert_eq!(pair.command(2, &[0]).0, 0xd4);
+
+    pair.client.raise_privilege(pair.now);
+    assert_eq!(pair.login(), Event::Ready(CipherSuite::Suite17));
+    assert_eq!(pair.command(2, &[0]).0, 0);
 }
 
 #[test]

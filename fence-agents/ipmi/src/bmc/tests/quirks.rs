@@ -237,6 +237,31 @@ fn suite_3_is_used_if_the_code_under_suite_17_is_wrong() {
     }
 }
 
+fn check(password: &str) -> Pair {
+    Pair::new(ClientConfig { spares_logins: true, ..config("ADMIN", password) }, BOTH)
+}
+
+#[test]
+fn a_check_with_a_wrong_password_costs_one_login() {
+    let mut pair = check("wrong");
+    assert!(matches!(pair.login(), Event::Failed(Error::WrongPassword { .. })));
+    assert_eq!(pair.bmc.failed_logins, 1);
+}
+
+#[test]
+fn a_check_uses_suite_3_if_suite_17_is_not_implemented() {
+    for code in [&[0; 32][..], &[0x5a; 20]] {
+        let event = check("secret").run_with(&mut |bmc, answer| {
+            if kind(answer) == payload::RAKP_2 && uses_17(bmc) {
+                let bytes = [&answer[PAYLOAD..PAYLOAD + 40], code].concat();
+                *answer = wire::plain(payload::RAKP_2, &bytes);
+            }
+            Some(MS)
+        });
+        assert_eq!(event, Event::Ready(CipherSuite::Suite3));
+    }
+}
+
 #[test]
 fn a_suite_that_is_refused_for_lack_of_resources_does_not_hide_the_real_error() {
     let login = |user, password| {
