@@ -477,8 +477,17 @@ impl Lab {
         let table = format!(
             "table bridge lab {{ chain split {{ type filter hook forward priority 0; {rules}}}; }}"
         );
-        let add = || std::process::Command::new("nft").arg(&table).output();
-        let output = self.switch_network().run(add)?.context("nft (package nftables)")?;
+        self.filter_in_switch(&table)
+    }
+
+    /// Undoes [`Lab::split_off`].
+    pub fn end_split(&self) -> anyhow::Result<()> {
+        self.filter_in_switch("delete table bridge lab")
+    }
+
+    fn filter_in_switch(&self, command: &str) -> anyhow::Result<()> {
+        let nft = || std::process::Command::new("nft").arg(command).output();
+        let output = self.switch_network().run(nft)?.context("nft (package nftables)")?;
         ensure!(output.status.success(), "nft: {}", String::from_utf8_lossy(&output.stderr));
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! `app deploy --replicated` with an existing storage resource.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tests_lab::{Runtime, Shop};
 
@@ -103,6 +103,27 @@ fn moved_data_stays_in_use_through_an_undo_a_rollback_and_a_failover() {
     shop.run("node1", "systole node standby node1 --wait=200").unwrap();
     shop.run("node1", "systole app status shop").unwrap();
     assert_has(&shop, IN_SERVICE, "before\nafter\n");
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn the_storage_follows_a_service_that_cannot_start_beside_it() {
+    let shop = start(Runtime::Podman);
+    deploy(&shop, "1", "--replicated disk").unwrap();
+    append(&shop, IN_SERVICE, "before");
+    let since = Instant::now();
+
+    let break_engine = "mountpoint /srv/disk
+        pid=$(podman inspect -f '{{.State.Pid}}' $(podman ps -q --filter name=shop-keeper))
+        echo [ >>/var/lib/containers/containers.conf
+        kill -KILL $pid";
+    shop.run("node1", break_engine).unwrap();
+
+    shop.wait_for(Duration::from_secs(180), "the service runs on another node", || {
+        shop.run("node1", &format!("! mountpoint /srv/disk && {IN_SERVICE} true")).is_ok()
+    });
+    assert_has(&shop, IN_SERVICE, "before\n");
+    assert!(shop.fenced(since).is_empty());
 }
 
 fn compose_is_taken_over_or_left_running(runtime: Runtime) {

@@ -250,6 +250,29 @@ fn a_site_is_gone() {
     assert_eq!(db.lost(db.status()["primary"].as_str().unwrap()).unwrap(), [0; 0]);
 }
 
+#[test]
+#[ignore = "needs root and packages"]
+fn a_running_peer_with_the_vote_of_the_witness_cannot_be_abandoned() {
+    let db = super::start("gone-not", 2, "");
+    db.set_up_witness().unwrap();
+    let primary = db.wait_redundant();
+    let standby = db.another(&[&primary]);
+
+    // The standby outlives the split, because its BMC cannot be reached.
+    db.must_sh(&primary, &format!("ip route add blackhole {}", db.bmc_address(standby).unwrap()));
+    db.split_off(standby).unwrap();
+    db.until("the standby knows who has the vote", || {
+        db.must_sh(standby, "systole health || true").contains("votes for the other nodes")
+    });
+
+    let abandon = format!("systole node abandon {primary} --yes");
+    assert_mentions(&refusal(&db, standby, &abandon), &["they are running"]);
+
+    db.end_split().unwrap();
+    db.must_sh(&primary, "ip route flush type blackhole");
+    assert_eq!(db.wait_redundant(), primary);
+}
+
 /// The primary's stop is the one that ends quorum, so a promoted standby could not record its timeline.
 #[test]
 #[ignore = "needs root and packages"]
