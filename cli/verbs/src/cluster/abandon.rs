@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use admin_bootstrap::conf::{self, Witness};
 use admin_bootstrap::files;
@@ -21,6 +22,11 @@ use crate::{print_done, print_json};
 const CANNOT_PREVENT: &str = "An abandoned node that returns stops by itself once it reaches a survivor. Nothing stops \
     one that reaches none, or runs release 0.4.0 or earlier: it may run the services a second time, write to shared \
     storage, and fence the survivors. Make sure that these hosts are destroyed, or off until their disks are wiped.";
+
+/// How long to look for signs of life. A daemon that has just started has heard neither its peers nor the witness yet,
+/// and it reconnects to a restarted witness only once a second.
+const WATCH_TIME: Duration = Duration::from_secs(5);
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -43,6 +49,18 @@ pub(super) struct Plan {
 
 impl Plan {
     pub(super) fn new(session: &mut Session, nodes: &[String]) -> anyhow::Result<Plan> {
+        let began = Instant::now();
+        loop {
+            let plan = Plan::for_present_state(session, nodes)?;
+            if plan.text.is_none() || began.elapsed() >= WATCH_TIME {
+                return Ok(plan);
+            }
+            std::thread::sleep(WATCH_INTERVAL);
+        }
+    }
+
+    /// Fails if one of the nodes is known to be running.
+    fn for_present_state(session: &mut Session, nodes: &[String]) -> anyhow::Result<Plan> {
         let (text, config) = files::read(Path::new(CONF))?;
         let ring = session.membership()?;
         let full_nodes = session.info()?.nodes.into_iter().map(|(id, name, _)| (id, name));
@@ -107,6 +125,8 @@ impl Plan {
     pub(super) fn carry_out(self, session: &mut Session) -> anyhow::Result<()> {
         let Plan { names, text, .. } = self;
         if text.is_some() {
+            // A node may have returned while the operator read the question.
+            Plan::for_present_state(session, &names)?;
             abandon::confirm_down(session, &names)?;
             session.ask(Request::Reload { text, new_key: false })?;
         }

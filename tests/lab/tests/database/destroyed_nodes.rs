@@ -268,6 +268,15 @@ fn a_running_peer_with_the_vote_of_the_witness_cannot_be_abandoned() {
     let abandon = format!("systole node abandon {primary} --yes");
     assert_mentions(&refusal(&db, standby, &abandon), &["they are running"]);
 
+    // The witness is out of reach when the command begins, as just after a start of the daemon.
+    let route = format!("blackhole {}", db.address(CLIENT).unwrap());
+    db.must_sh(standby, &format!("ip route add {route}"));
+    db.until("the standby has lost the witness", || {
+        db.must_sh(standby, "systole health --json || true").contains("witness-down")
+    });
+    let early = format!("(sleep 1; ip route delete {route}) & {abandon}");
+    assert_mentions(&refusal(&db, standby, &early), &["they are running"]);
+
     db.end_split().unwrap();
     db.must_sh(&primary, "ip route flush type blackhole");
     assert_eq!(db.wait_redundant(), primary);
