@@ -151,6 +151,15 @@ An example for every rule in admin/base/src/rules.rs. src/verdict_tests/rules.rs
       <node id="2" uname="b"><instance_attributes id="b-i"><nvpair id="b-site" name="site-name" value="North"/></instance_attributes></node>
     </nodes>
   </example>
+  <example rule="site-names" write="warns" says="counts as another site than 'north'">
+    <crm_config><cluster_property_set id="cib-bootstrap-options">
+      <nvpair id="o-witness-site" name="witness-site" value="nroth"/>
+    </cluster_property_set></crm_config>
+    <nodes>
+      <node id="1" uname="a"><instance_attributes id="a-i"><nvpair id="a-site" name="site-name" value="north"/></instance_attributes></node>
+      <node id="2" uname="b"><instance_attributes id="b-i"><nvpair id="b-site" name="site-name" value="south"/></instance_attributes></node>
+    </nodes>
+  </example>
   <example rule="tags" write="refuses" says="'gone' does not exist">
     <tags><tag id="t"><obj_ref id="web"/><obj_ref id="gone"/></tag></tags>
   </example>

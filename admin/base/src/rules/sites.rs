@@ -26,7 +26,27 @@ pub(super) fn misspelt(input: &Input<'_>) -> Vec<Finding> {
             found.push(doubtful(what).with_repair(repair));
         }
     }
+
+    found.extend(misspelt_witness_site(input, &sites));
     found
+}
+
+/// The forecast would take it for a third place, and expect the witness to outlive its room.
+fn misspelt_witness_site(input: &Input<'_>, sites: &Sites) -> Option<Finding> {
+    let known = sites.nodes_by_site();
+    if known.is_empty() {
+        return None;
+    }
+    let given = input.model().options.get("witness-site")?;
+    if known.contains_key(given) {
+        return None;
+    }
+
+    let meant = known.keys().find(|site| is_misspelling(site, given))?;
+    let what = format!(
+        "witness-site '{given}' counts as another site than '{meant}', although their names are nearly the same"
+    );
+    Some(doubtful(what).with_repair("if the witness stands there, give witness-site the same name"))
 }
 
 /// A replaced character or an added number does not count, because that is how sites are numbered.
