@@ -186,7 +186,7 @@ volumes: {data: {}}
 #[ignore = "needs root and packages"]
 fn services_find_each_other_and_keep_their_data() {
     let shop = Shop::start(Runtime::Podman).unwrap();
-    assert!(deploy(&shop, CONNECTED).contains("db cannot fail over"));
+    assert!(deploy(&shop, CONNECTED).contains("db, bare cannot fail over"));
     let can_reach = |from: &str, to: &str| {
         inside(&shop, from, &format!("timeout 3 /bin/busybox wget -qO- {to}"))
     };
