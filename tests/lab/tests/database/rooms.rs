@@ -177,27 +177,32 @@ fn watchdogs_recover_a_room_that_has_lost_all_power() {
         .unwrap()
     };
 
-    for _ in 0..2 {
+    // Each failure moves the primary, so both rooms get both.
+    for failure in ["lost-power", "lost-power", "cut-off", "cut-off"] {
         servers
             .until("the cluster is healthy", || servers.try_run("node1", "systole health").is_ok());
         let primary = status()["primary"].as_str().unwrap().to_owned();
         let room = if NORTH.nodes.contains(&&*primary) { NORTH } else { SOUTH };
 
+        // When the last standby has become synchronous, the others need a moment to report their positions again.
         let mut expected = Value::Null;
-        servers.until("the forecast is known", || {
-            expected = cell(&servers.run("node1", CHECK), room, "lost-power");
-            expected["outcome"] != "unknown"
+        servers.until("the forecast promises a recovery", || {
+            expected = cell(&servers.run("node1", CHECK), room, failure);
+            expected["outcome"] == "recovered"
         });
-        assert_eq!(expected["outcome"], "recovered", "{expected}");
 
         let began = Instant::now();
-        for node in room.nodes {
-            servers.pull_cord(node).unwrap();
+        if failure == "cut-off" {
+            servers.partition(&[&room.nodes]).unwrap();
+        } else {
+            for node in room.nodes {
+                servers.pull_cord(node).unwrap();
+            }
         }
         let lost = Instant::now();
         servers.until("the client writes again", || writers.count_since(lost) > 4);
         println!(
-            "{} is lost: {:.1?} without writes, forecast {}",
+            "{}, {failure}: {:.1?} without writes, forecast {}",
             room.name,
             writers.longest_gap(began),
             expected["text"]
@@ -209,8 +214,12 @@ fn watchdogs_recover_a_room_that_has_lost_all_power() {
             acknowledged.iter().find(|number| !rows.lines().any(|row| row == number.to_string()));
         assert_eq!(missing, None);
 
-        for node in room.nodes {
-            servers.plug_in_cord(node).unwrap();
+        if failure == "cut-off" {
+            servers.heal().unwrap();
+        } else {
+            for node in room.nodes {
+                servers.plug_in_cord(node).unwrap();
+            }
         }
         servers.wait_members();
     }
