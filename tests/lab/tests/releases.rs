@@ -9,7 +9,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use membership_base::PROTOCOL;
-use tests_lab::{ArpWatch, Bmc, Cluster, Database, Lab, LabBuilder, Postgresql, systole};
+use tests_lab::{ArpWatch, Bmc, CLIENT, Cluster, Database, Lab, LabBuilder, Postgresql, systole};
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 
@@ -183,6 +183,48 @@ fn a_database_of_an_earlier_version_is_upgraded_by_reboots() {
 
     db.power_off(&primary).unwrap();
     assert_ne!(db.wait_redundant(), primary);
+}
+
+/// Only one of the two nodes knows the rule by which the serving side wins.
+#[test]
+#[ignore = "needs root and packages"]
+fn a_split_from_a_node_of_an_earlier_version_leaves_one_primary_with_all_commits() {
+    let [earlier, current] = programs();
+    let tools = tempfile::tempdir().unwrap();
+    let lab = Database::lab_of("previous-split", 2, Path::new(PROGRAM)).link(PROGRAM, &earlier);
+    let lab = lab.witness_with("", "tls: off").reboots(tools.path()).unwrap();
+    let db = Database::start(lab, "").unwrap();
+    db.spawn(CLIENT, &[earlier.to_str().unwrap(), "witness", "--tls=off"]).unwrap();
+    db.must("node1", "property set stonith-action=off");
+    let wait_healthy = || {
+        db.until("the cluster is healthy", || db.ok("node1", "health").is_ok());
+        db.wait_redundant()
+    };
+
+    wait_healthy();
+    let install = format!("ln -sfn {} {PROGRAM}", current.display());
+    db.must_sh("node2", &format!("systole node reboot node1 --run '{install}' --yes"));
+
+    for primary in ["node2", "node1"] {
+        if wait_healthy() != primary {
+            db.must_sh(primary, &format!("systole database switchover pg --to {primary}"));
+            wait_healthy();
+        }
+
+        let since = Instant::now();
+        db.split_off(primary).unwrap();
+        db.until("a node is fenced", || !db.fenced(since).is_empty());
+        db.wait_for_writes();
+
+        let (on, off): (Vec<_>, Vec<_>) =
+            db.nodes().iter().partition(|node| db.is_on(node).unwrap());
+        assert_eq!(on.len(), 1, "{}", db.logs());
+        assert_eq!(db.lost(on[0]).unwrap(), [0; 0]);
+
+        db.end_split().unwrap();
+        db.power_on(off[0]).unwrap();
+    }
+    wait_healthy();
 }
 
 #[test]
