@@ -36,7 +36,7 @@ fn names(disks: &[Disk]) -> String {
     Vec::from_iter(disks.iter().map(|disk| disk.name.as_str())).join(", ")
 }
 
-fn complaint(disk: &Disk) -> Option<String> {
+fn complaint(node: &str, disk: &Disk) -> Option<String> {
     let name = &disk.name;
     Some(match &disk.condition {
         Condition::Sound => return None,
@@ -48,7 +48,7 @@ fn complaint(disk: &Disk) -> Option<String> {
         }
         Condition::Unreserved | Condition::Forgotten => format!("{name} has no reservation"),
         Condition::Excluded => format!(
-            "{name} lacks this node's key; unfence it with 'systole stonith fence NODE --action on'"
+            "{name} lacks this node's key; unfence it with 'systole stonith fence {node} --action on'"
         ),
         Condition::Unreachable(reason) => format!("{name} cannot be used: {reason}"),
     })
@@ -175,7 +175,7 @@ impl Fencer {
             else {
                 continue;
             };
-            let lost = Vec::from_iter(disks.iter().filter_map(complaint));
+            let lost = Vec::from_iter(disks.iter().filter_map(|disk| complaint(node, disk)));
             if node == executor && 2 * lost.len() >= disks.len() {
                 verdict.state = Ready::No;
             }
@@ -213,7 +213,7 @@ impl Fencer {
         }
 
         for (node, access) in [(executor, own), (target, victim)] {
-            let reasons = access.disks.iter().filter_map(complaint);
+            let reasons = access.disks.iter().filter_map(|disk| complaint(node, disk));
             verdict.problems.extend(reasons.map(|reason| (Some(node.to_owned()), reason)));
         }
         if own.any(|condition| !condition.has_key() || condition.is_unreserved()) {

@@ -35,6 +35,8 @@ pub(super) struct Watch {
     next_at: Instant,
     /// The disks that have had this node's key since it was unfenced.
     admitted_to: BTreeSet<String>,
+    /// This daemon has seen the key, or has tried to get it. Until then, it relies on its predecessor's unfencing.
+    knows_admission: bool,
     /// A repair or reservation that has changed nothing is not repeated before this time.
     retry_at: Instant,
 }
@@ -81,8 +83,16 @@ impl Watch {
     pub(super) fn unfences(&mut self, run: RunId, key: Option<u64>) {
         self.invalidate();
         self.admitted_to.clear();
+        self.knows_admission = true;
         self.access.key = key;
         self.phase = Phase::Unfencing(run);
+    }
+
+    fn is_excluded_since_start(&self) -> bool {
+        !self.knows_admission
+            && self.access.key.is_some()
+            && !self.access.disks.is_empty()
+            && !self.access.any(|condition| *condition != Condition::Excluded)
     }
 
     fn learn(&mut self, run: RunId, report: Report) {
@@ -94,6 +104,7 @@ impl Watch {
             }
             if disk.condition.has_key() {
                 self.admitted_to.insert(disk.name.clone());
+                self.knows_admission = true;
             }
         }
 
@@ -118,6 +129,7 @@ impl Fencer {
             return;
         }
         self.give_up_if_preempted(device);
+        self.drop_outdated_unfencing(device);
 
         match self.watch(device).phase {
             Phase::Idle => self.begin_next_task(now, device),
@@ -238,6 +250,23 @@ impl Fencer {
             return;
         }
         self.watch(device).admitted_to.clear();
+    }
+
+    /// A node can be fenced while its daemon restarts, and outlive all members that know it. No disk has its key then.
+    /// If only some lack it, they may have been added meanwhile.
+    fn drop_outdated_unfencing(&mut self, device: &Device) {
+        let mut unfenced = self.storage.watches.values().filter(|watch| watch.access.is_unfenced);
+        let is_outdated = self.storage.watches[&device.id].access.is_unfenced
+            && unfenced.all(Watch::is_excluded_since_start);
+        let has_rejoined = self.storage.standing.is_unrivalled && self.members.len() > 1;
+        if !is_outdated || !has_rejoined || !self.is_delivered(device) || self.is_target() {
+            return;
+        }
+
+        let text = "this node's key was removed before its daemon started: stopping its resources before it is unfenced again";
+        self.effects.push_back(Effect::Log(text.to_owned()));
+        self.effects.push_back(Effect::LockedOut { target: self.local.clone() });
+        self.watch(device).knows_admission = true;
     }
 
     fn inspect(&mut self, now: Instant, device: &Device, task: Task) {
