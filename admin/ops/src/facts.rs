@@ -59,6 +59,16 @@ fn interpret(cluster: &mut Cluster, mut facts: Facts) -> anyhow::Result<ClusterS
 /// Facts that the user may not see, or that a remote node of a Pacemaker cluster cannot get, are left out.
 pub(crate) fn read(cluster: &mut Cluster) -> anyhow::Result<Facts> {
     let cib = cluster.cib()?;
+    let facts = with_cib(cluster, cib)?;
+    if !facts.is_live || facts.reports.is_empty() || facts.is_restricted() {
+        return Ok(facts);
+    }
+
+    // Reports that are newer than their service's record would make that record look reverted.
+    if cluster.cib_root()?.root().attr("epoch") == facts.cib.root().attr("epoch") {
+        return Ok(facts);
+    }
+    let cib = cluster.cib()?;
     with_cib(cluster, cib)
 }
 

@@ -184,12 +184,12 @@ fn watchdogs_recover_a_room_that_has_lost_all_power() {
         let primary = status()["primary"].as_str().unwrap().to_owned();
         let room = if NORTH.nodes.contains(&&*primary) { NORTH } else { SOUTH };
 
-        // When the last standby has become synchronous, the others need a moment to report their positions again.
         let mut expected = Value::Null;
-        servers.until("the forecast promises a recovery", || {
+        servers.until("the forecast is known", || {
             expected = cell(&servers.run("node1", CHECK), room, failure);
-            expected["outcome"] == "recovered"
+            expected["outcome"] != "unknown"
         });
+        assert_eq!(expected["outcome"], "recovered", "{expected}");
 
         let began = Instant::now();
         if failure == "cut-off" {

@@ -288,6 +288,18 @@ impl Cluster {
     }
 
     pub(super) fn read(&mut self) -> anyhow::Result<Shared> {
+        let shared = self.read_once()?;
+        let Some(record) = &shared.record else { return Ok(shared) };
+        if shared.reports.values().all(|report| report.stored <= record.serial) {
+            return Ok(shared);
+        }
+
+        // The record may have changed since it was read. It would look reverted, and cost this standby its score.
+        self.forget();
+        self.read_once()
+    }
+
+    fn read_once(&mut self) -> anyhow::Result<Shared> {
         let is_old = self.read_at.is_none_or(|at| at.elapsed() >= REFRESH);
         if self.is_outdated.swap(false, Ordering::SeqCst) || is_old {
             self.read_at = None;

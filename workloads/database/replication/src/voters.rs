@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::{Durability, Link, Policy, Quorum, Record, Reports};
+use crate::{Durability, Link, Policy, Quorum, Record, Reports, election};
 
 /// Grace period for a voter with a running instance that is disconnected, or lags unless the durability is strict.
 const GRACE: Duration = Duration::from_secs(2);
@@ -162,8 +162,15 @@ impl Voters {
             }
         }
 
-        // An election would wait for an impaired voter, so it only stays while commits need it.
-        let is_sound = |node: &String| reports.get(node).is_some_and(|report| !report.is_impaired);
+        // An election would wait for a voter that is impaired, or that streams before its report says so. Such a
+        // standby only votes while commits need it.
+        let is_sound = |node: &String| {
+            reports.get(node).is_some_and(|report| {
+                let has_reported = election::vouches(record, reports, node)
+                    && report.position >= Some(record.floor);
+                !report.is_impaired && (recorded.contains(node) || has_reported)
+            })
+        };
         let usable = voters.iter().filter(|node| is_sound(node) && is_healthy(node)).count();
         if usable >= policy.copies as usize {
             voters.retain(is_sound);
@@ -211,4 +218,70 @@ fn interim_quorum(recorded: &Quorum, wanted: &Quorum) -> Quorum {
         return wanted.clone();
     }
     Quorum { voters: &recorded.voters | &wanted.voters, copies: recorded.copies.min(wanted.copies) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Members, Position, Rejoin, Report};
+
+    fn strict_policy() -> Policy {
+        Policy {
+            id: "db".to_owned(),
+            initial_primary: None,
+            adopts: true,
+            instances: 3,
+            durability: Durability::Strict,
+            copies: 1,
+            max_lag: 0,
+            rejoin: Rejoin::Rewind,
+            restart_within: Duration::MAX,
+            response_timeout: Duration::MAX,
+            members: Members::default(),
+            follows_outside: false,
+            resigned_timeline: None,
+            lowest_timeline: 0,
+            has_poolers: false,
+        }
+    }
+
+    /// The voters of the primary `a`, when `c` has just connected and reports this position.
+    fn voters_with(recorded: &str, position: Option<Position>) -> String {
+        let record = "format=1 serial=5 system=s timeline=3 primary=a floor=2:0/64 copies=1";
+        let record: Record = format!("{record} voters={recorded}").parse().unwrap();
+
+        let report = |position| Report { system: Some("s".into()), position, ..Report::default() };
+        let mut reports = Reports::from([("c".to_owned(), report(position))]);
+        for node in &record.quorum.voters {
+            reports.insert(node.clone(), report(Some(Position { timeline: 3, offset: 200 })));
+        }
+
+        let link = Link { flushed: 200, has_caught_up: true };
+        let nobody = BTreeSet::new();
+        let server = Observed {
+            flushed: 200,
+            enforced: &record.quorum,
+            links: &reports.keys().map(|node| (node.clone(), link)).collect(),
+            lagging: &nobody,
+            has_job: false,
+            distant: &nobody,
+            abandoned: &nobody,
+        };
+
+        let policy = strict_policy();
+        let wanted = Voters::default().wanted(Duration::ZERO, &policy, &record, &reports, &server);
+        wanted.voters.into_iter().collect()
+    }
+
+    #[test]
+    fn a_standby_votes_once_an_election_could_count_it() {
+        assert_eq!(voters_with("b", None), "b");
+        assert_eq!(voters_with("b", Some(Position { timeline: 2, offset: 50 })), "b");
+        assert_eq!(voters_with("b", Some(Position { timeline: 3, offset: 150 })), "bc");
+    }
+
+    #[test]
+    fn blocked_commits_do_not_wait_for_a_report() {
+        assert_eq!(voters_with("", None), "c");
+    }
 }
