@@ -6,6 +6,8 @@ use crate::Response;
 pub const KEYS: &str = "quorum.device.net.";
 /// This key exists while the daemon itself has a connection to the witness.
 pub const CONNECTED: &str = "stats.systole.witness.connected";
+/// This key exists while the daemon tries to connect. It counts the failures since the daemon's start.
+pub const FAILURES: &str = "stats.systole.witness.failures";
 /// As in corosync-qdevice(8).
 const DEFAULT_PORT: &str = "5403";
 

@@ -68,6 +68,10 @@ impl Ring {
         self.device.lock().is_connected()
     }
 
+    pub(crate) fn witness_failures(&self) -> Option<u32> {
+        self.device.lock().failures()
+    }
+
     pub(crate) fn yield_vote(&self, ring: u64, yields: bool) {
         self.device.lock().yields(ring, yields);
     }

@@ -39,11 +39,13 @@ pub(crate) fn queues(all: &[(&str, usize)]) -> Vec<CmapEntry> {
     all.iter().map(|(name, length)| entry(&format!("queue.{name}"), value(*length))).collect()
 }
 
-pub(crate) fn witness(is_connected: bool) -> Vec<CmapEntry> {
-    if !is_connected {
-        return Vec::new();
-    }
-    vec![CmapEntry { key: crm_api::witness::CONNECTED.to_owned(), value: CmapValue::U32(1) }]
+pub(crate) fn witness(is_connected: bool, failures: Option<u32>) -> Vec<CmapEntry> {
+    let (key, value) = match failures {
+        None => return Vec::new(),
+        Some(_) if is_connected => (crm_api::witness::CONNECTED, 1),
+        Some(count) => (crm_api::witness::FAILURES, count),
+    };
+    vec![CmapEntry { key: key.to_owned(), value: CmapValue::U32(value) }]
 }
 
 /// Histogram of this node's planning times since startup.

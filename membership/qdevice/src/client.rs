@@ -217,6 +217,7 @@ pub struct Client {
     check_for_members: bool,
     /// The last connection error, kept to report it only once.
     connection_error: Option<String>,
+    failures: u32,
     connected_at: Option<Instant>,
     last_reply_at: Option<Instant>,
     effects: VecDeque<Effect>,
@@ -249,6 +250,7 @@ impl Client {
             next_check: None,
             check_for_members: false,
             connection_error: None,
+            failures: 0,
             connected_at: None,
             last_reply_at: None,
             effects: VecDeque::new(),
@@ -278,6 +280,11 @@ impl Client {
 
     pub fn settings(&self) -> &Settings {
         &self.settings
+    }
+
+    /// How many connections, and attempts to connect, have failed. Until one has, nothing says that the witness is down.
+    pub fn failures(&self) -> u32 {
+        self.failures
     }
 
     pub fn status(&self) -> Status {
@@ -501,6 +508,11 @@ impl Client {
     }
 
     fn connection_error(&mut self, reason: &str) {
+        // A connection that is ending has been counted.
+        if self.link != Link::Ending {
+            self.failures = self.failures.wrapping_add(1);
+        }
+
         if self.connection_error.as_deref() != Some(reason) {
             self.connection_error = Some(reason.to_owned());
             self.effects.push_back(Effect::Notice(Notice::Lost(reason.to_owned())));

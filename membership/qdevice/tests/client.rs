@@ -156,3 +156,18 @@ fn nodes_that_are_down_are_reported_after_the_membership() {
     let later = sent(&handle(&mut client, Input::Checked(true)));
     assert!(!later.iter().any(|message| matches!(message, Message::PoweredOff { .. })));
 }
+
+#[test]
+fn a_slow_handshake_is_no_failure_until_it_times_out() {
+    let (mut client, _) = greeted(settings(), Tls::Off);
+    client.handle_timeout(NOW + Duration::from_secs(59));
+    assert_eq!(client.failures(), 0);
+
+    client.handle_timeout(NOW + Duration::from_secs(60));
+    assert_eq!(client.failures(), 1);
+
+    let retry = client.poll_timeout().unwrap();
+    client.handle_timeout(retry);
+    client.handle(retry, Input::Closed("connection refused".to_owned()));
+    assert_eq!(client.failures(), 2);
+}

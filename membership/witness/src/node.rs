@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -55,22 +55,21 @@ pub struct Device {
     /// The device's identity and the channel to its thread, which exits when this is dropped.
     running: Option<(u64, mailbox::Sender)>,
     quorate: bool,
-    /// The thread keeps it current.
-    is_connected: Arc<AtomicBool>,
+    connection: Arc<Connection>,
+}
+
+/// The thread keeps this current.
+#[derive(Default)]
+struct Connection {
+    is_up: AtomicBool,
+    failures: AtomicU32,
 }
 
 impl Device {
     /// Creates the handle, with no device configured. `credentials` is the file in which the cluster keeps the
     /// certificates that `systole quorum device setup` has fetched.
     pub fn new(me: NodeId, vote: Vote, credentials: PathBuf) -> Device {
-        Device {
-            me,
-            vote,
-            credentials,
-            running: None,
-            quorate: false,
-            is_connected: Arc::default(),
-        }
+        Device { me, vote, credentials, running: None, quorate: false, connection: Arc::default() }
     }
 
     /// Applies a configuration that the members have adopted. A new device is connected once the next ring is
@@ -133,7 +132,12 @@ impl Device {
 
     /// Whether the witness has accepted this node, and keeps answering. It may vote for other nodes all the same.
     pub fn is_connected(&self) -> bool {
-        self.running.is_some() && self.is_connected.load(Ordering::Relaxed)
+        self.running.is_some() && self.connection.is_up.load(Ordering::Relaxed)
+    }
+
+    /// See [`Client::failures`]. `None` unless the daemon itself connects to a witness.
+    pub fn failures(&self) -> Option<u32> {
+        self.running.as_ref().map(|_| self.connection.failures.load(Ordering::Relaxed))
     }
 
     fn input(&self, input: Input) {
@@ -148,8 +152,8 @@ impl Device {
         device: membership_conf::Device,
     ) -> io::Result<mailbox::Sender> {
         // The thread of an earlier device may not have ended yet.
-        self.is_connected = Arc::default();
-        let is_connected = Arc::clone(&self.is_connected);
+        self.connection = Arc::default();
+        let connection = Arc::clone(&self.connection);
         let vote = self.vote.clone();
         let credentials = self.credentials.clone();
 
@@ -162,7 +166,7 @@ impl Device {
                 device,
                 vote,
                 credentials,
-                is_connected,
+                connection,
                 stream: None,
                 opening: None,
                 checking: None,
@@ -199,7 +203,7 @@ struct Driver {
     device: membership_conf::Device,
     vote: Vote,
     credentials: PathBuf,
-    is_connected: Arc<AtomicBool>,
+    connection: Arc<Connection>,
     stream: Option<Stream>,
     /// The task that connects or performs the TLS handshake.
     opening: Option<JoinHandle<anyhow::Result<Stream>>>,
@@ -233,7 +237,8 @@ impl Driver {
         });
         let mut buffer = [0; READ];
         loop {
-            self.is_connected.store(self.machine.status().connected, Ordering::Relaxed);
+            self.connection.is_up.store(self.machine.status().connected, Ordering::Relaxed);
+            self.connection.failures.store(self.machine.failures(), Ordering::Relaxed);
 
             let timeout = self.machine.poll_timeout();
             let input = tokio::select! {

@@ -12,7 +12,7 @@ use admin_ops::status::ClusterState;
 use admin_ops::{ErrorKind, abandon, facts};
 use anyhow::{Context, ensure};
 use common_text::command;
-use crm_api::{Membership, Request};
+use crm_api::{Membership, Request, Response};
 
 use crate::apply::prompt_yes_no;
 use crate::outcome::{CHANGES_PENDING, DECLINED};
@@ -23,9 +23,12 @@ const CANNOT_PREVENT: &str = "An abandoned node that returns stops by itself onc
     one that reaches none, or runs release 0.4.0 or earlier: it may run the services a second time, write to shared \
     storage, and fence the survivors. Make sure that these hosts are destroyed, or off until their disks are wiped.";
 
-/// How long to look for signs of life. A daemon that has just started has heard neither its peers nor the witness yet,
-/// and it reconnects to a restarted witness only once a second.
-const WATCH_TIME: Duration = Duration::from_secs(5);
+/// How long the nodes must be silent. A daemon that has just started has not heard its peers yet.
+const SILENCE: Duration = Duration::from_secs(5);
+/// The failed connections after which the witness counts as down. The first may have begun before this command.
+const WITNESS_FAILURES: u32 = 2;
+/// Enough for those with the largest `connect_timeout`.
+const WATCH_MAX: Duration = Duration::from_secs(250);
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args)]
@@ -48,13 +51,23 @@ pub(super) struct Plan {
 }
 
 impl Plan {
+    /// Looks for signs of life until the nodes have been silent, and the witness has answered or is known to be down.
     pub(super) fn new(session: &mut Session, nodes: &[String]) -> anyhow::Result<Plan> {
         let began = Instant::now();
+        let mut earlier_failures = None;
         loop {
+            let awaits_witness = witness_failures(session)?.is_some_and(|count| {
+                count.wrapping_sub(*earlier_failures.get_or_insert(count)) < WITNESS_FAILURES
+            });
             let plan = Plan::for_present_state(session, nodes)?;
-            if plan.text.is_none() || began.elapsed() >= WATCH_TIME {
+            if plan.text.is_none() || (began.elapsed() >= SILENCE && !awaits_witness) {
                 return Ok(plan);
             }
+
+            ensure!(
+                began.elapsed() < WATCH_MAX,
+                "the daemon is still connecting to the witness, and nothing was changed; see 'systole quorum status'"
+            );
             std::thread::sleep(WATCH_INTERVAL);
         }
     }
@@ -139,6 +152,13 @@ impl Plan {
     }
 }
 
+/// The daemon's count of failed connections to the witness; `None` unless it is trying to connect.
+fn witness_failures(session: &mut Session) -> anyhow::Result<Option<u32>> {
+    let prefix = crm_api::witness::FAILURES.to_owned();
+    let Response::Cmap(keys) = session.ask(Request::Cmap { prefix })? else { return Ok(None) };
+    Ok(keys.first().and_then(|(.., count)| count.parse().ok()))
+}
+
 fn ensure_possible(state: &ClusterState, names: &[String]) -> anyhow::Result<()> {
     if state.witness_prefers_others() {
         return Err(ErrorKind::Refused.error(
@@ -209,7 +229,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
 
     // The members may have changed while the operator was reading.
     let confirmed = plan;
-    let plan = Plan::new(session, &args.nodes)?;
+    let plan = Plan::for_present_state(session, &args.nodes)?;
     ensure!(
         plan.witness == confirmed.witness || plan.witness == Witness::Kept,
         "the witness has stopped voting meanwhile, and nothing was changed; repeat the command"

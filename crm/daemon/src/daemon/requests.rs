@@ -84,7 +84,8 @@ impl Daemon {
             ("alerts", self.node.alerts_in_flight()),
         ];
         let disks = self.disks.as_ref().map(Disks::statistics).unwrap_or_default();
-        let witness = statistics::witness(self.ring.reaches_witness());
+        let witness =
+            statistics::witness(self.ring.reaches_witness(), self.ring.witness_failures());
         [disks, witness, statistics::queues(&queues), self.planning.statistics()].concat()
     }
 }

@@ -277,6 +277,17 @@ fn a_running_peer_with_the_vote_of_the_witness_cannot_be_abandoned() {
     let early = format!("(sleep 1; ip route delete {route}) & {abandon}");
     assert_mentions(&refusal(&db, standby, &early), &["they are running"]);
 
+    // The witness answers only after the nodes have been silent for long enough.
+    let slow = "nft 'table inet slow {
+        chain i { type filter hook input priority 0; tcp sport 5403 drop; }
+    }'";
+    db.must_sh(standby, slow);
+    db.until("the standby has lost the witness again", || {
+        db.must_sh(standby, "systole health --json || true").contains("witness-down")
+    });
+    let early = format!("(sleep 11; nft delete table inet slow) & {abandon}");
+    assert_mentions(&refusal(&db, standby, &early), &["they are running"]);
+
     db.end_split().unwrap();
     db.must_sh(&primary, "ip route flush type blackhole");
     assert_eq!(db.wait_redundant(), primary);
