@@ -32,6 +32,7 @@ use crm_fencer::prospect::Power;
 use crm_scheduler::Change;
 
 pub use self::causes::reason_against;
+pub(crate) use self::causes::remedy_for_quorum;
 pub use self::execution::Durations;
 pub use self::outcome::{Cause, Delay, Need, Outcome};
 use self::side::Side;

@@ -142,6 +142,24 @@ fn pair(entries: &str) -> ClusterState {
     })
 }
 
+#[test]
+fn the_remedy_for_a_lost_quorum_names_the_votes_that_would_be_missing() {
+    let remedy = |kind, change: fn(&mut Membership)| {
+        let state = changed(pair(WEB), |facts| change(facts.membership.as_mut().unwrap()));
+        let outlook = Forecast::new(&state, Effort::QUICK).after(&Failure::new(kind, &["n1"]));
+        outlook.fates[0].outcome.cause().unwrap().remedy.text.clone()
+    };
+
+    let text = remedy(Kind::WitnessLost, |_| ());
+    assert!(text.starts_with("Move the witness to a third site"), "{text}");
+
+    let text = remedy(Kind::SwitchedOff, |votes| votes.device = Some((1, vec![NodeId(1)])));
+    assert!(text.starts_with("Restore the connection from n2 to the witness"), "{text}");
+
+    let text = remedy(Kind::SwitchedOff, |votes| votes.device = None);
+    assert!(text.starts_with("Start the offline nodes"), "{text}");
+}
+
 fn table(state: &ClusterState) -> String {
     Table::of(&Forecast::new(state, Effort::QUICK)).to_string()
 }

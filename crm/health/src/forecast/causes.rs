@@ -74,8 +74,28 @@ pub(super) fn no_quorum(forecast: &Forecast<'_>, partition: &Partition) -> Cause
     } else {
         format!("without {lost}, the other nodes have no quorum")
     };
-    let remedy = "Start the offline nodes and the witness, or add a node or a witness";
-    Cause::new(Need::Quorum, reason, Remedy::repair(remedy))
+
+    let lost = Vec::from_iter(partition.lost.iter().map(String::as_str));
+    Cause::new(Need::Quorum, reason, remedy_for_quorum(forecast, &lost))
+}
+
+/// How the other nodes could keep quorum without the `lost` ones.
+pub(crate) fn remedy_for_quorum(forecast: &Forecast<'_>, lost: &[&str]) -> Remedy {
+    let votes = &forecast.votes;
+    let without_witness = votes.without_witness();
+
+    if votes.lacks_nodes() {
+        Remedy::repair("Start the offline nodes and the witness, or add a node or a witness")
+    } else if !votes.has_witness() {
+        Remedy::repair("Add a node or a witness")
+    } else if !without_witness.is_empty() {
+        let nodes = crate::names::joined(&without_witness, "and");
+        Remedy::repair(format!("Restore the connection from {nodes} to the witness"))
+    } else if votes.has_quorum_without(lost) {
+        Remedy::repair("Move the witness to a third site")
+    } else {
+        Remedy::repair("Add or move nodes, so that at least half of them would remain")
+    }
 }
 
 pub(super) fn unfenced(forecast: &Forecast<'_>, node: &str, hindrance: Option<Hindrance>) -> Cause {

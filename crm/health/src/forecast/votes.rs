@@ -63,6 +63,20 @@ impl Votes {
         self.membership.device.as_ref().is_some_and(|(_, holders)| holders.is_empty())
     }
 
+    /// The members that lack the vote of the witness, if there is one.
+    pub(super) fn without_witness(&self) -> Vec<String> {
+        let Some((_, holders)) = &self.membership.device else { return Vec::new() };
+        let lacking = self.membership.members.iter().filter(|(id, ..)| !holders.contains(id));
+        lacking.map(|(_, name, ..)| name.clone()).collect()
+    }
+
+    /// Whether the votes of some nodes are missing.
+    pub(super) fn lacks_nodes(&self) -> bool {
+        let of_members: u32 = self.membership.members.iter().map(|(_, _, votes, _)| votes).sum();
+        let of_witness = self.membership.device.as_ref().map_or(0, |(votes, _)| *votes);
+        of_members + of_witness < self.membership.expected_votes
+    }
+
     pub(super) fn has_two_node(&self) -> bool {
         self.voting.rules.two_node
     }

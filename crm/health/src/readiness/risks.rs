@@ -7,7 +7,7 @@ use common_text::command;
 use crm_service::{Code, Problem, Remedy};
 
 use super::{Report, Resource, State};
-use crate::forecast::{Forecast, Need};
+use crate::forecast::{Forecast, Need, remedy_for_quorum};
 use crate::names::list;
 
 /// The risks that the `known` problems, those of the health, do not describe already.
@@ -79,7 +79,6 @@ fn quorum(forecast: &Forecast<'_>) -> Option<Problem> {
     }
 
     let cause = format!("If {} failed now, the cluster would lose quorum", needed.join(" or "));
-    let remedy =
-        Remedy::repair("Start the offline nodes and the witness, or add a node or a witness");
+    let remedy = remedy_for_quorum(forecast, &needed);
     Some(needed.into_iter().fold(Problem::new(Code::QuorumAtRisk, cause, remedy), Problem::on))
 }
