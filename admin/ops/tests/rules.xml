@@ -151,6 +151,11 @@ An example for every rule in admin/base/src/rules.rs. src/verdict_tests/rules.rs
       <node id="2" uname="b"><instance_attributes id="b-i"><nvpair id="b-site" name="site-name" value="North"/></instance_attributes></node>
     </nodes>
   </example>
+  <example rule="site-names" write="warns" says="'site_name' does not put a into a site">
+    <nodes>
+      <node id="1" uname="a"><instance_attributes id="a-i"><nvpair id="a-site" name="site_name" value="north"/></instance_attributes></node>
+    </nodes>
+  </example>
   <example rule="site-names" write="warns" says="counts as another site than 'north'">
     <crm_config><cluster_property_set id="cib-bootstrap-options">
       <nvpair id="o-witness-site" name="witness-site" value="nroth"/>

@@ -28,6 +28,28 @@ pub(super) fn misspelt(input: &Input<'_>) -> Vec<Finding> {
     }
 
     found.extend(misspelt_witness_site(input, &sites));
+    found.extend(misspelt_attributes(input, &sites));
+    found
+}
+
+/// A node whose attribute is called `site_name` stands in no site.
+fn misspelt_attributes(input: &Input<'_>, sites: &Sites) -> Vec<Finding> {
+    let Some(nodes) = cib_model::section(input.cib.root(), "nodes") else { return Vec::new() };
+
+    let mut found = Vec::new();
+    for node in nodes.children() {
+        let mut names = node.descendants().filter_map(|pair| pair.attr("name"));
+        let is_typo = |name: &&str| *name != SITE_ATTRIBUTE && is_misspelling(name, SITE_ATTRIBUTE);
+
+        if let Some(node) = node.attr("uname")
+            && sites.site_of(node).is_none()
+            && let Some(given) = names.find(is_typo)
+        {
+            let what = format!("the attribute '{given}' does not put {node} into a site");
+            let repair = format!("if it is meant to, set {SITE_ATTRIBUTE}");
+            found.push(doubtful(what).with_repair(repair));
+        }
+    }
     found
 }
 
