@@ -49,7 +49,12 @@ pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::
         admin_ops::objections::ensure_none_outlast_the_stop(&mut other)?;
     }
     let has_begun = if args.all { stop_all(session)? } else { begin_to_leave(session, None)? };
-    request_and_wait(session, args, &daemon, has_begun)
+    request_and_wait(session, args, &daemon, has_begun)?;
+
+    if args.all {
+        progress!(session.json, "To start again, run 'systole cluster start' on each node.");
+    }
+    Ok(())
 }
 
 /// Asks all members to leave, in one message so that nothing moves. Returns true, because their shutdown has begun.
