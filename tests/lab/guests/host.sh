@@ -17,7 +17,7 @@ if [ -d "${FAST_KERNEL-}" ]; then
     set -- "$FAST_KERNEL/usr/bin/linux.uml" seccomp=on \
         "vec0:transport=tap,ifname=guest0,gro=1,mac=$mac" vec1:transport=tap,ifname=guest1,gro=1
 else
-    set -- linux.uml rootflags=/ "eth0=tuntap,guest0,$mac" eth1=tuntap,guest1
+    set -- env "LD_PRELOAD=$REGISTER_SHIM" linux.uml rootflags=/ "eth0=tuntap,guest0,$mac" eth1=tuntap,guest1
 fi
 
 # Each system call switches between two processes, which is several times faster on one processor.

@@ -34,6 +34,11 @@ quorum {
 /// A guest that runs longer is killed. The longest test takes one minute on an idle machine.
 const MOST_S: &str = "600";
 
+/// The library that `cargo xtask setup` builds from `programs/xstate.c`.
+pub(crate) fn register_shim() -> String {
+    format!("{}/xstate.so", crate::UNPACKED)
+}
+
 /// A running guest. Its process exits when it powers off.
 pub struct Guest {
     process: Child,
@@ -68,6 +73,7 @@ impl Guest {
             .arg(format!("init={}", init.display()))
             .arg(format!("directory={}", directory.display()))
             .args(arguments)
+            .env("LD_PRELOAD", register_shim())
             .stdin(Stdio::null())
             .stdout(fs::File::create(&console)?)
             .spawn()?;

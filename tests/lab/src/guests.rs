@@ -63,6 +63,7 @@ impl Guests {
         let lab = lab
             .command(["sh", "-c", BOOT])
             .env("GUEST_ARGUMENTS", format!("{memory}{arguments}"))
+            .env("REGISTER_SHIM", crate::guest::register_shim())
             .persistent(DIRECTORY)
             .content(format!("{DIRECTORY}/init"), GUEST)
             .content(format!("{DIRECTORY}/prepare"), prepare);

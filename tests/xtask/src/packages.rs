@@ -260,6 +260,7 @@ pub(crate) fn setup() -> anyhow::Result<()> {
     can_install().map_err(|reason| anyhow!(reason))?;
     install(&BASIC)?;
     install(&CI)?;
+    build_register_shim()?;
 
     // Debian unstable changes daily, and must not keep a change from landing.
     if let Err(error) = install_guest_kernel() {
@@ -288,6 +289,18 @@ pub(crate) fn is_set_up() -> Result<(), String> {
         Some(package) => Err(format!("needs the package {package}: run 'cargo xtask setup'")),
         None => Ok(()),
     }
+}
+
+/// Debian 12's guest kernel needs it on recent processors.
+fn build_register_shim() -> anyhow::Result<()> {
+    let name = "xstate.so";
+    if !is_new(name) {
+        return Ok(());
+    }
+
+    let mut compile = crate::in_repository("cc");
+    compile.args(["-O2", "-Wall", "-shared", "-fPIC", "-Wl,-z,now", "tests/lab/programs/xstate.c"]);
+    crate::quiet(compile.arg("-o").arg(Path::new(UNPACKED_IN).join(name)))
 }
 
 /// Its seccomp mode starts programs twice as fast as Debian 12's kernel.
