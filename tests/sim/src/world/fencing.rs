@@ -277,7 +277,12 @@ impl World {
     /// A device has powered a host on.
     pub(super) fn boot_soon(&mut self, id: NodeId) {
         let (low, high) = if self.faults.fast_boots { (50, 300) } else { (500, 3000) };
-        self.after(low, high, What::Boot(id));
+        let delay = self.rng.between(super::ms(low), super::ms(high));
+
+        // A host that is running ignores the command.
+        if self.hosts[&id].daemon.is_none() {
+            self.schedule(self.now + delay, What::Boot(id));
+        }
     }
 
     pub(super) fn fence_done(

@@ -70,7 +70,9 @@ impl Past {
 
             // A standby that the operator has ordered is no problem, but it leaves a clone without an instance.
             let unstandbys = self.unstandbys(&cluster);
-            if problems.is_empty() {
+            // Some problems last until a node is added, for which the operator first wants all services back.
+            let awaits_new_node = commands.is_empty() && !self.unreplaced.is_empty();
+            if problems.is_empty() || awaits_new_node {
                 commands.extend(&unstandbys);
             }
             if is_formed && !commands.is_empty() {
