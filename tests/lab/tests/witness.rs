@@ -61,6 +61,28 @@ fn of_two_isolated_nodes_exactly_one_keeps_quorum() {
 
 #[test]
 #[ignore = "needs root and packages"]
+fn a_tie_breaker_outranks_the_serving_node_without_a_reload() {
+    let lab = Cluster::lab("tie-breaker", 2).witness("tls: off\ntie_breaker: highest");
+    let lab = lab.build().unwrap();
+    start_qnetd(&lab, "off");
+    let cluster = Cluster::start_lab(lab);
+    cluster.wait("both nodes are connected", || {
+        let list = cluster.sh(CLIENT, "corosync-qnetd-tool -p /run/qnetd/sock -l").unwrap();
+        list.matches("Membership node list:\t1, 2").count() == 2
+    });
+
+    cluster.must("node1", "property set fencing-enabled=false");
+    cluster.make_vip("vip", VIP, "");
+    cluster.wait("node1 serves", || {
+        cluster.sh("node1", &format!("ip -brief address | grep {VIP}/")).is_ok()
+    });
+
+    cluster.isolate("node1");
+    assert_eq!(survivor(&cluster), "node2");
+}
+
+#[test]
+#[ignore = "needs root and packages"]
 fn the_address_moves_to_the_node_that_the_witness_votes_for() {
     let certificates = Certificates::make("lab", "").unwrap();
     let lab = Cluster::lab("witness-vip", 2).witness("tls: required");

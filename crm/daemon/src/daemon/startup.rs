@@ -125,6 +125,7 @@ impl Daemon {
         .with_last_standing(was_last)
         .with_grace_extension(config.totem.grace_extension)
         .with_voting(crate::ring::voting::voting(config, prepared.local, options.on_corosync))
+        .with_tie_breaker(config.quorum.device.as_ref().is_some_and(|one| one.has_tie_breaker))
         .with_self_fencing(self_fencing)
         .with_readiness_checks()
         .with_system_uuid(&crm_runner::fence::system_uuid());

@@ -31,6 +31,13 @@ pub(super) struct Splits {
 }
 
 impl Node {
+    /// Sets the first value of [`crate::Input::TieBreaker`].
+    #[must_use]
+    pub fn with_tie_breaker(mut self, is_explicit: bool) -> Node {
+        self.splits.has_tie_breaker = is_explicit;
+        self
+    }
+
     /// For the DC, after a plan.
     pub(super) fn share_stakes(&mut self, now: Instant, stakes: Stakes) {
         let is_known = self.splits.told_in == Some(self.view.id)

@@ -10,7 +10,9 @@ const DIRECTORY: &str = "/srv/data";
 #[test]
 #[ignore = "needs root and packages"]
 fn a_primary_that_is_split_off_acknowledges_no_write_that_is_lost() {
-    let lab = Servers::lab("volume-witness", 2).witness_with("timeout: 10000", "tls: off");
+    // Without a tie-breaker, the primary would win the split.
+    let net = "tls: off\ntie_breaker: lowest";
+    let lab = Servers::lab("volume-witness", 2).witness_with("timeout: 10000", net);
     let options =
         ServerOptions { arguments: "watchdog=yes".to_owned(), ..ServerOptions::default() };
     let servers = &Servers::build(lab, &options).unwrap();
