@@ -228,6 +228,10 @@ fn a_witness_that_votes_for_the_other_side_is_not_down_and_that_side_is_not_give
         assert_eq!(text.contains("WitnessDown"), !reaches_witness, "{text}");
         assert_eq!(text.contains("node abandon n2"), !reaches_witness, "{text}");
         assert_eq!(text.contains("votes for the other nodes"), reaches_witness, "{text}");
+
+        let text = forecast::table(&facts);
+        assert_eq!(text.contains("n2 has failed"), !reaches_witness, "{text}");
+        assert_eq!(text.contains("n2, which is running"), reaches_witness, "{text}");
     }
 }
 

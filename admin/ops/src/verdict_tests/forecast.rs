@@ -160,7 +160,7 @@ fn the_remedy_for_a_lost_quorum_names_the_votes_that_would_be_missing() {
     assert!(text.starts_with("Start the offline nodes"), "{text}");
 }
 
-fn table(state: &ClusterState) -> String {
+pub(super) fn table(state: &ClusterState) -> String {
     Table::of(&Forecast::new(state, Effort::QUICK)).to_string()
 }
 

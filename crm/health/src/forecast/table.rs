@@ -379,6 +379,13 @@ fn caveat(forecast: &Forecast<'_>) -> Option<String> {
     let cluster = forecast.cluster;
     let mut nodes = cluster.view.nodes.iter().filter(|_| cluster.is_live);
     let node = nodes.find(|node| node.unclean || cluster.is_missing(node))?;
+    if cluster.witness_prefers_others() {
+        return Some(format!(
+            "This node is cut off from {0}, which is running. For a forecast, run 'systole check' on {0}.",
+            node.name
+        ));
+    }
+
     Some(format!(
         "Node {} has failed, and is not fenced yet. Its services may be down already: see 'systole health'.",
         node.name
