@@ -279,8 +279,8 @@ impl World {
         let (low, high) = if self.faults.fast_boots { (50, 300) } else { (500, 3000) };
         let delay = self.rng.between(super::ms(low), super::ms(high));
 
-        // A host that is running ignores the command.
-        if self.hosts[&id].daemon.is_none() {
+        // A host that has power ignores the command.
+        if !self.hosts[&id].power {
             self.schedule(self.now + delay, What::Boot(id));
         }
     }
