@@ -146,7 +146,7 @@ fn pair(entries: &str) -> ClusterState {
 fn the_remedy_for_a_lost_quorum_names_the_votes_that_would_be_missing() {
     let remedy = |kind, change: fn(&mut Membership)| {
         let state = changed(pair(WEB), |facts| change(facts.membership.as_mut().unwrap()));
-        let outlook = Forecast::new(&state, Effort::QUICK).after(&Failure::new(kind, &["n1"]));
+        let outlook = Forecast::new(&state, Effort::QUICK).after(&Failure::new(kind, ["n1"]));
         outlook.fates[0].outcome.cause().unwrap().remedy.text.clone()
     };
 
