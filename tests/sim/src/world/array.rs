@@ -24,6 +24,8 @@ pub(super) struct Array {
     pub(super) down: BTreeSet<Path>,
     /// The nodes that were fenced, and not unfenced since.
     pub(super) fenced: BTreeSet<NodeId>,
+    /// The nodes whose unfencing has begun while they were members, and after their last fence.
+    readmitted: BTreeSet<NodeId>,
     /// Rotates the nodes' positions in `corosync.conf`.
     pub(super) renumbered_by: u64,
     /// This host needs seconds from reading the disk to registering.
@@ -80,7 +82,10 @@ impl World {
         run: RunId,
         options: Vec<(String, String)>,
     ) {
-        let options = options.into_iter().collect();
+        let options: BTreeMap<String, String> = options.into_iter().collect();
+        if options["action"] == "on" && self.has_rejoined(host) {
+            self.array.readmitted.insert(host);
+        }
         self.after(5, 200, What::Array(Call { host, incarnation, run, options, has_read: false }));
     }
 
@@ -109,6 +114,12 @@ impl World {
         DerivedKeys { by_position: 0x100 + position, by_name: 0x200 + u64::from(node.0) }
     }
 
+    fn has_rejoined(&self, node: NodeId) -> bool {
+        let daemon = self.hosts[&node].daemon.as_ref();
+        // Once the others are abandoned, a node is the whole cluster.
+        daemon.is_some_and(|daemon| daemon.view.members.len() > 1 || daemon.view.exclusive)
+    }
+
     fn switch_access(&mut self, call: &Call) -> Result<(), String> {
         let name = &call.options["nodename"];
         let (&target, _) =
@@ -120,11 +131,8 @@ impl World {
         });
 
         if call.options["action"] == "on" {
-            let daemon = self.hosts[&target].daemon.as_ref();
-            // Once the others are abandoned, a node is the whole cluster.
-            let has_rejoined =
-                daemon.is_some_and(|daemon| daemon.view.members.len() > 1 || daemon.view.exclusive);
-            if has_rejoined {
+            // The others may leave while the agent runs.
+            if self.array.readmitted.remove(&target) || self.has_rejoined(target) {
                 self.array.fenced.remove(&target);
             }
             self.host(target).key = Some(key);
@@ -142,6 +150,7 @@ impl World {
             format!("invariant 2: {name} is fenced on an unreserved disk")
         });
         self.array.fenced.insert(target);
+        self.array.readmitted.remove(&target);
         self.counts[2] += 1;
         self.checker.fence_claimed(target);
         self.checker.fenced(target);
