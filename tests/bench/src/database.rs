@@ -56,6 +56,8 @@ pub(crate) struct Args {
 enum Scenario {
     /// Four faults, when idle and at 300 transactions per second
     Small,
+    /// The three faults of the primary, at 300 transactions per second
+    Primary,
     /// Switchover and failover of a large database under saturating load
     Large,
     /// Four faults at 300 transactions per second, with one standby behind a delay. Needs vde-switch,
@@ -172,6 +174,13 @@ impl Subject<'_> {
                 self.initialize("--scale=2")?;
                 self.start_load(MODERATE_LOAD)?;
                 self.measure_faults(&Fault::ALL, "under load", args, report)
+            }
+            Scenario::Primary => {
+                self.initialize("--scale=2")?;
+                self.start_load(MODERATE_LOAD)?;
+
+                let faults = [Fault::HostOff, Fault::Switchover, Fault::KilledPostmaster];
+                self.measure_faults(&faults, "under load", args, report)
             }
             Scenario::Large => {
                 self.fill(args.size_mb)?;
