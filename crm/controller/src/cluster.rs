@@ -210,12 +210,23 @@ impl Cluster {
         }
     }
 
-    /// Whether each node had an armed watchdog when it was last a member.
-    pub(crate) fn all_have_watchdogs(&self) -> bool {
-        self.setup.nodes.keys().all(|node| match self.announcements.watchdog_of(*node) {
+    /// The value for `have-watchdog`: whether each node had an armed watchdog when it could last get a resource.
+    ///
+    /// The option is the only record of the nodes that no member has seen. A daemon arms its watchdog only after it
+    /// has joined, and that must not erase the record.
+    pub(crate) fn all_have_watchdogs(&self, unseen_had_watchdogs: bool) -> bool {
+        let mut watchdogs =
+            self.setup.nodes.keys().map(|node| self.announcements.watchdog_of(*node));
+
+        let starts_resources = self.view.quorate || self.options.ignores_quorum;
+        if !starts_resources && watchdogs.clone().any(|watchdog| watchdog == WatchdogOf::Unknown) {
+            return self.options.have_watchdog;
+        }
+
+        watchdogs.all(|watchdog| match watchdog {
             WatchdogOf::Armed(_) => true,
             WatchdogOf::None => false,
-            WatchdogOf::Unknown => self.options.have_watchdog,
+            WatchdogOf::Unknown => unseen_had_watchdogs,
         })
     }
 

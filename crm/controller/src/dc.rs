@@ -113,6 +113,8 @@ pub(crate) struct Dc {
     leaving: BTreeSet<NodeId>,
     /// The blocked shutdowns that were broadcast in this view.
     detained: BTreeMap<NodeId, String>,
+    /// Whether `have-watchdog` was set since the last election. It still holds for the nodes that no member has seen.
+    unseen_had_watchdogs: bool,
     /// The last proposal in this view of who loses a split.
     proposed: Option<Proposal>,
     /// The reason why transitions do not complete, as recorded in the CIB.
@@ -162,6 +164,7 @@ impl Dc {
             failed_plans: 0,
             leaving: BTreeSet::new(),
             detained: BTreeMap::new(),
+            unseen_had_watchdogs: false,
             proposed: None,
             blocked: None,
             is_retrying: false,
@@ -185,6 +188,9 @@ impl Dc {
                 self.absences.continue_from(&cluster.absences);
                 self.effects.extend(self.absences.view(now, cluster));
                 self.effects.push_back(Effect::Dc(true));
+
+                // A new member may have brought a newer CIB.
+                self.unseen_had_watchdogs = false;
                 self.begin_view(now, cluster);
             }
             Input::QuorumChanged => self.begin_view(now, cluster),
@@ -382,6 +388,8 @@ impl Dc {
     /// is only repeated within a view: by a later one, another member may have seen the node.
     fn record_nodes(&mut self, cluster: &Cluster, repeats: bool) {
         let setup = &cluster.setup;
+        self.unseen_had_watchdogs |= cluster.options.have_watchdog;
+
         // Separate from the node states, which have to be written before a plan is made: without
         // quorum a change of the configuration is applied but not acknowledged.
         let mut configuration = vec![
@@ -389,7 +397,7 @@ impl Dc {
             cib::Update::Nodes(setup.nodes.keys().map(|id| cluster.identity(*id)).collect()),
             cib::Update::BootstrapOptions {
                 cluster_name: setup.cluster_name.clone(),
-                watchdog: cluster.all_have_watchdogs(),
+                watchdog: cluster.all_have_watchdogs(self.unseen_had_watchdogs),
             },
         ];
         configuration.extend(cluster.removed.iter().map(|id| cib::Update::Removed(id.to_string())));

@@ -137,6 +137,10 @@ impl Cluster {
     }
 
     fn boot(&mut self, n: u32) {
+        self.boot_with(n, cib_store::empty_cib());
+    }
+
+    fn boot_with(&mut self, n: u32, cib: cib_xml::Doc) {
         let (mut nodes, mut unnamed) = (names(), BTreeMap::new());
         if let Some(hosts) = self.hosts {
             unnamed = (1..=3).map(|n| (NodeId(n), format!("10.0.0.{n}"))).collect();
@@ -159,7 +163,7 @@ impl Cluster {
             watchdog: self.watchdog,
             wall_ms: 1_700_000_000_000,
             zone_s: 0,
-            cib: cib_store::empty_cib(),
+            cib,
             started: BTreeMap::new(),
             left_by: None,
             version: "0".into(),

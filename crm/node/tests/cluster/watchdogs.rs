@@ -181,6 +181,40 @@ fn the_cluster_arms_watchdogs_and_relies_only_on_those_that_exist() {
 }
 
 #[test]
+fn a_cluster_that_restarts_without_a_node_remembers_whether_that_had_a_watchdog() {
+    for (had_device, starts_apart) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut cluster = without_own_watchdogs();
+        set_option(&mut cluster, "fencing-watchdog-device", "auto");
+        for n in 1..=3 {
+            round(&mut cluster, n, had_device || n != 1);
+        }
+        rely_on_watchdogs(&mut cluster, "-1");
+
+        let mut stored = cluster.nodes[&NodeId(2)].cib().to_compact_xml();
+        stored.replace_range(stored.find("<status").unwrap().., "<status/></cib>");
+        (1..=3).for_each(|n| cluster.crash(n));
+        for n in [2, 3] {
+            cluster.boot_with(n, cib_xml::Doc::parse(&stored).unwrap());
+            if starts_apart {
+                cluster.view(&[n]);
+                cluster.run(cluster.now + 100);
+            }
+        }
+
+        // The daemons join before they have armed their watchdogs.
+        cluster.view(&[2, 3]);
+        cluster.run(cluster.now + 100);
+        for n in [2, 3] {
+            round(&mut cluster, n, true);
+        }
+
+        cluster.run(cluster.now + 60_000);
+        let has_started = cluster.log.iter().any(|line| line.ends_with(": r_start"));
+        assert_eq!(has_started, had_device, "apart: {starts_apart}\n{:?}", cluster.log);
+    }
+}
+
+#[test]
 fn a_watchdog_is_disarmed_only_after_the_members_know() {
     let mut cluster = without_own_watchdogs();
     set_option(&mut cluster, "fencing-watchdog-device", "auto");
