@@ -189,6 +189,13 @@ fn watchdogs_keep_the_invariants() {
 }
 
 #[test]
+fn a_restarted_survivor_relies_on_the_watchdog_of_its_peer() {
+    let allows =
+        |position: usize, fault| fault == [Fault::SwitchOff(1), Fault::RestartDaemon(2)][position];
+    assert_eq!(find_violation(Bounds { faults: 2, allows, ..by_watchdogs(WITH_WITNESS) }), None);
+}
+
+#[test]
 fn a_lost_message_keeps_the_invariants() {
     assert_eq!(find_violation(MESSAGE_IN_FLIGHT), None);
 }

@@ -170,6 +170,8 @@ pub(super) struct Host {
     is_isolated: bool,
     pub(super) is_cut_from_witness: bool,
     pub(super) watchdog: Option<Countdown>,
+    /// Its daemon has joined other nodes, and has had no round of its watchdog among them. It has promised nothing yet.
+    pub(super) is_arming: bool,
     /// A command has cut its power, and it has not rejoined since.
     is_fenced: bool,
     pub(super) last_standing: Option<LastStanding>,
@@ -181,6 +183,12 @@ pub(super) struct Host {
     pub(super) copy: Replica,
     /// The other nodes cannot know that it does not run the resource.
     is_suspect: bool,
+}
+
+impl Host {
+    fn has_quorum(&self) -> bool {
+        self.daemon.as_ref().is_some_and(|daemon| daemon.views.view().quorate)
+    }
 }
 
 pub(super) struct Cluster {
@@ -347,7 +355,7 @@ impl Cluster {
             Due::PowerOff { node, is_cycle } => {
                 let host = self.host(node);
                 host.is_fenced |= host.has_power;
-                if self.hosts.values().all(|host| host.is_fenced) {
+                if self.hosts.values().all(|host| host.is_fenced) && !self.has_successor(node) {
                     self.violate(Violation::AllFenced);
                 } else if self.favourite == Some(node) {
                     self.violate(Violation::ServingSideFenced);
@@ -644,6 +652,9 @@ impl Cluster {
                 ..View::default()
             };
 
+            let is_new = origins[member] == 0 && members.len() > 1;
+            self.host(member.0).is_arming |= is_new && self.layout.has_watchdogs;
+
             self.daemon(*member).ring = id;
             self.ask_witness(*member, members);
             self.daemon(*member).views.install(now, view, Some(&attachments));
@@ -764,12 +775,18 @@ impl Cluster {
         self.outcome.starts += 1;
     }
 
+    /// Whether a node has lost the witness, which now votes for another. That one has to fence it, even if it has lost
+    /// the split and has rebooted since.
+    fn has_successor(&self, node: u32) -> bool {
+        let mut others = self.hosts.iter().filter(|(id, _)| **id != node);
+        self.hosts[&node].is_cut_from_witness && others.any(|(_, host)| host.has_quorum())
+    }
+
     fn check_recovery(&mut self) {
-        let has_quorum =
-            |host: &&Host| host.daemon.as_ref().is_some_and(|daemon| daemon.views.view().quorate);
-        let quorate: Vec<&Host> = self.hosts.values().filter(has_quorum).collect();
-        // A device that was caught reading "off" for a member is not used.
-        let can_fence = self.reaches_devices && self.hosts.values().all(|host| !host.reads_off);
+        let quorate: Vec<&Host> = self.hosts.values().filter(|host| host.has_quorum()).collect();
+        // A device that was caught reading "off" for a member is not used, nor is a watchdog that was never announced.
+        let can_fence = self.reaches_devices
+            && self.hosts.values().all(|host| !host.reads_off && !host.is_arming);
 
         // The node in standby may have won before its standby was known.
         if can_fence

@@ -33,6 +33,10 @@ impl Cluster {
         if daemon.ring != 0 && !daemon.views.is_waiting() {
             daemon.node.confirm_view(now);
         }
+        if daemon.members().len() > 1 {
+            host.is_arming = false;
+        }
+
         match daemon.node.watchdog_order(now) {
             WatchdogOrder::Arm { timeout, .. } => {
                 let device = Device {
