@@ -79,3 +79,17 @@ fn a_pull_that_hangs_is_given_up() {
     ];
     assert_eq!(lack_at_start(&sandbox, "container", &start), Some(Lack::Image));
 }
+
+#[test]
+fn an_image_is_found_while_podman_completes_another() {
+    let incomplete =
+        r#"Error: locating item named "manifest" for image with ID "d35a": file does not exist"#;
+
+    for (progress, expected) in [("touch complete", 0), ("true", 1)] {
+        let sandbox = Sandbox::new(&format!(
+            "test -e complete && exec echo c9bb; {progress}; echo '{incomplete}' >&2; exit 125"
+        ));
+        let parameters = [("runtime", &*sandbox.path("program")), ("image", "localhost/web:1")];
+        assert_eq!(sandbox.act("container", "pull", &parameters), expected, "{progress}");
+    }
+}

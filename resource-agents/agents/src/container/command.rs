@@ -18,13 +18,17 @@ use super::networks::join_options;
 use super::propagation;
 use super::runtime::{
     AnonymousVolumes, Inspection, Runtime, State, could_be_id, is_ambiguous, is_another,
-    is_not_found, is_restart_policy, lacks_space, lacks_storage, signal_number,
+    is_not_found, is_restart_policy, lacks_manifest, lacks_space, lacks_storage, signal_number,
 };
 use crate::ocf::{ExitCode, Failure};
 use crate::overload;
 
 /// The most characters that a message quotes from a line of output.
 const LINE_MAX: usize = 300;
+
+/// A pull needs only a few writes to complete an image. One that stays incomplete is damaged.
+const PULL_PAUSES: [Duration; 3] =
+    [Duration::from_millis(100), Duration::from_millis(400), Duration::from_millis(1500)];
 
 /// The runtime's command, known to exist.
 pub(super) struct Command {
@@ -93,7 +97,19 @@ impl Command {
         self.output(self.process().args(arguments))
     }
 
+    /// Repeats a call that another process's pull has disturbed. Podman offers no way to wait for that pull.
     fn output(&self, process: &mut Process) -> Result<Output, Failure> {
+        for pause in PULL_PAUSES {
+            let output = self.attempt(process)?;
+            if output.status.success() || !lacks_manifest(&error_line(&output)) {
+                return Ok(output);
+            }
+            std::thread::sleep(pause);
+        }
+        self.attempt(process)
+    }
+
+    fn attempt(&self, process: &mut Process) -> Result<Output, Failure> {
         let Some(timeout) = self.timeout else {
             return common_fs::bounded::output(process).map_err(|error| self.cannot_run(&error));
         };

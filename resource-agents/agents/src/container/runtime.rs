@@ -109,6 +109,12 @@ pub(super) fn lacks_storage(message: &str) -> bool {
     message.contains("container from store") && message.contains("container not known")
 }
 
+/// Whether Podman has met an image without a manifest. A pull stores the image first, and the lookup of any other image
+/// can fail until the manifest follows (podman#12582).
+pub(super) fn lacks_manifest(message: &str) -> bool {
+    message.contains("locating item named \"manifest\" for image")
+}
+
 /// If no container has a name such as `db`, the runtimes answer for any container whose ID begins with it.
 pub(super) fn could_be_id(name: &str) -> bool {
     name.bytes().all(|byte| byte.is_ascii_hexdigit())
