@@ -60,8 +60,7 @@ enum Scenario {
     Primary,
     /// Switchover and failover of a large database under saturating load
     Large,
-    /// Four faults at 300 transactions per second, with one standby behind a delay. Needs vde-switch,
-    /// vde-wirefilter and iputils-ping
+    /// Four faults at 300 transactions per second, with one standby behind a delay. Needs iputils-ping
     Distant,
 }
 

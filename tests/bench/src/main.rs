@@ -44,14 +44,14 @@ use clap::Parser;
 enum Verb {
     /// PostgreSQL write downtime after four faults, compared with Patroni. Needs root and postgresql-15
     Database(database::Args),
-    /// A database in two rooms: its commits, and the loss of the primary's room. Needs root, postgresql-15, vde-switch
-    /// and vde-wirefilter
+    /// A database in two rooms: its commits, and the loss of the primary's room. Needs root, postgresql-15 and
+    /// iputils-ping
     Rooms(rooms::Args),
     /// What clients see during deployments of an application, and after the loss of a host, compared with Docker Swarm. Needs root, podman,
     /// docker.io, docker-registry, haproxy and busybox-static
     Deployments(deployments::Args),
-    /// Generated disturbances of the network, each on Systole and on Pacemaker. Needs root, nftables,
-    /// resource-agents, vde-switch and vde-wirefilter
+    /// Generated disturbances of the network, each on Systole and on Pacemaker. Needs root, nftables and
+    /// resource-agents
     Differential(faults::differential::Args),
     /// One cluster under random faults and planned work, with clients and the daemons' growth watched. Needs the
     /// same as `faults`

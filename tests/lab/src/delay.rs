@@ -1,5 +1,4 @@
-//! Delays the packets of a host in user space, because the kernel may lack netem. Needs vde-switch and
-//! vde-wirefilter.
+//! Delays the packets of a host in user space, because the kernel may lack netem.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -8,10 +7,11 @@ use anyhow::{Context, ensure};
 
 use crate::{Database, Lab};
 
-/// The processes that forward a delayed host's packets. Dropping them disconnects the host.
+const PROGRAM: &str = include_str!("delay.py");
+
+/// The process that forwards a delayed host's packets. Dropping it disconnects the host.
 pub struct DelayedCable {
-    processes: Vec<Child>,
-    directory: tempfile::TempDir,
+    process: Child,
 }
 
 impl Lab {
@@ -23,23 +23,22 @@ impl Lab {
 
     /// Like [`Lab::delay`], for hosts that reach each other without it.
     pub fn delay_room(&self, hosts: &[&str], delay: Duration) -> anyhow::Result<DelayedCable> {
-        self.run_in_switch("command -v vde_switch; command -v wirefilter")
-            .context("vde-switch and vde-wirefilter must be installed")?;
         self.run_in_switch(
             "ip link add distant up type bridge
              ip tuntap add far mode tap; ip link set far master distant up
              ip tuntap add near mode tap; ip link set near master cluster up",
         )?;
 
-        let mut cable = DelayedCable { processes: Vec::new(), directory: tempfile::tempdir()? };
-        let hub = cable.directory.path().join("hub").display().to_string();
-        cable.start(self, "vde_switch", &["--hub", "--tap", "far", "--sock", &hub])?;
-        self.wait_in_switch(&format!("test -S {hub}/ctl"))?;
+        // Without real-time priority, the machine's load would add to the delay.
+        let mut command = Command::new("chrt");
+        command.args(["--fifo", "60", "python3", "-c", PROGRAM, "near", "far"]);
+        command.arg(delay.as_secs_f64().to_string()).stdin(Stdio::null());
+        let process = self.spawn_in_switch(command).context("cannot run chrt")?;
+        let cable = DelayedCable { process };
 
-        let ends = format!("{hub}:tap://near");
-        cable.start(self, "wirefilter", &["-v", &ends, "-d", &delay.as_millis().to_string()])?;
-        self.wait_in_switch("ip link show near | grep LOWER_UP")?;
-        self.wait_in_switch("bridge link show dev near | grep forwarding")?;
+        for tap in ["near", "far"] {
+            self.wait_in_switch(&format!("bridge link show dev {tap} | grep forwarding"))?;
+        }
 
         // The hosts are moved last, so that the cluster does not lose them meanwhile.
         for host in hosts {
@@ -64,25 +63,9 @@ impl Lab {
     }
 }
 
-impl DelayedCable {
-    fn start(&mut self, lab: &Lab, program: &str, arguments: &[&str]) -> anyhow::Result<()> {
-        // Both programs exit at the end of their standard input.
-        // They have real-time priority, or the machine's load would add to the delay.
-        let mut command = Command::new("chrt");
-        command.args(["--fifo", "60", program]);
-        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::null());
-
-        let process = lab.spawn_in_switch(command);
-        self.processes.push(process.context("cannot run chrt")?);
-        Ok(())
-    }
-}
-
 impl Drop for DelayedCable {
     fn drop(&mut self) {
-        for process in &mut self.processes {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        let _ = self.process.kill();
+        let _ = self.process.wait();
     }
 }

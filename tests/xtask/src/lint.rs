@@ -33,9 +33,10 @@ const SCRIPTS: [&str; 18] = [
 ];
 
 /// The Python scripts that are linted.
-const PYTHON_SCRIPTS: [&str; 3] = [
+const PYTHON_SCRIPTS: [&str; 4] = [
     "tests/conformance/scheduler.py",
     "tests/lab/guests/ledger.py",
+    "tests/lab/src/delay.py",
     "tests/lab/src/shop_images.py",
 ];
 
