@@ -159,7 +159,7 @@ where
                 problem.remedy("create one on this node with 'systole web token create'")
             })?;
             if reach == Reach::Monitoring && !is_monitoring(&parts.method, parts.uri.path()) {
-                let text = "this API token is read-only: it gets only the status, the health, the forecast and the metrics";
+                let text = "this API token is read-only: it gets only the status, the health, the readiness, the forecast and the metrics";
                 let problem = Problem::new(StatusCode::FORBIDDEN, text);
                 return Err(problem.remedy("create one without --read-only"));
             }
