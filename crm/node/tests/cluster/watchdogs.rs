@@ -180,6 +180,17 @@ fn the_cluster_arms_watchdogs_and_relies_only_on_those_that_exist() {
     }
 }
 
+/// Start-up fencing: node 1 has not been seen, and is fenced before `r` starts.
+fn fence_unseen_node(cib: &cib_xml::Doc, _plan: u32) -> Transition {
+    if cib.root().attr("have-quorum") != Some("1") || op_count(cib, "start") > 0 {
+        return plan(vec![]);
+    }
+
+    let mut fence = action(1, ActionKind::Cluster, "stonith", 1);
+    fence.fence = Some(crm_graph::PlannedFence::new(crm_graph::FenceAction::Off, None));
+    plan(vec![(fence, vec![]), (action(2, ActionKind::Resource, "start", 2), vec![1])])
+}
+
 #[test]
 fn a_cluster_that_restarts_without_a_node_remembers_whether_that_had_a_watchdog() {
     for (had_device, starts_apart) in [(true, true), (true, false), (false, true), (false, false)] {
@@ -193,6 +204,7 @@ fn a_cluster_that_restarts_without_a_node_remembers_whether_that_had_a_watchdog(
         let mut stored = cluster.nodes[&NodeId(2)].cib().to_compact_xml();
         stored.replace_range(stored.find("<status").unwrap().., "<status/></cib>");
         (1..=3).for_each(|n| cluster.crash(n));
+        cluster.planner = fence_unseen_node;
         for n in [2, 3] {
             cluster.boot_with(n, cib_xml::Doc::parse(&stored).unwrap());
             if starts_apart {
