@@ -203,7 +203,10 @@ fn a_cluster_that_restarts_without_a_node_remembers_whether_that_had_a_watchdog(
 
         let mut stored = cluster.nodes[&NodeId(2)].cib().to_compact_xml();
         stored.replace_range(stored.find("<status").unwrap().., "<status/></cib>");
-        (1..=3).for_each(|n| cluster.crash(n));
+        for n in 1..=3 {
+            cluster.crash(n);
+        }
+
         cluster.planner = fence_unseen_node;
         for n in [2, 3] {
             cluster.boot_with(n, cib_xml::Doc::parse(&stored).unwrap());
