@@ -10,7 +10,7 @@ use crate::{in_repository, run};
 
 const FOR_TESTS: &str = "ansible-core ca-certificates crmsh dbus dpkg-dev gcc git iputils-arping iputils-ping \
     libc6-dev openssh-server pcs python3-apt sbd systemd-sysv";
-const FOR_BENCHMARKS: &str = "corosync-qdevice corosync-qnetd fence-agents-ipmilan mount sbd";
+const FOR_BENCHMARKS: &str = "corosync-qdevice corosync-qnetd fence-agents-ipmilan kmod mount sbd";
 /// Installed, and also kept in the cache of apt, because lab hosts have no network.
 const STACK: &str = "corosync pacemaker pacemaker-cli-utils pacemaker-common";
 
@@ -21,6 +21,12 @@ for file in /etc/hosts /etc/resolv.conf /etc/ssl/certs/ca-certificates.crt; do
     cmp -s $file "$0$file" || cp --remove-destination $file "$0$file"
 done
 mount --bind /usr/local "$0/usr/local"
+# The kernel for hosts with a watchdog, and the mount point of its modules.
+kernel=/var/cache/systole-tests/guest-kernel
+if [ -d $kernel ]; then
+    mkdir -p "$0$kernel" "$0/usr/lib/uml/modules"
+    mount --bind $kernel "$0$kernel"
+fi
 for directory in /etc /usr /var; do
     mount --rbind "$0$directory" $directory
 done
