@@ -2,12 +2,12 @@
 //!
 //! The forecast has no opinion of its own. For the nodes that are left, it asks in turn:
 //!
-//! 1. the vote counter, whether and when they have quorum ([`votes`]);
-//! 2. each workload's election, whether its data is still there ([`data`]);
-//! 3. the scheduler, for the plan that the DC would get ([`plans`]);
-//! 4. the fencer's prospects, whether and when each fence of that plan succeeds ([`fences`]).
+//! 1. the vote counter, whether and when they have quorum (`votes`);
+//! 2. each workload's election, whether its data is still there (`data`);
+//! 3. the scheduler, for the plan that the DC would get (`plans`);
+//! 4. the fencer's prospects, whether and when each fence of that plan succeeds (`fences`).
 //!
-//! It then follows the plan's actions ([`execution`]), and sees which services are served in the end ([`side`]). Nodes
+//! It then follows the plan's actions (`execution`), and sees which services are served in the end (`side`). Nodes
 //! that are cut off still run, so the same is done for them, and the side that fences first wins.
 //!
 //! It assumes that nothing else fails meanwhile, and that no lost node returns.

@@ -66,12 +66,12 @@ impl Plan {
         self.ordered.find_rsc(id).is_some()
     }
 
-    /// Index of a node, for [`Plan::reasons`].
+    /// The index of the node with this name.
     pub fn node(&self, name: &str) -> Option<crate::NodeIx> {
         self.ordered.find_node(name)
     }
 
-    /// Index of a resource, for [`Plan::reasons`].
+    /// The index of the resource with this id.
     pub fn resource(&self, id: &str) -> Option<crate::RscIx> {
         self.ordered.find_rsc(id)
     }
