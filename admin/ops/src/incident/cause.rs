@@ -127,7 +127,7 @@ pub(super) fn of_node(fault: &NodeFault<'_>) -> Cause {
                 }
                 _ => {
                     "The node recorded no network failure, and no fence device reported it as off: the host or \
-                    its daemon hung or crashed."
+                    its daemon hung or crashed, or the host lost power and its device could not tell."
                 }
             },
         ),

@@ -108,6 +108,16 @@ fn a_power_cut_is_one_incident_without_later_planned_work() {
 }
 
 #[test]
+fn a_fenced_host_that_no_device_saw_off_may_have_lost_power() {
+    let incident = one(
+        "1000 b quorate bc a; 1001 b missing a; 8000 b fence a; 15000 b fenced a; 15100 b start vip b; \
+         15200 b promote db b; 60000 a boot; 61000 b quorate abc",
+    );
+    assert_eq!(incident.cause.kind, "unresponsive");
+    assert!(incident.cause.evidence.contains("or the host lost power"), "{incident:?}");
+}
+
+#[test]
 fn the_loser_of_a_fence_race_is_the_failed_node() {
     let incident = one(
         "1000 a quorate a b; 1001 a missing b; 1010 b quorate b a; 1011 b missing a; 4000 a fence b; \
