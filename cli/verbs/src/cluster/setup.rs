@@ -597,10 +597,9 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
     } else {
         " Its watchdog is tested too, by a further restart."
     };
-    let question = format!(
-        "\nRun the drills now? This restarts {}, one at a time.{again}",
-        restarted.join(", ")
-    );
+    let order = if restarted.len() > 1 { ", one at a time" } else { "" };
+    let question =
+        format!("\nRun the drills now? This restarts {}{order}.{again}", restarted.join(", "));
     if restarted.is_empty() || !prompt_yes_no(&question)? {
         return Ok(());
     }
