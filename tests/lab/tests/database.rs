@@ -198,10 +198,11 @@ fn creation_changes_nothing_if_a_node_is_not_ready() {
     }
     assert_eq!(configuration(), before);
 
-    let created = db.must(
+    let created = db.must_sh(
         "node1",
-        "database create pg postgresql --address 10.77.0.100 --nodes node1 --wait=100",
+        "systole database create pg postgresql --address 10.77.0.100 --nodes node1 --wait=100 2>&1",
     );
+    assert!(created.contains("another server uses port 5432 on node1,"), "{created}");
     assert!(created.contains("port 5433"), "{created}");
     assert_eq!(db.must_sql("node1", "show port"), "5433");
     db.must_sh("node2", &format!("test \"$(ls {}/data)\" = precious", Database::HOME));

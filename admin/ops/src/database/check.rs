@@ -82,6 +82,12 @@ pub(super) fn common_port(surveys: &Surveys) -> Option<u16> {
     surveys.values().next()?.free_ports.iter().find(is_common).copied()
 }
 
+/// The nodes on which another server has this port.
+pub(super) fn using_port(surveys: &Surveys, port: u16) -> Vec<&str> {
+    let using = surveys.iter().filter(|(_, survey)| !survey.free_ports.contains(&port));
+    using.map(|(node, _)| node.as_str()).collect()
+}
+
 /// The problems of the nodes. `source` is the survey of the node whose data is adopted.
 pub(super) fn problems(surveys: &Surveys, port: u16, source: Option<&Survey>) -> Vec<String> {
     let works = || surveys.iter().filter(|(_, survey)| survey.error.is_none());
@@ -104,7 +110,7 @@ pub(super) fn problems(surveys: &Surveys, port: u16, source: Option<&Survey>) ->
             FREE_MIN + source.filter(|_| survey.is_empty).map_or(0, |source| source.data_bytes);
         let problem = match source {
             _ if !survey.free_ports.contains(&port) => {
-                format!("port {port} is in use: choose another with --port")
+                format!("port {port} is in use: stop that server, or choose another with --port")
             }
             _ if *free_bytes < needed => {
                 format!(

@@ -130,6 +130,7 @@ pub(super) fn make(
         surveys = nodes.survey(cluster, &new.id, params)?;
     }
 
+    let using_default_port = check::using_port(&surveys, PORT).join(", ");
     let given_port = get(params, "port").and_then(|port| port.parse().ok());
     let port = given_port.or_else(|| check::common_port(&surveys)).unwrap_or(PORT);
     default(params, "port", port);
@@ -153,7 +154,10 @@ pub(super) fn make(
 
     let mut warnings = Vec::new();
     if given_port.is_none() && port != PORT {
-        warnings.push(format!("another server uses port {PORT}, so the database uses {port}"));
+        warnings.push(format!(
+            "another server uses port {PORT} on {using_default_port}, so the database uses {port}: \
+             give its clients that port"
+        ));
     }
     if new.adopt.is_none() && get(params, "hba").is_none() {
         warnings.push(format!(
