@@ -97,6 +97,16 @@ fn stop(cluster: &Cluster, node: &str, more: &str) {
     cluster.sh(node, "flock /var/lib/pacemaker/systole.lock true").unwrap();
 }
 
+/// The lab removes a host's cables before its processes, and a daemon could record that as a network failure.
+fn cut_power(cluster: &Cluster, nodes: &[&str]) {
+    for node in nodes {
+        _ = cluster.signal(node, "systole daemon", Signal::SIGSTOP);
+    }
+    for node in nodes {
+        cluster.power_off(node).unwrap();
+    }
+}
+
 #[test]
 #[ignore = "needs root and packages"]
 fn the_causes_of_node_faults_are_named_on_every_node_and_survive_restarts() {
@@ -109,7 +119,7 @@ fn the_causes_of_node_faults_are_named_on_every_node_and_survive_restarts() {
     let power =
         incident(cluster, "node1", "node1 rejoined", ("power-loss", "node1 lost power"), || {
             cluster.must("node1", "property set stonith-action=off");
-            cluster.power_off("node1").unwrap();
+            cut_power(cluster, &["node1"]);
             cluster.wait_says("node2", "incident", "(degraded)");
             cluster.wait_says("node2", "incident", "node1 has not rejoined");
             cluster.must("node2", "property set stonith-action=reboot");
@@ -184,11 +194,7 @@ fn the_causes_of_node_faults_are_named_on_every_node_and_survive_restarts() {
     }
 
     // All nodes lose power at once.
-    cluster
-        .nodes()
-        .iter()
-        .for_each(|node| _ = cluster.signal(node, "systole daemon", Signal::SIGSTOP));
-    cluster.nodes().iter().for_each(|node| cluster.power_off(node).unwrap());
+    cut_power(cluster, &["node1", "node2", "node3"]);
     cluster.power_on_nodes().unwrap();
     let [blackout] = agreed(cluster).split_off(before.len()).try_into().unwrap();
     println!("{}", cluster.must("node1", "incident list"));
