@@ -200,7 +200,9 @@ fn a_switch_node_by_node_is_interrupted_reversed_and_resumed() {
     assert!(said.contains("abandons an unfinished switch"));
     // A resource fails while the cluster does not manage it.
     hosts.run("node1", "mv /run/active.agent /run/failed");
-    assert!(hosts.exits(107, "node1", &forward).contains("agent_start_0 on node1"));
+    // As in Pacemaker, the order of the nodes in the status section decides whether the instance has a number.
+    let said = hosts.exits(107, "node1", &forward).replace("agent:1_", "agent_");
+    assert!(said.contains("agent_start_0 on node1"), "{said}");
     hosts.run("node1", "mv /run/failed /run/active.agent; crm_resource --refresh --resource agent");
     hosts.run("node2", RESUME);
     site.assert_managed_by("systole");
