@@ -193,13 +193,17 @@ fn lives_and_dies(runtime: &'static str) {
     run("exec web-0 test -e /kept");
     assert_eq!(place.agent("stop", "").0, 0);
 
-    // A paused container still has processes, although Podman does not report it as running.
-    assert_eq!(place.agent("start", reuse).0, 0);
-    if place.try_sh(&format!("{runtime} pause web-0")).success() {
-        assert_ne!(place.agent("monitor", reuse).0, 7);
+    // A paused container has failed, and still has processes. Docker reports it as running, and Podman does not.
+    for more in [reuse, &format!("{reuse} OCF_RESKEY_socket={SOCKET}")] {
+        assert_eq!(place.agent("start", more).0, 0);
+        let is_paused = place.try_sh(&format!("{runtime} pause web-0")).success();
+        let (code, reason) = place.agent("monitor", more);
+
+        // A container that stays frozen would make the cleanup hang.
+        assert_eq!(place.agent("stop", more).0, 0);
+        assert_eq!(run("container inspect --format '{{.State.Status}}' web-0"), "exited\n");
+        assert_eq!((code, reason.contains("web-0 is paused")), (i32::from(is_paused), is_paused));
     }
-    assert_eq!(place.agent("stop", reuse).0, 0);
-    assert_eq!(run("container inspect --format '{{.State.Status}}' web-0"), "exited\n");
     if runtime == "podman" {
         // Now only the storage layer knows the container.
         place.sh("find storage -name bolt_state.db -delete -o -name db.sql -delete");

@@ -102,10 +102,10 @@ impl Runtime for Socket {
             );
             return Err(Failure::generic(reason));
         };
+        let status = state["Status"].as_str().unwrap_or("unknown");
         let state = if running {
-            State::Running { pid: state["Pid"].as_i64().and_then(|pid| i32::try_from(pid).ok()) }
+            State::running(status, state["Pid"].as_i64().and_then(|pid| i32::try_from(pid).ok()))
         } else {
-            let status = state["Status"].as_str().unwrap_or("unknown");
             State::not_running(status, state["ExitCode"].as_i64().unwrap_or(0))
         };
 

@@ -485,7 +485,7 @@ impl Runtime for Command {
             [_, _, _, _, id, found] if is_another(name, id, found) => {
                 return Ok(State::Absent.into());
             }
-            ["true", _, _, pid, ..] => State::Running { pid: pid.parse().ok() },
+            ["true", status, _, pid, ..] => State::running(status, pid.parse().ok()),
             ["false", status, code, _, ..] => State::not_running(status, code.parse().unwrap_or(0)),
             _ => {
                 return Err(Failure::generic(format!(

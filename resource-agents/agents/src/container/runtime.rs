@@ -21,12 +21,16 @@ pub(super) enum State {
     Running { pid: Option<i32> },
     /// The container exists but is not running; `status` is the runtime's state name.
     Ended { status: String, exit_code: i64 },
-    /// Podman does not report the container as running, but it may have processes, e.g. while paused or
-    /// stopping.
+    /// The container does not serve, but it may have processes, e.g. while paused or stopping.
     Unsettled { status: String },
 }
 
 impl State {
+    /// The state of a container that the runtime reports as running, as Docker does for a paused one.
+    pub(super) fn running(status: &str, pid: Option<i32>) -> State {
+        if status == PAUSED { State::paused() } else { State::Running { pid } }
+    }
+
     /// The state of a container that the runtime does not report as running.
     pub(super) fn not_running(status: &str, exit_code: i64) -> State {
         match status.to_ascii_lowercase().as_str() {

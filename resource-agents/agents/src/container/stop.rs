@@ -9,7 +9,6 @@ use cib_model::container::GRACE_PERIOD_MS;
 
 use super::config::Config;
 use super::instance::Instance;
-use super::kernel;
 use super::record::Init;
 use super::runtime::{Runtime, State};
 use crate::ocf::{Context, ExitCode, Failure};
@@ -39,9 +38,8 @@ pub(super) fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
 
     let stop = Stop { instance, config, kill_timeout: KILL_TIMEOUT.min(context.timeout() / 5) };
 
-    // Docker reports a paused container as running. Frozen processes handle no signal: with cgroup v1, not even SIGKILL.
-    let is_frozen = stop.instance.init().is_some_and(|init| kernel::is_frozen(init.pid));
-    if state == State::paused() || is_frozen {
+    // Frozen processes handle no signal: with cgroup v1, not even SIGKILL.
+    if state == State::paused() {
         stop.try_request(Duration::ZERO, |engine| engine.unpause(&config.name));
     }
     if state.may_have_processes() {
