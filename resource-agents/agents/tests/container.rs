@@ -224,6 +224,41 @@ fn lives_and_dies(runtime: &'static str) {
 
 #[test]
 #[ignore = "needs root, podman, docker and busybox-static"]
+fn a_paused_container_stops_gracefully_while_its_engine_hangs() {
+    let engines = [
+        ("docker", "kill -STOP $(cat /run/docker.pid)", "kill -CONT $(cat /run/docker.pid)"),
+        ("podman", "mv containers.conf kept; mkfifo containers.conf", "mv kept containers.conf"),
+    ];
+    for (runtime, hang, repair) in engines {
+        let place = Place::new(runtime);
+        let work = "trap 'touch /out/graceful; exit' TERM; touch /out/ready; sleep 1000 & wait";
+        std::fs::write(place.directory.join("work"), work).unwrap();
+        let more = "OCF_RESKEY_run_opts=\"-v $PWD:/out\" OCF_RESKEY_run_cmd='sh /out/work' \
+                    OCF_RESKEY_stop_timeout=10";
+
+        assert_eq!(place.agent("start", more).0, 0);
+        place.sh("until test -e ready; do sleep 0.1; done");
+        place.sh(&format!("{runtime} pause web-0 && {hang}"));
+        let (code, reason) = place.agent("stop", more);
+
+        // A container that stays frozen would make the cleanup hang.
+        place.sh(repair);
+        if code != 0 {
+            place.try_sh(&format!("{runtime} unpause web-0"));
+        }
+        assert_eq!(code, 0, "{runtime}: {reason}");
+        assert!(place.directory.join("graceful").exists(), "{runtime}: {reason}");
+
+        // The engine last knew the container as paused.
+        assert_eq!(place.agent("monitor", more).0, 7);
+        assert_eq!(place.agent("start", more), (0, String::new()));
+        assert_eq!(place.agent("monitor", more).0, 0);
+        assert_eq!(place.agent("stop", more).0, 0);
+    }
+}
+
+#[test]
+#[ignore = "needs root, podman, docker and busybox-static"]
 fn concurrent_containers_are_independent() {
     let place = Place::new("podman");
     let agent = "OCF_RESKEY_image=bb:1 OCF_RESKEY_network=host OCF_RESKEY_runtime=podman \

@@ -9,6 +9,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use common_fs::volatile;
 use serde_json::Value;
 
 use crate::process_tree::Process;
@@ -43,21 +44,57 @@ pub(super) fn contained_since(pid: i32) -> Option<u64> {
     (is_contained && !process.is_kernel_thread()).then_some(process.started)
 }
 
+/// A control group that can be frozen, by its directory.
+enum Freezer {
+    V1(PathBuf),
+    V2(PathBuf),
+}
+
+impl Freezer {
+    /// Those that a process may be in. A host mounts only some of them.
+    fn all_of(pid: i32) -> Vec<Freezer> {
+        let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+
+        let mut all = Vec::new();
+        for line in groups.lines() {
+            match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+                [_, "freezer", group] => {
+                    all.push(Freezer::V1(format!("/sys/fs/cgroup/freezer{group}").into()));
+                }
+                [_, "", group] => {
+                    all.push(Freezer::V2(format!("/sys/fs/cgroup{group}").into()));
+                    all.push(Freezer::V2(format!("/sys/fs/cgroup/unified{group}").into()));
+                }
+                _ => {}
+            }
+        }
+        all
+    }
+
+    fn is_frozen(&self) -> bool {
+        let (file, text) = match self {
+            Freezer::V1(group) => (group.join("freezer.state"), "FROZEN"),
+            Freezer::V2(group) => (group.join("cgroup.events"), "frozen 1"),
+        };
+        fs::read_to_string(file).is_ok_and(|all| all.contains(text))
+    }
+
+    fn thaw(&self) -> io::Result<()> {
+        match self {
+            Freezer::V1(group) => volatile::write(group.join("freezer.state"), "THAWED"),
+            Freezer::V2(group) => volatile::write(group.join("cgroup.freeze"), "0"),
+        }
+    }
+}
+
 /// Whether the control group of a process is frozen, as that of a paused container is.
 pub(super) fn is_frozen(pid: i32) -> bool {
-    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
-    let says =
-        |path: String, text: &str| fs::read_to_string(path).is_ok_and(|all| all.contains(text));
+    Freezer::all_of(pid).iter().any(Freezer::is_frozen)
+}
 
-    groups.lines().any(|line| match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-        [_, "freezer", group] => {
-            says(format!("/sys/fs/cgroup/freezer{group}/freezer.state"), "FROZEN")
-        }
-        [_, "", group] => ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"]
-            .iter()
-            .any(|mount| says(format!("{mount}{group}/cgroup.events"), "frozen 1")),
-        _ => false,
-    })
+/// Thaws the control group of a process, if that is frozen. It stays frozen if a group above it is.
+pub(super) fn thaw(pid: i32) -> io::Result<()> {
+    Freezer::all_of(pid).iter().filter(|group| group.is_frozen()).try_for_each(Freezer::thaw)
 }
 
 /// The roots of all containers that this user's engines run on this host, the oldest first.

@@ -9,6 +9,7 @@ use cib_model::container::GRACE_PERIOD_MS;
 
 use super::config::Config;
 use super::instance::Instance;
+use super::kernel;
 use super::record::Init;
 use super::runtime::{Runtime, State};
 use crate::ocf::{Context, ExitCode, Failure};
@@ -38,10 +39,7 @@ pub(super) fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
 
     let stop = Stop { instance, config, kill_timeout: KILL_TIMEOUT.min(context.timeout() / 5) };
 
-    // Frozen processes handle no signal: with cgroup v1, not even SIGKILL.
-    if state == State::paused() {
-        stop.try_request(Duration::ZERO, |engine| engine.unpause(&config.name));
-    }
+    stop.thaw(&state);
     if state.may_have_processes() {
         // A wait for the engine must not make the stop time out.
         let waited = Duration::from_secs(began.elapsed().as_secs());
@@ -72,6 +70,21 @@ impl Stop<'_> {
             eprintln!("{}", failure.reason.as_deref().unwrap_or_default());
         }
         result.is_ok()
+    }
+
+    /// Frozen processes handle no signal: with cgroup v1, not even SIGKILL.
+    fn thaw(&self, state: &State) {
+        let name = &self.config.name;
+        if *state == State::paused() {
+            self.try_request(Duration::ZERO, |engine| engine.unpause(name));
+        }
+
+        // The engine may be dead or hung, or something else may have frozen them.
+        if let Some(init) = self.instance.init()
+            && let Err(error) = kernel::thaw(init.pid)
+        {
+            eprintln!("Cannot thaw the processes of container {name}: {error}");
+        }
     }
 
     /// Ends the container's processes, gracefully if they do so in the `available` time.
