@@ -43,6 +43,7 @@ use crate::plan::Plan;
 use crate::status::PlanFlags;
 pub use change::Change;
 pub use fact::Origin;
+pub(crate) use hindrances::commands_to_manage;
 pub use text::action_lines;
 
 /// The answer to "why is it (not) there?".

@@ -1,6 +1,7 @@
 //! What prevents a resource from running or from being managed, whatever its scores are.
 
 use cib_model::{Block, Blocks, INFINITY, NoQuorumPolicy, Role, Rule, RuleInput, Str};
+use common_text::CommandLine;
 
 use super::change::Change;
 use super::fact::{Fact, Origin};
@@ -128,6 +129,11 @@ pub(super) fn management(plan: &Ordered, rsc: RscIx) -> Vec<Fact> {
         facts.push(Fact::new(Origin::Node, text).until(change));
     }
     facts
+}
+
+/// The commands that together make the cluster manage a resource again, as far as they are known.
+pub(crate) fn commands_to_manage(plan: &Ordered, rsc: RscIx) -> Vec<CommandLine> {
+    management(plan, rsc).into_iter().filter_map(|fact| fact.change?.command()).collect()
 }
 
 fn target_role(plan: &Ordered, rsc: RscIx) -> Option<Fact> {

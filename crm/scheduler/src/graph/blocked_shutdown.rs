@@ -6,7 +6,8 @@ use common_text::command;
 use crm_graph::Str;
 
 use super::Graph;
-use crate::base::{ActionFlags, ActionIx, RscFlags, RscIx, task};
+use crate::base::{ActionFlags, ActionIx, OrderFlags, Rel, RscFlags, RscIx, task};
+use crate::explain;
 
 impl Graph<'_> {
     /// Nodes whose shutdown this plan blocks because their resources must stop first but may not be stopped,
@@ -32,11 +33,7 @@ impl Graph<'_> {
         let (mut todo, mut seen) = (vec![action], BTreeSet::from([action]));
         let mut found = BTreeSet::new();
         while let Some(action) = todo.pop() {
-            // Follow the inputs of a planned action, or the unrunnable prerequisites of an unplanned one.
-            let needs = self[action].before.iter().filter(|rel| match is_planned(action) {
-                true => rel.graphed,
-                false => !self[rel.action].is(ActionFlags::RUNNABLE),
-            });
+            let needs = self[action].before.iter().filter(|rel| self.is_held_by(action, rel));
             for first in needs.map(|rel| rel.action) {
                 let untouchable = |rsc: &RscIx| {
                     self[*rsc].is(RscFlags::BLOCKED) || !self[*rsc].is(RscFlags::MANAGED)
@@ -51,17 +48,36 @@ impl Graph<'_> {
         found
     }
 
+    /// Whether this is an input of a planned action, or an unrunnable prerequisite of an unplanned one.
+    fn is_held_by(&self, action: ActionIx, rel: &Rel) -> bool {
+        if self[action].is(ActionFlags::ADDED_TO_GRAPH) {
+            return rel.graphed;
+        }
+
+        // When all nodes leave, a shutdown also follows the stops on other nodes, but does not need them.
+        let is_needed = self[action].task != task::DO_SHUTDOWN
+            || rel.flags.contains(OrderFlags::UNRUNNABLE_FIRST_BLOCKS);
+        is_needed && !self[rel.action].is(ActionFlags::RUNNABLE)
+    }
+
     fn stop_blocked_reason(&self, rsc: RscIx) -> String {
         let id = self.printable_id(rsc);
-        match self[rsc].is(RscFlags::BLOCKED) {
-            true => format!(
+        if self[rsc].is(RscFlags::BLOCKED) {
+            return format!(
                 "{id} is blocked after a failure: stop it manually, then run {}",
                 command!("systole resource cleanup {}", id)
-            ),
-            false => format!(
-                "{id} is not managed, and other resources are waiting for it to stop: run {}, or stop it manually",
-                command!("systole resource manage {}", id)
-            ),
+            );
         }
+
+        let commands = explain::commands_to_manage(self, rsc);
+        let commands: Vec<String> = commands.iter().map(ToString::to_string).collect();
+        let remedy = if commands.is_empty() {
+            format!("see {}", command!("systole explain {}", id))
+        } else {
+            format!("run {}", commands.join(" and "))
+        };
+        format!(
+            "{id} is not managed, and other resources are waiting for it to stop: {remedy}, or stop it manually"
+        )
     }
 }
