@@ -76,8 +76,12 @@ impl Graph<'_> {
         } else {
             format!("run {}", commands.join(" and "))
         };
+
+        // No monitor notices the stop of a resource in maintenance.
         format!(
-            "{id} is not managed, and other resources are waiting for it to stop: {remedy}, or stop it manually"
+            "{id} is not managed, and other resources are waiting for it to stop: {remedy}, or stop it \
+             manually and run {}",
+            command!("systole resource refresh {}", id)
         )
     }
 }
