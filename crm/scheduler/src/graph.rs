@@ -1,7 +1,6 @@
 //! Creates the transition graph from the actions.
 
 mod addresses_first;
-mod blocked_shutdown;
 mod dependents_first;
 mod details;
 mod probes_first;
@@ -100,7 +99,6 @@ impl Graph<'_> {
             self.transition.stakes = self.stakes();
         }
         self.transition.shortfalls = self.shortfalls.clone();
-        self.transition.detained = self.detained();
         self.transition
     }
 

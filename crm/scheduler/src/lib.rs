@@ -22,6 +22,7 @@
 mod actions;
 mod assignment;
 mod base;
+mod blocked_shutdown;
 mod constraints;
 pub mod disruption;
 pub mod explain;
@@ -99,6 +100,8 @@ pub fn schedule_present(present: overview::Present, transition_id: u32) -> Plan 
         status.abandon_migrations(&stuck);
         plan = Plan::new(order(status, futile.clone()), transition_id);
     }
+
+    plan.transition.detained = plan.ordered().detained();
     plan
 }
 

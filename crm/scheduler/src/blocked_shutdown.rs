@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use common_text::command;
 use crm_graph::Str;
 
-use super::Graph;
 use crate::base::{ActionFlags, ActionIx, OrderFlags, Rel, RscFlags, RscIx, task};
 use crate::explain;
+use crate::ordering::Ordered;
 
-impl Graph<'_> {
+impl Ordered {
     /// Nodes whose shutdown this plan blocks because their resources must stop first but may not be stopped,
-    /// each with the reason.
-    pub(super) fn detained(&self) -> Vec<(Str, Str)> {
+    /// each with the reason. Call it after the graph has been created.
+    pub(crate) fn detained(&self) -> Vec<(Str, Str)> {
         let all = (0..self.actions.len()).map(|at| ActionIx(at as u32));
         let leaving = all.filter(|action| self[*action].task == task::DO_SHUTDOWN);
         let reason = |action| {
