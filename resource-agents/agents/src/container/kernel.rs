@@ -94,7 +94,12 @@ pub(super) fn is_frozen(pid: i32) -> bool {
 
 /// Thaws the control group of a process, if that is frozen. It stays frozen if a group above it is.
 pub(super) fn thaw(pid: i32) -> io::Result<()> {
-    Freezer::all_of(pid).iter().filter(|group| group.is_frozen()).try_for_each(Freezer::thaw)
+    for group in Freezer::all_of(pid) {
+        if group.is_frozen() {
+            group.thaw()?;
+        }
+    }
+    Ok(())
 }
 
 /// The roots of all containers that this user's engines run on this host, the oldest first.
