@@ -7,7 +7,7 @@ use anyhow::Context;
 use crate::{in_repository, output, plain_cargo, quiet, run, target};
 
 /// The commit of the last release.
-pub(crate) const LAST_RELEASE: &str = "581ed2b5";
+pub(crate) const LAST_RELEASE: &str = "e497c681";
 /// The upgrade tests in `tests/lab`, as a filter.
 pub(crate) const TESTS: &str = "test(/^(releases|san|volumes)::.*_of_an_earlier_version_/)";
 
