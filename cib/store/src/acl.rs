@@ -7,7 +7,6 @@
 //! disable the rules.
 
 mod changes;
-mod lenient;
 mod view;
 mod wrappers;
 

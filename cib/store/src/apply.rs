@@ -60,8 +60,6 @@ pub struct Context<'a> {
     pub valid: bool,
     /// Whether to refuse CIBs with a newer feature set than ours.
     pub check_features: bool,
-    /// Whether ACLs are checked as by release 0.4.0, in which anyone may create an element that has only an id.
-    pub has_lenient_acls: bool,
 }
 
 impl<'a> Context<'a> {
@@ -74,7 +72,6 @@ impl<'a> Context<'a> {
             validate: false,
             valid: false,
             check_features: false,
-            has_lenient_acls: false,
         }
     }
 }
@@ -183,16 +180,12 @@ fn change(
     };
 
     let spend = |visits| limits.spend(visits);
-    let checked = match done {
-        Ok(()) if cx.has_lenient_acls => guard.check_leniently(doc, spend),
-        Ok(()) => guard.check(doc, spend),
-        Err(error) => Err(error),
-    };
+    let checked = done.and_then(|()| guard.check(doc, spend));
     checked.map_err(|error| guard.discreet(error))?;
 
     // Nothing differs, or the check would have failed. But a replacement by the same content would still
     // increment the epoch, and could reorder attributes.
-    if !cx.has_lenient_acls && !guard.is_writer() {
+    if !guard.is_writer() {
         doc.rollback();
         doc.begin();
         return Ok(None);

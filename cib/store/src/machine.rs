@@ -55,7 +55,7 @@ use std::time::Duration;
 
 use cib_xml::Doc;
 use membership_base::mutant::{Mutant, mutant};
-use membership_base::{Feature, Incarnation, Instant, NodeId, View};
+use membership_base::{Incarnation, Instant, NodeId, View};
 
 use self::disks::{Generation, Journal, Unsaved};
 pub use self::vouching::Doubt;
@@ -673,7 +673,6 @@ impl Store {
                 validate: true,
                 valid: self.valid,
                 check_features: true,
-                has_lenient_acls: !self.view.supports(Feature::STRICT_ACLS),
             };
             apply(&mut self.doc, &write.op, &context)
         };

@@ -255,12 +255,3 @@ fn siblings_without_an_id_are_told_apart() {
     assert_eq!(edit(&cib, "id-ref='a'", "id-ref='c'"), Ok(true));
     assert_eq!(edit(&cib, "id-ref='b'", "id-ref='c'"), Err(ErrorKind::Denied));
 }
-
-#[test]
-fn the_fallback_accepts_what_the_previous_release_does() {
-    let who = ann();
-    let lenient = Context { has_lenient_acls: true, ..Context::of(&who) };
-    for (parent, xml) in MEANINGFUL.into_iter().chain(EMPTY_WRAPPERS) {
-        assert_eq!(attempt(&cib_with(READ), &create(parent, xml), &lenient), Ok(true), "{xml}");
-    }
-}

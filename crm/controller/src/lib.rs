@@ -695,8 +695,6 @@ pub enum Effect {
     RemotesTold,
     /// All members of a quorate view have learned that this node has no watchdog.
     WatchdogWithdrawn,
-    /// Whether a witness should prefer the other node in a split.
-    YieldsVote(bool),
     /// Whether this node is the DC from now on.
     Dc(bool),
     /// Leave the ring and exit: everything that ran on this node has been stopped.

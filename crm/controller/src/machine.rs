@@ -611,8 +611,6 @@ impl Controller {
                 if view == self.cluster.view.id {
                     let number = self.cluster.precedence.proposed(local, yielding);
                     self.broadcast(Message::PrecedenceSeen { view, number });
-                    self.effects
-                        .push_back(Effect::YieldsVote(self.cluster.precedence.yields_vote(local)));
                 }
             }
             Message::PrecedenceSeen { view, number } => {

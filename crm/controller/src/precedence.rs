@@ -72,11 +72,6 @@ impl Precedence {
     pub(crate) fn turn(&self) -> Option<Turn> {
         self.turn
     }
-
-    /// Whether a witness should prefer the other node. It decides for both, so this needs no acknowledgement.
-    pub(crate) fn yields_vote(&self, local: NodeId) -> bool {
-        self.latest.is_some_and(|(node, _)| node == local)
-    }
 }
 
 #[cfg(test)]

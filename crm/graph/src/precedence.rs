@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 pub enum Yielding {
     /// This one may run no service, as in standby, or lacks data that the other has.
     Unable,
-    /// Its resources have the lower priority, and `priority-fencing-delay` is set. That delay decides a race, so this
-    /// matters only to the witness of a node that has no [`Stakes`](crate::Stakes).
+    /// Its resources have the lower priority. Only a DC of release 0.5.0 proposes this, and it changes no turn, because
+    /// `priority-fencing-delay` decides such a race.
     LowerPriority,
 }
 

@@ -148,7 +148,6 @@ fn attempt(cib: &Doc, who: &Requester, operation: &Operation) -> Result<Doc, Sto
         validate: true,
         valid: false,
         check_features: true,
-        has_lenient_acls: false,
     };
     let mut copy = cib.clone();
     cib_store::apply(&mut copy, operation, &cx)?;

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 /// The cluster protocol: ring frames and everything sent over the ring.
 ///
 /// See `CONTRIBUTING.md` for how to change a message and when to raise these numbers.
-pub const PROTOCOL: Versions = Versions::new(15, 16);
+pub const PROTOCOL: Versions = Versions::new(16, 16);
 
 /// The previous release, which added the lowest version of [`PROTOCOL`].
-const PREVIOUS_RELEASE: &str = "0.4.0";
+const PREVIOUS_RELEASE: &str = "0.5.0";
 
 /// Behaviour that members of the previous release lack. Each constant is a row of the table of fallbacks: it
 /// says what the members do until all of them [support](crate::View::supports) the feature.
@@ -32,20 +32,7 @@ macro_rules! features {
 }
 
 // A row is a doc comment with the fallback, followed by `NAME since VERSION;`.
-features! {
-    /// Replicas let any user create elements that have only an id. Only the requesting node refuses that.
-    STRICT_ACLS since 16;
-    /// Only the node that receives a request records its author.
-    AUTHORS since 16;
-    /// `volume recreate` is refused. An earlier DC would undo it as a creation, by removing the volume's resources.
-    VOLUME_RECREATION since 16;
-    /// The witness is only told which of two nodes should lose a race, and larger clusters leave it to its tie-breaker.
-    STAKES since 16;
-    /// Only the member whose login a fence device has rejected pauses its checks.
-    LOGIN_PAUSES since 16;
-    /// No deployment puts the data of a whole application on one storage resource.
-    RELOCATION since 16;
-}
+features! {}
 
 /// An inclusive range of supported protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

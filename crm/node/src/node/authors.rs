@@ -12,7 +12,7 @@ use crm_attributes::{Change, Update};
 use crm_controller::Level;
 use crm_history::{Fact, ticket_actions};
 use crm_procedures::orders;
-use membership_base::{Feature, Instant, NodeId};
+use membership_base::{Instant, NodeId};
 
 use super::Node;
 use crate::Message;
@@ -64,8 +64,7 @@ impl Node {
         // This node does not wait for the delivery: it may be about to leave, or to be fenced.
         self.log(Level::Notice, entry.to_string());
         self.record(now, Fact::Requested(entry.clone()));
-        if self.view.members.len() > 1 && self.view.supports(Feature::AUTHORS) && !self.only_votes()
-        {
+        if self.view.members.len() > 1 && !self.only_votes() {
             self.send(Message::Requested(entry));
         }
     }

@@ -214,11 +214,6 @@ impl Node {
         use crm_fencer::Effect as E;
         match effect {
             E::Broadcast(message) if message.is_optional() && self.view.members.is_empty() => {}
-            E::Broadcast(crm_fencer::Message::LoginRejected { device, reason })
-                if !self.view.supports(membership_base::Feature::LOGIN_PAUSES) =>
-            {
-                self.fencer.handle(now, crm_fencer::Input::LoginRejected { device, reason });
-            }
             E::Broadcast(message) => self.send(Message::Fencer(message)),
             E::Run { run, agent, options, timeout_ms, .. }
                 if agent == cib_model::WATCHDOG_AGENT =>
@@ -469,7 +464,6 @@ impl Node {
                 let stored = cib::stored_attributes(self.cib().root(), &self.view, &self.setup);
                 self.attributes.handle(now, crm_attributes::Input::Stored(stored));
             }
-            E::YieldsVote(yields) => self.splits.has_agreed_to_yield = yields,
             E::Announced => {
                 self.review_watchdogs(now);
                 self.pass_on_disks(now);

@@ -9,7 +9,7 @@ use crm_graph::{Inferiority, Stakes, Yielding};
 use crm_procedures::replicated::Replicated;
 use crm_service::Survival;
 use membership_base::mutant::{Mutant, mutant};
-use membership_base::{Feature, Instant, NodeId};
+use membership_base::{Instant, NodeId};
 
 use super::Node;
 use crate::{Effect, Message};
@@ -24,8 +24,6 @@ pub(super) struct Splits {
     has_witness: bool,
     /// The witness has an explicit `tie_breaker`.
     pub(super) has_tie_breaker: bool,
-    /// The two nodes have agreed that this one yields. See [`Feature::STAKES`].
-    pub(super) has_agreed_to_yield: bool,
     /// What this node has told the witness of the last ring.
     yields: bool,
 }
@@ -42,7 +40,7 @@ impl Node {
     pub(super) fn share_stakes(&mut self, now: Instant, stakes: Stakes) {
         let is_known = self.splits.told_in == Some(self.view.id)
             && self.splits.stakes.as_ref() == Some(&stakes);
-        if self.splits.has_witness && !is_known && self.view.supports(Feature::STAKES) {
+        if self.splits.has_witness && !is_known {
             self.splits.told_in = Some(self.view.id);
             self.send(Message::Stakes(Box::new(stakes.clone())));
         }
@@ -60,13 +58,12 @@ impl Node {
         if self.setup.nodes.len() != 2 || self.controller.dc() != Some(self.setup.local) {
             return;
         }
-        let Some(stakes) = &self.splits.stakes else { return };
+        if self.splits.stakes.is_none() {
+            return;
+        }
 
         let yielding = |node: NodeId, rival: NodeId| match self.inferiority(&[node], &[rival])? {
             Inferiority::RunsNothing | Inferiority::LacksData => Some((node, Yielding::Unable)),
-            Inferiority::LowerPriority if stakes.has_priority_delay => {
-                Some((node, Yielding::LowerPriority))
-            }
             Inferiority::RunsLess | Inferiority::LowerPriority | Inferiority::Idle => None,
         };
         let proposal = yielding(one, other).or_else(|| yielding(other, one));
@@ -93,9 +90,6 @@ impl Node {
     }
 
     fn should_yield(&self, side: &[NodeId], rival: &[NodeId]) -> bool {
-        if !self.view.supports(Feature::STAKES) {
-            return self.setup.nodes.len() == 2 && self.splits.has_agreed_to_yield;
-        }
         let Some(stakes) = &self.splits.stakes else { return false };
 
         match self.inferiority(side, rival) {

@@ -71,42 +71,30 @@ const ORDER_OF_IDS: &str =
     "<rsc_order id='o'><resource_set id='s'><resource_ref id='r'/></resource_set></rsc_order>";
 
 #[test]
-fn a_constraint_of_ids_is_refused_also_beside_the_previous_release() {
-    for version in [PROTOCOL.lowest, PROTOCOL.highest] {
-        let mut cluster = with_reader();
-        cluster.version = version;
-        cluster.view(&[1, 2, 3]);
-        cluster.run(2000);
+fn a_constraint_of_ids_is_refused() {
+    let mut cluster = with_reader();
+    cluster.ask(2, "ann", modify("constraints", ORDER_OF_IDS));
 
-        cluster.ask(2, "ann", modify("constraints", ORDER_OF_IDS));
-        let reply = cluster.replies.pop();
-        let is_denied = matches!(
-            reply,
-            Some((_, Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, .. }))
-        );
-        assert!(is_denied, "version {version}: {reply:?}");
-    }
+    let reply = cluster.replies.pop();
+    let is_denied =
+        matches!(reply, Some((_, Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, .. })));
+    assert!(is_denied, "{reply:?}");
 }
 
-/// The dry run can be outdated, or may have been made by a node of the previous release.
+/// The dry run on the requesting node can be outdated.
 #[test]
-fn replicas_refuse_a_constraint_of_ids_once_all_of_them_do() {
-    for (version, is_created) in [(PROTOCOL.lowest, true), (PROTOCOL.highest, false)] {
-        let mut cluster = with_reader();
-        cluster.version = version;
-        cluster.view(&[1, 2, 3]);
-        cluster.run(2000);
-        cluster.ask(1, "root", modify("constraints", ORDER_OF_IDS));
-        cluster.run(400);
+fn replicas_refuse_a_constraint_of_ids() {
+    let mut cluster = with_reader();
+    cluster.ask(1, "root", modify("constraints", ORDER_OF_IDS));
+    cluster.run(400);
 
-        // Until the deletion is delivered, the second request changes nothing.
-        cluster.ask(2, "root", cib_store::Operation::delete_xpath("//rsc_order[@id='o']".into()));
-        cluster.ask(2, "ann", modify("constraints", ORDER_OF_IDS));
-        cluster.run(400);
+    // Until the deletion is delivered, the second request changes nothing.
+    cluster.ask(2, "root", cib_store::Operation::delete_xpath("//rsc_order[@id='o']".into()));
+    cluster.ask(2, "ann", modify("constraints", ORDER_OF_IDS));
+    cluster.run(400);
 
-        for node in 1..=3 {
-            assert_eq!(cluster.cib(node).find_id("o").is_some(), is_created, "version {version}");
-        }
+    for node in 1..=3 {
+        assert!(cluster.cib(node).find_id("o").is_none(), "node {node}");
     }
 }
 

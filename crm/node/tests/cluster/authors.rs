@@ -81,17 +81,6 @@ fn queries_refusals_repeated_values_and_the_attributes_of_agents_are_not_recorde
 }
 
 #[test]
-fn a_member_of_the_previous_release_is_not_sent_the_entry() {
-    let mut cluster = started();
-    cluster.version = PROTOCOL.lowest;
-    cluster.view(&[1, 2, 3]);
-    assert_eq!(
-        cluster.recorded(user("ann"), set("a", "1")),
-        ["2: ann by tool on n2: asked to set a=1 on n1"]
-    );
-}
-
-#[test]
 fn the_fencing_history_names_the_user() {
     let mut cluster = started();
     cluster.recorded(user("ann"), fence());

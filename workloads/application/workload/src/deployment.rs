@@ -26,7 +26,6 @@ use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use crm_procedures::update::image::{self, Image};
 use crm_procedures::update::{Policy, stored};
-use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
 pub use self::copying::COPY_S;
@@ -654,10 +653,6 @@ impl Kind for Deployment {
 
     fn rights(&self, _: &Doc) -> Result<Vec<Request>, Failure> {
         Err(Cause::Refused.because("no ACL permits a deployment"))
-    }
-
-    fn feature(&self) -> Option<Feature> {
-        self.order.relocation.is_some().then_some(Feature::RELOCATION)
     }
 
     fn is_new(&self) -> bool {

@@ -21,7 +21,6 @@ use crm_procedures::kinds::Stored;
 use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use crm_procedures::task::Task;
-use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
 use self::lost::Lost;
@@ -410,10 +409,6 @@ impl Kind for Create {
 
     fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
         Ok(super::rights(cib, &self.order.users))
-    }
-
-    fn feature(&self) -> Option<Feature> {
-        self.lost.as_ref().map(|_| Feature::VOLUME_RECREATION)
     }
 
     fn is_new(&self) -> bool {
