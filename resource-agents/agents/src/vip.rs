@@ -15,7 +15,9 @@ use std::time::{Duration, Instant};
 
 use cib_model::not_ready::{CHECK, Lack};
 use nix::libc;
-use resource_agents_netlink::{Address, Link, Netlink, NewAddress};
+use resource_agents_netlink::{
+    Address, AddressListing, Link, Netlink, NewAddress, UndecodableAddress,
+};
 
 use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{Context, ExitCode, Failure};
@@ -189,14 +191,16 @@ struct Network {
     netlink: Netlink,
     links: Vec<Link>,
     addresses: Vec<Address>,
+    undecodable: Vec<UndecodableAddress>,
 }
 
 impl Network {
     fn read() -> Result<Self, Failure> {
         let mut netlink = Netlink::open().map_err(Failure::generic)?;
         let links = netlink.links().map_err(Failure::generic)?;
-        let addresses = netlink.addresses().map_err(Failure::generic)?;
-        Ok(Self { netlink, links, addresses })
+        let AddressListing { addresses, undecodable } =
+            netlink.address_listing().map_err(Failure::generic)?;
+        Ok(Self { netlink, links, addresses, undecodable })
     }
 
     /// The interfaces that have the address, limited to the configured one if given.
@@ -206,8 +210,35 @@ impl Network {
         found.into_iter().map(|(link, address)| (link.clone(), address.clone())).collect()
     }
 
+    /// Fails if an address that was not found may be there nonetheless: on its own interface, as an entry that cannot
+    /// be decoded. Such entries on other interfaces do not matter.
+    fn ensure_absence_is_certain(&mut self, wanted: &AddressSpec) -> Result<(), Failure> {
+        self.undecodable.retain(|entry| entry.ipv6 == wanted.ip.is_ipv6());
+        if self.undecodable.is_empty() {
+            return Ok(());
+        }
+
+        if let Ok(Placement { link, .. }) = self.find_place(wanted)
+            && self.undecodable.iter().any(|entry| entry.link == link.index)
+        {
+            return Err(Failure::generic(format!(
+                "Cannot tell whether {} is on {name}, because the kernel lists an address there that \
+                 cannot be decoded; look for it with 'ip address show dev {name}'",
+                wanted.ip,
+                name = link.name
+            )));
+        }
+        Ok(())
+    }
+
     fn find_place(&mut self, wanted: &AddressSpec) -> Result<Placement, Failure> {
-        let routes = self.netlink.routes().map_err(Failure::generic)?;
+        // Listing the routes takes seconds on a router.
+        if let Some(place) = place::by_network(wanted, &self.links, &self.addresses) {
+            return Ok(place);
+        }
+
+        let routes = self.netlink.routes_where(|route| place::is_direct_route(route, wanted.ip));
+        let routes = routes.map_err(Failure::generic)?;
         place::find(wanted, &self.links, &self.addresses, &routes).map_err(no_interface)
     }
 
@@ -381,9 +412,9 @@ fn announce(config: &Config, link: &Link) {
 fn stop(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
     let mut network = Network::read()?;
     let holders = network.holders(context, wanted);
-    if !holders.is_empty()
-        && let Some(reason) = own::reason(context, wanted, &mut network)
-    {
+    if holders.is_empty() {
+        network.ensure_absence_is_certain(wanted)?;
+    } else if let Some(reason) = own::reason(context, wanted, &mut network) {
         // The resource cannot have been started with this address, so there is nothing to undo.
         eprintln!("the address is left in place: {reason}");
         return Ok(());
@@ -445,6 +476,7 @@ fn monitor(context: &Context, wanted: &AddressSpec) -> Result<(), Failure> {
     let mut network = Network::read()?;
     let holders = network.holders(context, wanted);
     let Some((link, address)) = holders.first() else {
+        network.ensure_absence_is_certain(wanted)?;
         if context.is_probe() {
             // No stop follows if the address was removed by hand during maintenance.
             forget(context, wanted, &network);
@@ -472,4 +504,28 @@ fn validate(context: &Context, config: &Config) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::place::tests::{address, link};
+    use super::*;
+
+    #[test]
+    fn an_undecodable_address_matters_only_on_the_own_interface() {
+        let check = |link_index, ipv6| {
+            let mut network = Network {
+                netlink: Netlink::open().unwrap(),
+                links: vec![link(2, "eth0", true), link(3, "eth1", true)],
+                addresses: vec![address(2, "10.0.0.1/24")],
+                undecodable: vec![UndecodableAddress { link: link_index, ipv6 }],
+            };
+            let wanted = AddressSpec { ip: [10, 0, 0, 100].into(), prefix_len: None, nic: None };
+            network.ensure_absence_is_certain(&wanted).map_err(|failure| format!("{failure:?}"))
+        };
+
+        assert_eq!(check(3, false), Ok(()));
+        assert_eq!(check(2, true), Ok(()));
+        assert!(check(2, false).unwrap_err().contains("whether 10.0.0.100 is on eth0"));
+    }
 }

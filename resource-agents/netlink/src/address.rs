@@ -7,8 +7,13 @@ use netlink_packet_route::address::{
     AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, AddressScope, CacheInfo,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
+use nix::libc;
 
+use crate::wire::{self, Attributes};
 use crate::{Error, Netlink};
+
+/// The length of `struct ifaddrmsg`.
+const HEADER: usize = 8;
 
 /// One address on one interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +40,23 @@ pub struct Address {
     pub dynamic: bool,
     /// Valid on this link or this host only.
     pub local_scope: bool,
+}
+
+/// An entry of the kernel whose IP address is missing or malformed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UndecodableAddress {
+    /// Interface number.
+    pub link: u32,
+    /// True for IPv6.
+    pub ipv6: bool,
+}
+
+/// All addresses of a namespace.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AddressListing {
+    pub addresses: Vec<Address>,
+    /// Each of these could be any address on its interface.
+    pub undecodable: Vec<UndecodableAddress>,
 }
 
 /// An address to be added.
@@ -89,17 +111,29 @@ fn message_for(link: u32, ip: IpAddr, prefix_len: u8) -> AddressMessage {
 }
 
 impl Netlink {
-    /// Lists the addresses of both families in the namespace.
+    /// Lists the addresses of both families in the namespace. To prove that an address is absent, use
+    /// [`Netlink::address_listing`].
     pub fn addresses(&mut self) -> Result<Vec<Address>, Error> {
-        let request = RouteNetlinkMessage::GetAddress(AddressMessage::default());
-        let entries = self.dump(request, "list addresses")?;
-        Ok(entries
-            .into_iter()
-            .filter_map(|entry| match entry {
-                RouteNetlinkMessage::NewAddress(message) => Address::from_message(message),
-                _ => None,
-            })
-            .collect())
+        Ok(self.address_listing()?.addresses)
+    }
+
+    /// Like `addresses`, with the entries that could not be decoded.
+    pub fn address_listing(&mut self) -> Result<AddressListing, Error> {
+        let request_for = |family| {
+            let mut message = AddressMessage::default();
+            message.header.family = family;
+            RouteNetlinkMessage::GetAddress(message)
+        };
+        let entries = self.dump_ip(request_for, "list addresses", Address::decode)?;
+
+        let mut listing = AddressListing::default();
+        for entry in entries {
+            match entry {
+                Ok(address) => listing.addresses.push(address),
+                Err(undecodable) => listing.undecodable.push(undecodable),
+            }
+        }
+        Ok(listing)
     }
 
     /// Adds an address. An address that is already there is refused with `EEXIST`.
@@ -147,35 +181,42 @@ impl Netlink {
 }
 
 impl Address {
-    pub(crate) fn from_message(message: AddressMessage) -> Option<Self> {
-        let mut local = None;
-        let mut remote = None;
-        let mut flags = AddressFlags::from_bits_retain(message.header.flags.bits().into());
-        let mut label = None;
-        let mut broadcast = None;
-        for attribute in message.attributes {
-            match attribute {
-                AddressAttribute::Local(ip) => local = Some(ip),
-                AddressAttribute::Address(ip) => remote = Some(ip),
-                AddressAttribute::Label(text) => label = Some(text),
-                AddressAttribute::Broadcast(ip) => broadcast = Some(ip),
-                AddressAttribute::Flags(all) => flags = all,
-                _ => {}
-            }
+    /// Decodes an entry of the kernel. `None` if it belongs to a protocol other than IP.
+    pub(crate) fn decode(entry: &[u8]) -> Option<Result<Address, UndecodableAddress>> {
+        if !wire::is_ip(entry) {
+            return None;
         }
-        Some(Self {
-            link: message.header.index,
-            ip: local.or(remote)?,
-            prefix_len: message.header.prefix_len,
-            label,
+        let [family, prefix_len, short_flags, scope] = *entry.first_chunk()?;
+        let link = wire::u32_at(entry, 4)?;
+        let attributes = Attributes(entry.get(HEADER..)?);
+
+        // On a point-to-point link, `IFA_ADDRESS` is the other end.
+        let local = attributes.get(libc::IFA_LOCAL).or_else(|| attributes.get(libc::IFA_ADDRESS));
+        let Some(ip) = local.and_then(wire::ip_of) else {
+            let ipv6 = libc::c_int::from(family) == libc::AF_INET6;
+            return Some(Err(UndecodableAddress { link, ipv6 }));
+        };
+
+        let flags = attributes.number(libc::IFA_FLAGS).unwrap_or(short_flags.into());
+        let flags = AddressFlags::from_bits_retain(flags);
+        let broadcast = match attributes.ip(libc::IFA_BROADCAST) {
+            Some(IpAddr::V4(broadcast)) => Some(broadcast),
+            _ => None,
+        };
+
+        Some(Ok(Address {
+            link,
+            ip,
+            prefix_len,
+            label: attributes.text(libc::IFA_LABEL),
             broadcast,
             tentative: flags.contains(AddressFlags::Tentative),
             dad_failed: flags.contains(AddressFlags::Dadfailed),
             deprecated: flags.contains(AddressFlags::Deprecated),
             secondary: flags.contains(AddressFlags::Secondary),
             dynamic: !flags.contains(AddressFlags::Permanent),
-            local_scope: message.header.scope != AddressScope::Universe,
-        })
+            local_scope: scope != libc::RT_SCOPE_UNIVERSE,
+        }))
     }
 }
 
@@ -187,4 +228,36 @@ pub fn same_network(a: IpAddr, b: IpAddr, prefix_len: u8) -> bool {
         _ => return false,
     };
     differing >= u32::from(prefix_len)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::tests::attribute;
+
+    fn decoded(family: u8, attributes: &[Vec<u8>]) -> Option<Result<Address, UndecodableAddress>> {
+        let header = [[family, 24, 0, 0], 7_u32.to_ne_bytes()].concat();
+        Address::decode(&[header, attributes.concat()].concat())
+    }
+
+    #[test]
+    fn an_address_with_a_label_in_latin_1_is_listed() {
+        let attributes = [
+            attribute(libc::IFA_LOCAL, &[10, 0, 0, 1]),
+            attribute(libc::IFA_LABEL, b"eth0:\xe4\0"),
+        ];
+        assert_eq!(decoded(2, &attributes).unwrap().unwrap().ip.to_string(), "10.0.0.1");
+    }
+
+    #[test]
+    fn a_malformed_address_is_reported_with_its_interface() {
+        let found = decoded(2, &[attribute(libc::IFA_LOCAL, &[10, 0, 0])]);
+        assert_eq!(found, Some(Err(UndecodableAddress { link: 7, ipv6: false })));
+    }
+
+    #[test]
+    fn addresses_of_other_protocols_are_skipped() {
+        const AF_MCTP: u8 = 45;
+        assert_eq!(decoded(AF_MCTP, &[attribute(libc::IFA_LOCAL, &[8])]), None);
+    }
 }

@@ -7,21 +7,22 @@
 //! Invariants:
 //! - every request is acknowledged by the kernel (`NLM_F_ACK`) or is a dump read to its end;
 //! - an interrupted dump is repeated, so that a listing is always consistent;
-//! - only the attributes that are needed are decoded (`filter.rs`). If that fails, it is an error: if
-//!   an address were left out, the resource would seem to be stopped.
+//! - an entry that cannot be decoded affects no other. An address is not left out silently, because its resource
+//!   would then seem to be stopped: see [`AddressListing`].
 
 #![forbid(unsafe_code)]
 
 mod address;
 mod changes;
-mod filter;
 mod link;
 mod losses;
 mod neighbour;
 mod route;
 mod socket;
+mod uplink;
+mod wire;
 
-pub use address::{Address, NewAddress, same_network};
+pub use address::{Address, AddressListing, NewAddress, UndecodableAddress, same_network};
 pub use changes::Changes;
 pub use link::{Link, LinkKind, VethPeer};
 pub use losses::AddressRemovals;

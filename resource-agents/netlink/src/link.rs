@@ -5,11 +5,16 @@ use std::os::fd::AsRawFd;
 use netlink_packet_core::{DefaultNla, Emitable, NLM_F_CREATE, NLM_F_EXCL};
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::link::{
-    InfoBridge, InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkLayerType,
+    InfoBridge, InfoData, InfoKind, InfoVeth, LinkAttribute, LinkExtentMask, LinkFlags, LinkInfo,
     LinkMessage,
 };
+use nix::libc;
 
+use crate::wire::{self, Attributes};
 use crate::{Error, Namespace, Netlink};
+
+/// The length of `struct ifinfomsg`.
+const HEADER: usize = 16;
 
 /// The kind of device.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +49,8 @@ pub struct Link {
     pub kind: LinkKind,
     /// Index of the bridge (or other master) it is a port of.
     pub master: Option<u32>,
+    /// Index of the interface that it is stacked on, as a VLAN is on its card.
+    pub lower: Option<u32>,
 }
 
 /// The other end of a new veth pair.
@@ -60,15 +67,11 @@ pub struct VethPeer<'a> {
 impl Netlink {
     /// Lists all interfaces of the namespace.
     pub fn links(&mut self) -> Result<Vec<Link>, Error> {
-        let request = RouteNetlinkMessage::GetLink(LinkMessage::default());
-        let entries = self.dump(request, "list network interfaces")?;
-        Ok(entries
-            .into_iter()
-            .filter_map(|entry| match entry {
-                RouteNetlinkMessage::NewLink(message) => Some(Link::from_message(message)),
-                _ => None,
-            })
-            .collect())
+        // Only with a mask does the kernel size its buffers for the largest entry. Without one, the listing ends at
+        // an interface that has many alternative names.
+        let mut message = LinkMessage::default();
+        message.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
+        self.dump(RouteNetlinkMessage::GetLink(message), "list network interfaces", Link::decode)
     }
 
     /// Finds an interface by name.
@@ -198,46 +201,82 @@ impl Namespace<'_> {
 }
 
 impl Link {
-    pub(crate) fn from_message(message: LinkMessage) -> Self {
-        let flags = message.header.flags;
-        let is_infiniband = message.header.link_layer_type == LinkLayerType::Infiniband;
-        let mut link = Self {
-            index: message.header.index,
-            name: String::new(),
-            mac: Vec::new(),
-            mtu: 0,
+    /// Decodes an entry of the kernel. Every attribute is optional, so that no interface is left out for one of them.
+    pub(crate) fn decode(entry: &[u8]) -> Option<Link> {
+        let hardware = wire::u16_at(entry, 2)?;
+        let index = wire::u32_at(entry, 4)?;
+        let flags = LinkFlags::from_bits_retain(wire::u32_at(entry, 8)?);
+        let attributes = Attributes(entry.get(HEADER..)?);
+
+        // A card has no kind. As the port of a bond or bridge it has link info nonetheless, about its master.
+        let info = attributes.get(libc::IFLA_LINKINFO).map(Attributes);
+        let kind_name = info.and_then(|info| info.text(libc::IFLA_INFO_KIND));
+        let kind = match kind_name.as_deref() {
+            _ if flags.contains(LinkFlags::Loopback) => LinkKind::Loopback,
+            Some("veth") => LinkKind::Veth,
+            Some("bridge") => LinkKind::Bridge,
+            _ => LinkKind::Other(kind_name),
+        };
+
+        // For a veth, the attribute names its peer. With a namespace id, it is an index of that namespace.
+        let is_stacked =
+            kind != LinkKind::Veth && attributes.get(libc::IFLA_LINK_NETNSID).is_none();
+        let lower = if is_stacked { attributes.number(libc::IFLA_LINK) } else { None };
+
+        let infiniband = match hardware {
+            libc::ARPHRD_INFINIBAND => attributes.get(libc::IFLA_BROADCAST).map(<[u8]>::to_vec),
+            _ => None,
+        };
+
+        Some(Link {
+            index,
+            name: attributes.text(libc::IFLA_IFNAME).unwrap_or_else(|| format!("if{index}")),
+            mac: attributes.get(libc::IFLA_ADDRESS).unwrap_or_default().to_vec(),
+            mtu: attributes.number(libc::IFLA_MTU).unwrap_or(0),
             up: flags.contains(LinkFlags::Up),
             carrier: flags.contains(LinkFlags::LowerUp),
-            arp: message.header.link_layer_type == LinkLayerType::Ether
-                && !flags.contains(LinkFlags::Noarp),
-            infiniband: None,
-            kind: LinkKind::Other(None),
-            master: None,
-        };
-        for attribute in message.attributes {
-            match attribute {
-                LinkAttribute::IfName(name) => link.name = name,
-                LinkAttribute::Address(mac) => link.mac = mac,
-                LinkAttribute::Broadcast(all) if is_infiniband => link.infiniband = Some(all),
-                LinkAttribute::Mtu(mtu) => link.mtu = mtu,
-                LinkAttribute::Controller(master) => link.master = Some(master),
-                LinkAttribute::LinkInfo(infos) => {
-                    for info in infos {
-                        if let LinkInfo::Kind(kind) = info {
-                            link.kind = match kind {
-                                InfoKind::Veth => LinkKind::Veth,
-                                InfoKind::Bridge => LinkKind::Bridge,
-                                other => LinkKind::Other(Some(other.to_string())),
-                            };
-                        }
-                    }
-                }
-                _ => {}
-            }
-        }
-        if flags.contains(LinkFlags::Loopback) {
-            link.kind = LinkKind::Loopback;
-        }
-        link
+            arp: hardware == libc::ARPHRD_ETHER && !flags.contains(LinkFlags::Noarp),
+            infiniband,
+            kind,
+            master: attributes.number(libc::IFLA_MASTER),
+            lower,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::tests::attribute;
+
+    fn decoded(attributes: &[Vec<u8>]) -> Link {
+        Link::decode(&[vec![0; HEADER], attributes.concat()].concat()).unwrap()
+    }
+
+    #[test]
+    fn a_card_in_a_bond_has_no_kind() {
+        let info = [
+            attribute(libc::IFLA_INFO_SLAVE_KIND, b"bond\0"),
+            attribute(libc::IFLA_INFO_SLAVE_DATA, &attribute(1, &[0])),
+        ];
+        let link = decoded(&[
+            attribute(libc::IFLA_IFNAME, b"eno1\0"),
+            attribute(libc::IFLA_LINKINFO, &info.concat()),
+            attribute(libc::IFLA_MASTER, &7_u32.to_ne_bytes()),
+        ]);
+        assert_eq!((&*link.name, link.kind, link.master), ("eno1", LinkKind::Other(None), Some(7)));
+    }
+
+    #[test]
+    fn a_link_with_undecodable_attributes_is_listed() {
+        let info = [attribute(libc::IFLA_INFO_KIND, b"bridge\0"), attribute(2, &[1])];
+        let link = decoded(&[
+            attribute(libc::IFLA_IFNAME, b"b\xfcro\0"),
+            attribute(libc::IFLA_IFALIAS, b"alias in Latin-1: \xe4\0"),
+            attribute(libc::IFLA_MASTER, &[1]),
+            attribute(libc::IFLA_LINKINFO, &info.concat()),
+            attribute(libc::IFLA_MTU, &1500_u32.to_ne_bytes()),
+        ]);
+        assert_eq!((&*link.name, link.kind, link.mtu), ("b\u{fffd}ro", LinkKind::Bridge, 1500));
     }
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use netlink_packet_core::NetlinkPayload;
-use netlink_packet_route::RouteNetlinkMessage;
 use netlink_sys::Socket;
+use nix::libc;
 
-use crate::socket::{LINKS_AND_ADDRESSES, Packets, connect};
+use crate::socket::{LINKS_AND_ADDRESSES, connect};
+use crate::wire::{self, Packet};
 use crate::{Address, Error, Link, Netlink};
 
 /// Reports the addresses of the calling thread's network namespace that are removed, or whose interface
@@ -34,13 +34,12 @@ impl AddressRemovals {
     pub fn wait(&mut self) -> Result<Vec<IpAddr>, Error> {
         loop {
             let (data, _) = self.socket.recv_from_full().map_err(Error::Socket)?;
+            let packets = wire::packets(&data)
+                .map_err(|detail| Error::Decode { what: "read an event".to_owned(), detail })?;
+
             let mut lost = Vec::new();
-            for packet in Packets(&data) {
-                let packet = packet
-                    .map_err(|detail| Error::Decode { what: "read an event".to_owned(), detail })?;
-                if let NetlinkPayload::InnerMessage(event) = packet.payload {
-                    lost.extend(self.lost_by(event)?);
-                }
+            for event in &packets {
+                lost.extend(self.lost_by(event)?);
             }
             if !lost.is_empty() {
                 return Ok(lost);
@@ -48,27 +47,25 @@ impl AddressRemovals {
         }
     }
 
-    fn lost_by(&mut self, event: RouteNetlinkMessage) -> Result<Vec<IpAddr>, Error> {
-        match event {
-            RouteNetlinkMessage::DelAddress(message) => {
-                Ok(Address::from_message(message).map(|address| address.ip).into_iter().collect())
-            }
-            RouteNetlinkMessage::NewLink(message) => {
-                let link = Link::from_message(message);
-                if link.up {
-                    self.down.remove(&link.index);
-                } else if self.down.insert(link.index) {
-                    let all = self.netlink.addresses()?.into_iter();
-                    return Ok(all.filter(|a| a.link == link.index).map(|a| a.ip).collect());
-                }
-                Ok(Vec::new())
-            }
-            // The addresses of an interface that is removed are reported one by one.
-            RouteNetlinkMessage::DelLink(message) => {
-                self.down.remove(&message.header.index);
-                Ok(Vec::new())
-            }
-            _ => Ok(Vec::new()),
+    fn lost_by(&mut self, event: &Packet<'_>) -> Result<Vec<IpAddr>, Error> {
+        if event.kind == libc::RTM_DELADDR {
+            let address = Address::decode(event.body).and_then(Result::ok);
+            return Ok(address.map(|address| address.ip).into_iter().collect());
         }
+
+        // A bridge reports the changes of its ports with the same kinds of message, in a family of its own.
+        let is_about_link = matches!(event.kind, libc::RTM_NEWLINK | libc::RTM_DELLINK)
+            && wire::family_of(event.body) == Some(libc::AF_UNSPEC);
+        if is_about_link && let Some(link) = Link::decode(event.body) {
+            // The addresses of an interface that is removed are reported one by one.
+            if link.up || event.kind == libc::RTM_DELLINK {
+                self.down.remove(&link.index);
+            } else if self.down.insert(link.index) {
+                let mut addresses = self.netlink.addresses()?;
+                addresses.retain(|address| address.link == link.index);
+                return Ok(addresses.iter().map(|address| address.ip).collect());
+            }
+        }
+        Ok(Vec::new())
     }
 }

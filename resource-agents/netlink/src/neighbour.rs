@@ -3,9 +3,14 @@
 use std::net::IpAddr;
 
 use netlink_packet_route::RouteNetlinkMessage;
-use netlink_packet_route::neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourMessage};
+use netlink_packet_route::neighbour::NeighbourMessage;
+use nix::libc;
 
+use crate::wire::{self, Attributes};
 use crate::{Error, Netlink};
+
+/// The length of `struct ndmsg`.
+const HEADER: usize = 12;
 
 /// One entry of the neighbour (ARP or ND) table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,27 +27,18 @@ impl Netlink {
     /// Lists the neighbour table of the namespace, both families.
     pub fn neighbours(&mut self) -> Result<Vec<Neighbour>, Error> {
         let request = RouteNetlinkMessage::GetNeighbour(NeighbourMessage::default());
-        let entries = self.dump(request, "list neighbours")?;
-        Ok(entries
-            .into_iter()
-            .filter_map(|entry| match entry {
-                RouteNetlinkMessage::NewNeighbour(message) => from_message(message),
-                _ => None,
-            })
-            .collect())
+        self.dump(request, "list neighbours", decode)
     }
 }
 
-fn from_message(message: NeighbourMessage) -> Option<Neighbour> {
-    let mut ip = None;
-    let mut mac = None;
-    for attribute in message.attributes {
-        match attribute {
-            NeighbourAttribute::Destination(NeighbourAddress::Inet(v4)) => ip = Some(v4.into()),
-            NeighbourAttribute::Destination(NeighbourAddress::Inet6(v6)) => ip = Some(v6.into()),
-            NeighbourAttribute::LinkLayerAddress(bytes) => mac = Some(bytes),
-            _ => {}
-        }
+fn decode(entry: &[u8]) -> Option<Neighbour> {
+    if !wire::is_ip(entry) {
+        return None;
     }
-    Some(Neighbour { link: message.header.ifindex, ip: ip?, mac })
+    let attributes = Attributes(entry.get(HEADER..)?);
+    Some(Neighbour {
+        link: wire::u32_at(entry, 4)?,
+        ip: attributes.ip(libc::NDA_DST)?,
+        mac: attributes.get(libc::NDA_LLADDR).map(<[u8]>::to_vec),
+    })
 }

@@ -1,16 +1,23 @@
-//! Routes: listing the main table, adding, removing.
+//! Routes: listing, adding, removing.
 
 use std::net::IpAddr;
 
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL};
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
+    RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
+use nix::libc;
 
+use crate::wire::{self, Attributes};
 use crate::{Error, Netlink};
 
-/// One unicast route of the main table.
+/// The length of `struct rtmsg`.
+const HEADER: usize = 12;
+/// The length of `struct rtnexthop`.
+const NEXT_HOP_HEADER: usize = 8;
+
+/// One unicast route. A route with several next hops is listed once for each.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Route {
     /// Destination network; `None` is the default route (of the family of `gateway`).
@@ -27,6 +34,8 @@ pub struct Route {
     pub preferred_source: Option<IpAddr>,
     /// Lower is preferred.
     pub metric: u32,
+    /// The number of its routing table. Each VRF has one, and policy routing adds further ones.
+    pub table: u32,
 }
 
 /// A route to be added.
@@ -68,26 +77,29 @@ fn message_for(new: &NewRoute) -> RouteMessage {
     message
 }
 
-fn ip_of(address: RouteAddress) -> Option<IpAddr> {
-    match address {
-        RouteAddress::Inet(ip) => Some(ip.into()),
-        RouteAddress::Inet6(ip) => Some(ip.into()),
-        _ => None,
-    }
-}
-
 impl Netlink {
     /// Lists the unicast routes of the main table, both families.
     pub fn routes(&mut self) -> Result<Vec<Route>, Error> {
-        let request = RouteNetlinkMessage::GetRoute(RouteMessage::default());
-        let entries = self.dump(request, "list routes")?;
-        Ok(entries
-            .into_iter()
-            .filter_map(|entry| match entry {
-                RouteNetlinkMessage::NewRoute(message) => Route::from_message(message),
-                _ => None,
-            })
-            .collect())
+        self.routes_where(Route::is_in_main_table)
+    }
+
+    /// Lists the unicast routes of all tables that `is_wanted` accepts. A router can have millions, and the others
+    /// take no memory.
+    pub fn routes_where(
+        &mut self,
+        is_wanted: impl Fn(&Route) -> bool,
+    ) -> Result<Vec<Route>, Error> {
+        let request_for = |family| {
+            let mut message = RouteMessage::default();
+            message.header.address_family = family;
+            RouteNetlinkMessage::GetRoute(message)
+        };
+        let decode = |entry: &[u8]| {
+            let mut routes = Route::decode(entry).unwrap_or_default();
+            routes.retain(&is_wanted);
+            routes
+        };
+        self.dump_ip(request_for, "list routes", decode)
     }
 
     /// Adds a route; one that is already there is refused with `EEXIST`.
@@ -104,29 +116,77 @@ impl Netlink {
 }
 
 impl Route {
-    fn from_message(message: RouteMessage) -> Option<Self> {
-        let mut table = u32::from(message.header.table);
-        let mut route = Self {
-            destination: None,
-            prefix_len: message.header.destination_prefix_length,
-            ipv6: message.header.address_family == AddressFamily::Inet6,
+    /// The number of the main routing table.
+    pub const MAIN_TABLE: u32 = libc::RT_TABLE_MAIN as u32;
+
+    pub fn is_in_main_table(&self) -> bool {
+        self.table == Route::MAIN_TABLE
+    }
+
+    /// Decodes an entry of the kernel into a route for each next hop. `None` if it is malformed, or no unicast route.
+    fn decode(entry: &[u8]) -> Option<Vec<Route>> {
+        let [family, prefix_len, _, _, short_table, _, _, kind] = *entry.first_chunk()?;
+        // The kernel also lists what it has cached about single hosts, after a redirect for example.
+        let is_cached = wire::u32_at(entry, 8)? & libc::RTM_F_CLONED != 0;
+        if kind != libc::RTN_UNICAST || is_cached {
+            return None;
+        }
+
+        let attributes = Attributes(entry.get(HEADER..)?);
+        let destination = match attributes.get(libc::RTA_DST) {
+            Some(bytes) => Some(wire::ip_of(bytes)?),
+            None => None,
+        };
+        let route = Route {
+            destination,
+            prefix_len,
+            ipv6: libc::c_int::from(family) == libc::AF_INET6,
             gateway: None,
             link: None,
-            preferred_source: None,
-            metric: 0,
+            preferred_source: attributes.ip(libc::RTA_PREFSRC),
+            metric: attributes.number(libc::RTA_PRIORITY).unwrap_or(0),
+            table: attributes.number(libc::RTA_TABLE).unwrap_or(short_table.into()),
         };
-        for attribute in message.attributes {
-            match attribute {
-                RouteAttribute::Table(number) => table = number,
-                RouteAttribute::Destination(ip) => route.destination = ip_of(ip),
-                RouteAttribute::Gateway(ip) => route.gateway = ip_of(ip),
-                RouteAttribute::PrefSource(ip) => route.preferred_source = ip_of(ip),
-                RouteAttribute::Oif(link) => route.link = Some(link),
-                RouteAttribute::Priority(metric) => route.metric = metric,
-                _ => {}
-            }
+
+        let Some(mut hops) = attributes.get(libc::RTA_MULTIPATH) else {
+            return Some(vec![route.through(attributes.number(libc::RTA_OIF), attributes)?]);
+        };
+        let mut routes = Vec::new();
+        while let Some(length) = wire::u16_at(hops, 0).map(usize::from) {
+            let hop_attributes = Attributes(hops.get(NEXT_HOP_HEADER..length)?);
+            routes.extend(route.through(wire::u32_at(hops, 4), hop_attributes));
+            hops = hops.get(length.next_multiple_of(4)..).unwrap_or_default();
         }
-        let main = table == u32::from(RouteHeader::RT_TABLE_MAIN);
-        (main && message.header.kind == RouteType::Unicast).then_some(route)
+        Some(routes)
+    }
+
+    /// This route with one next hop. `None` if the gateway is malformed, because it would look like a direct route.
+    fn through(&self, link: Option<u32>, hop: Attributes<'_>) -> Option<Route> {
+        let gateway = if let Some(bytes) = hop.get(libc::RTA_GATEWAY) {
+            Some(wire::ip_of(bytes)?)
+        } else if let Some(via) = hop.get(libc::RTA_VIA) {
+            // A gateway of the other family, after two bytes that name that family.
+            Some(wire::ip_of(via.get(2..)?)?)
+        } else {
+            None
+        };
+        Some(Route { link, gateway, ..self.clone() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::tests::attribute;
+
+    #[test]
+    fn a_route_with_a_malformed_gateway_is_no_direct_route() {
+        let header = [2, 0, 0, 0, libc::RT_TABLE_MAIN, 0, 0, libc::RTN_UNICAST, 0, 0, 0, 0];
+        let decoded = |gateway: &[u8]| {
+            Route::decode(&[&header[..], &attribute(libc::RTA_GATEWAY, gateway)].concat())
+        };
+
+        assert_eq!(decoded(&[10, 0, 0, 1]).unwrap()[0].gateway, Some([10, 0, 0, 1].into()));
+        assert_eq!(decoded(&[10, 0, 0]), None);
     }
 }

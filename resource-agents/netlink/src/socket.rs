@@ -4,13 +4,13 @@ use std::io;
 use std::time::Duration;
 
 use netlink_packet_core::{
-    NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage,
-    NetlinkPayload,
+    NLM_F_ACK, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR, NLMSG_NOOP,
+    NetlinkHeader, NetlinkMessage, NetlinkPayload,
 };
-use netlink_packet_route::RouteNetlinkMessage;
+use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
 
-use crate::filter;
+use crate::wire::{self, Packet};
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -65,8 +65,8 @@ pub struct Netlink {
     sequence: u32,
 }
 
-enum DumpEnd {
-    Complete(Vec<RouteNetlinkMessage>),
+enum DumpEnd<T> {
+    Complete(Vec<T>),
     Interrupted,
 }
 
@@ -102,37 +102,32 @@ impl Netlink {
         &mut self,
         message: RouteNetlinkMessage,
         flags: u16,
-        what: impl FnOnce() -> String,
+        what: impl Fn() -> String,
     ) -> Result<(), Error> {
         let sequence = self.send(message, flags | NLM_F_ACK)?;
         loop {
             let (data, _) = self.socket.recv_from_full().map_err(Error::Socket)?;
-            for packet in Packets(&data) {
-                let packet = match packet {
-                    Ok(packet) => packet,
-                    Err(detail) => return Err(Error::Decode { what: what(), detail }),
-                };
-                if packet.header.sequence_number != sequence {
-                    continue;
-                }
-                if let NetlinkPayload::Error(answer) = packet.payload {
-                    return match answer.code {
-                        None => Ok(()),
-                        Some(_) => Err(Error::Refused { what: what(), source: answer.to_io() }),
-                    };
+            let packets =
+                wire::packets(&data).map_err(|detail| Error::Decode { what: what(), detail })?;
+
+            for packet in packets {
+                if packet.sequence == sequence && packet.kind == NLMSG_ERROR {
+                    return outcome(&packet)
+                        .map_err(|source| Error::Refused { what: what(), source });
                 }
             }
         }
     }
 
-    /// Reads a table.
-    pub(crate) fn dump(
+    /// Reads a table. `decode` turns each of the kernel's entries into any number of results.
+    pub(crate) fn dump<T, Decoded: IntoIterator<Item = T>>(
         &mut self,
         message: RouteNetlinkMessage,
         what: &str,
-    ) -> Result<Vec<RouteNetlinkMessage>, Error> {
+        decode: impl Fn(&[u8]) -> Decoded,
+    ) -> Result<Vec<T>, Error> {
         for _ in 0..DUMP_TRIES_MAX {
-            match self.dump_once(message.clone(), what)? {
+            match self.dump_once(message.clone(), what, &decode)? {
                 DumpEnd::Complete(entries) => return Ok(entries),
                 DumpEnd::Interrupted => std::thread::sleep(DUMP_PAUSE),
             }
@@ -140,52 +135,63 @@ impl Netlink {
         Err(Error::Unsteady(what.to_owned()))
     }
 
-    fn dump_once(&mut self, message: RouteNetlinkMessage, what: &str) -> Result<DumpEnd, Error> {
+    /// Like `dump`, for the entries of IPv4 and IPv6. In a request for all families, the error of any other protocol
+    /// would end the whole dump.
+    pub(crate) fn dump_ip<T, Decoded: IntoIterator<Item = T>>(
+        &mut self,
+        request_for: impl Fn(AddressFamily) -> RouteNetlinkMessage,
+        what: &str,
+        decode: impl Fn(&[u8]) -> Decoded,
+    ) -> Result<Vec<T>, Error> {
+        let mut entries = Vec::new();
+        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+            // A kernel without IPv6 answers that request with the entries of all families.
+            let decode_own = |entry: &[u8]| {
+                let is_own = entry.first() == Some(&u8::from(family));
+                is_own.then(|| decode(entry)).into_iter().flatten()
+            };
+            entries.extend(self.dump(request_for(family), what, decode_own)?);
+        }
+        Ok(entries)
+    }
+
+    fn dump_once<T, Decoded: IntoIterator<Item = T>>(
+        &mut self,
+        message: RouteNetlinkMessage,
+        what: &str,
+        decode: &impl Fn(&[u8]) -> Decoded,
+    ) -> Result<DumpEnd<T>, Error> {
         let sequence = self.send(message, NLM_F_DUMP)?;
         let mut entries = Vec::new();
-        let mut interrupted = false;
+        let mut is_interrupted = false;
+
         loop {
             let (data, _) = self.socket.recv_from_full().map_err(Error::Socket)?;
-            for packet in Packets(&data) {
-                let packet =
-                    packet.map_err(|detail| Error::Decode { what: what.to_owned(), detail })?;
-                if packet.header.sequence_number != sequence {
-                    continue;
-                }
-                interrupted |= packet.header.flags & NLM_F_DUMP_INTR != 0;
-                match packet.payload {
-                    NetlinkPayload::InnerMessage(entry) => entries.push(entry),
-                    NetlinkPayload::Done(_) if interrupted => return Ok(DumpEnd::Interrupted),
-                    NetlinkPayload::Done(_) => return Ok(DumpEnd::Complete(entries)),
-                    NetlinkPayload::Error(answer) if answer.code.is_some() => {
-                        return Err(Error::Refused {
-                            what: what.to_owned(),
-                            source: answer.to_io(),
-                        });
+            let packets = wire::packets(&data)
+                .map_err(|detail| Error::Decode { what: what.to_owned(), detail })?;
+
+            for packet in packets.iter().filter(|packet| packet.sequence == sequence) {
+                is_interrupted |= packet.flags & NLM_F_DUMP_INTR != 0;
+                match packet.kind {
+                    NLMSG_NOOP => {}
+                    NLMSG_DONE if is_interrupted => return Ok(DumpEnd::Interrupted),
+                    // A dump that has failed halfway ends with `NLMSG_DONE` too.
+                    NLMSG_DONE | NLMSG_ERROR => {
+                        outcome(packet)
+                            .map_err(|source| Error::Refused { what: what.to_owned(), source })?;
+                        return Ok(DumpEnd::Complete(entries));
                     }
-                    _ => {}
+                    _ => entries.extend(decode(packet.body)),
                 }
             }
         }
     }
 }
 
-/// The packets of one datagram.
-pub(crate) struct Packets<'a>(pub(crate) &'a [u8]);
-
-impl Iterator for Packets<'_> {
-    type Item = Result<NetlinkMessage<RouteNetlinkMessage>, String>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let length = u32::from_ne_bytes(self.0.get(..4)?.try_into().ok()?) as usize;
-        let Some(packet) = self.0.get(..length).filter(|_| length >= filter::HEADER) else {
-            self.0 = &[];
-            return Some(Err(format!("packet claims {length} bytes")));
-        };
-        self.0 = self.0.get(length.next_multiple_of(4)..).unwrap_or(&[]);
-        Some(
-            NetlinkMessage::deserialize(&filter::reduced(packet))
-                .map_err(|error| error.to_string()),
-        )
+/// The result in an acknowledgement, or in the end of a dump. Both begin with a negative errno, or zero.
+fn outcome(packet: &Packet<'_>) -> io::Result<()> {
+    match wire::u32_at(packet.body, 0).map(u32::cast_signed) {
+        Some(code) if code < 0 => Err(io::Error::from_raw_os_error(code.saturating_neg())),
+        _ => Ok(()),
     }
 }

@@ -1,8 +1,10 @@
 //! Tests the crate against the running kernel, in private network namespaces.
 
 use std::fs::File;
+use std::io::Write;
 use std::net::IpAddr;
 use std::os::fd::AsFd;
+use std::process::{Command, Stdio};
 
 use nix::sched::{CloneFlags, setns, unshare};
 use resource_agents_netlink::{
@@ -137,5 +139,57 @@ fn error_names_missing_link() {
         assert!(netlink.link("nope0").unwrap().is_none());
         let error = netlink.link_index("nope0").unwrap_err();
         assert_eq!(error.to_string(), "no network interface named nope0");
+    });
+}
+
+/// Runs commands of `ip` in the calling thread's namespace.
+fn configure(commands: &str) {
+    let mut ip = Command::new("ip").args(["-batch", "-"]).stdin(Stdio::piped()).spawn().unwrap();
+    ip.stdin.take().unwrap().write_all(commands.as_bytes()).unwrap();
+    assert!(ip.wait().unwrap().success(), "{commands}");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_huge_interface_hides_no_other() {
+    in_own_namespace(|| {
+        let mut commands = "link add first type bridge\nlink add second type bridge\n".to_owned();
+        for number in 0..400 {
+            commands += &format!("link property add dev first altname {number:x>120}\n");
+        }
+        configure(&commands);
+
+        let links = Netlink::open().unwrap().links().unwrap();
+        let names: Vec<&str> = links.iter().map(|link| link.name.as_str()).collect();
+        assert!(names.ends_with(&["first", "second"]), "{names:?}");
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn gateways_are_found_in_every_table_and_next_hop() {
+    in_own_namespace(|| {
+        configure(
+            "link add lan up type veth peer name switch
+             link set switch up
+             address add 10.77.0.1/24 dev lan
+             route add default nexthop via 10.77.0.253 nexthop via 10.77.0.254
+             route add default via 10.77.0.252 table 1000
+             route add 10.9.0.0/16 via inet6 fe80::1 dev lan
+             route add blackhole 10.8.0.0/16\n",
+        );
+        let mut netlink = Netlink::open().unwrap();
+        let lan = netlink.link_index("lan").unwrap();
+
+        let routes = netlink.routes_where(|route| route.gateway.is_some()).unwrap();
+        assert!(routes.iter().all(|route| route.link == Some(lan)), "{routes:?}");
+        let mut found: Vec<_> =
+            routes.iter().map(|route| (route.table, route.gateway.unwrap())).collect();
+        found.sort();
+        let expected =
+            [(254, "10.77.0.253"), (254, "10.77.0.254"), (254, "fe80::1"), (1000, "10.77.0.252")];
+        assert_eq!(found, expected.map(|(table, gateway)| (table, ip(gateway))));
+
+        assert!(netlink.routes().unwrap().iter().all(|route| route.table == 254));
     });
 }

@@ -81,6 +81,28 @@ fn the_address_follows_the_carrier_without_a_failure() {
 
 #[test]
 #[ignore = "needs root and packages"]
+fn the_address_leaves_a_bridge_whose_guest_hides_a_dead_uplink() {
+    let cluster = start("vip-uplink");
+    let bridge = "ip link add br0 up type bridge
+        ip link add veth-guest up master br0 type veth peer name inside
+        ip link set inside up
+        ip address add 10.77.0.1/24 dev br0
+        ip link set eth0 master br0
+        ip address flush dev eth0";
+    cluster.follow("node1", bridge);
+    create(&cluster, "");
+
+    cluster.set_cable("node1", false).unwrap();
+    wait_on(&cluster, "node2");
+    cluster.wait_says("node3", "status", "on node1: eth0, the uplink of br0, has no carrier");
+
+    cluster.heal().unwrap();
+    wait_on(&cluster, "node1");
+    assert_nothing_failed(&cluster);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
 fn the_address_leaves_a_node_that_alone_cannot_reach_the_gateway() {
     let cluster = start("vip-gateway");
     let gateway = cluster.address(CLIENT).unwrap();

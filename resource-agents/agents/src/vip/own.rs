@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-use resource_agents_netlink::{Address, Link, LinkKind, Route, same_network};
+use resource_agents_netlink::{Address, Link, LinkKind, Netlink, Route, same_network};
 
 use super::place::{AddressSpec, bits_max};
 use super::{METADATA, Network};
@@ -73,12 +73,13 @@ pub fn node_address(ip: IpAddr, nic: Option<&str>) -> Option<String> {
 /// Why `ip` should not become a virtual address, if it is this host's gateway or the cluster's witness. The agent does
 /// not refuse those, because a cluster may provide the gateway of other networks.
 pub fn needed_address(ip: IpAddr) -> Option<String> {
-    let routes = resource_agents_netlink::Netlink::open().and_then(|mut netlink| netlink.routes());
-    if routes.is_ok_and(|all| all.iter().any(|route| route.gateway == Some(ip))) {
+    let routes = Netlink::open()
+        .and_then(|mut netlink| netlink.routes_where(|route| route.gateway == Some(ip)));
+    if routes.is_ok_and(|routes| !routes.is_empty()) {
         return Some(format!("{ip} is a gateway of this node; {REMEDY}"));
     }
 
-    let own = resource_agents_netlink::Netlink::open().and_then(|mut netlink| netlink.addresses());
+    let own = Netlink::open().and_then(|mut netlink| netlink.addresses());
     if let Some(own) =
         own.unwrap_or_default().iter().find(|own| is_reserved(ip, own.ip, own.prefix_len))
     {

@@ -40,38 +40,24 @@ pub(super) fn last_of_network(ip: Ipv4Addr, prefix_len: u8) -> Option<Ipv4Addr> 
 }
 
 /// Chooses the interface: the configured one, else the one whose network contains the address (longest prefix
-/// wins), else the one with the most specific direct route. Default and gateway routes do not count, because
-/// the address would be unreachable there.
+/// wins), else the one with the most specific direct route in the main table. Default and gateway routes do not count,
+/// because the address would be unreachable there.
 pub(super) fn find(
     wanted: &AddressSpec,
     links: &[Link],
     addresses: &[Address],
     routes: &[Route],
 ) -> Result<Placement, String> {
-    let usable = |index: u32| links.iter().find(|link| link.index == index);
-    let candidate = |link: &&Link| match &wanted.nic {
-        Some(nic) => link.name == *nic,
-        None => link.kind != LinkKind::Loopback && link.up,
-    };
-    let by_address = addresses
-        .iter()
-        .filter(|own| own.ip != wanted.ip && own.prefix_len < bits_max(own.ip))
-        .filter(|own| same_network(own.ip, wanted.ip, own.prefix_len))
-        .filter_map(|own| Some((own.prefix_len, usable(own.link).filter(candidate)?)));
-    let by_route = routes
-        .iter()
-        .filter(|route| route.gateway.is_none() && route.prefix_len > 0)
-        .filter(|route| {
-            route.destination.is_some_and(|to| same_network(to, wanted.ip, route.prefix_len))
-        })
-        .filter_map(|route| Some((route.prefix_len, usable(route.link?).filter(candidate)?)));
-    let narrowest = by_address
-        .max_by_key(|(prefix_len, _)| *prefix_len)
-        .or_else(|| by_route.max_by_key(|(prefix_len, _)| *prefix_len));
-    if let Some((prefix_len, link)) = narrowest {
-        let prefix_len = wanted.prefix_len.unwrap_or(prefix_len);
-        return Ok(Placement { link: link.clone(), prefix_len });
+    if let Some(place) = by_network(wanted, links, addresses) {
+        return Ok(place);
     }
+
+    let direct = routes.iter().filter(|route| is_direct_route(route, wanted.ip));
+    let networks = direct.filter_map(|route| Some((route.link?, route.prefix_len)));
+    if let Some(place) = narrowest(wanted, links, networks) {
+        return Ok(place);
+    }
+
     let Some(nic) = &wanted.nic else {
         let ip = wanted.ip;
         return Err(format!(
@@ -84,6 +70,53 @@ pub(super) fn find(
         link: link.clone(),
         prefix_len: wanted.prefix_len.unwrap_or_else(|| bits_max(wanted.ip)),
     })
+}
+
+/// The interface whose network contains the address. If there is one, [`find`] needs no routes.
+pub(super) fn by_network(
+    wanted: &AddressSpec,
+    links: &[Link],
+    addresses: &[Address],
+) -> Option<Placement> {
+    let networks = addresses
+        .iter()
+        .filter(|own| own.ip != wanted.ip && own.prefix_len < bits_max(own.ip))
+        .filter(|own| same_network(own.ip, wanted.ip, own.prefix_len))
+        .map(|own| (own.link, own.prefix_len));
+    narrowest(wanted, links, networks)
+}
+
+/// Whether a route of the main table says that `ip` is on its interface.
+pub(super) fn is_direct_route(route: &Route, ip: IpAddr) -> bool {
+    let is_direct = route.is_in_main_table() && route.gateway.is_none() && route.prefix_len > 0;
+    is_direct && route.destination.is_some_and(|to| same_network(to, ip, route.prefix_len))
+}
+
+/// The best of the networks that contain the address, each given as an interface number and a prefix length.
+fn narrowest(
+    wanted: &AddressSpec,
+    links: &[Link],
+    networks: impl Iterator<Item = (u32, u8)>,
+) -> Option<Placement> {
+    let is_candidate = |link: &Link| match &wanted.nic {
+        Some(nic) => link.name == *nic,
+        None => link.kind != LinkKind::Loopback && link.up,
+    };
+    let candidates = networks.filter_map(|(index, prefix_len)| {
+        let link = links.iter().find(|link| link.index == index && is_candidate(link))?;
+        Some((link, prefix_len))
+    });
+
+    // A VRF may belong to another tenant who uses the same network, so it is the last choice.
+    let (link, prefix_len) =
+        candidates.max_by_key(|(link, prefix_len)| (!is_in_vrf(link, links), *prefix_len))?;
+    Some(Placement { link: link.clone(), prefix_len: wanted.prefix_len.unwrap_or(prefix_len) })
+}
+
+fn is_in_vrf(link: &Link, links: &[Link]) -> bool {
+    let master = links.iter().find(|master| Some(master.index) == link.master);
+    master
+        .is_some_and(|master| matches!(&master.kind, LinkKind::Other(Some(kind)) if kind == "vrf"))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use resource_agents_netlink::{Changes, Error, Netlink};
+use resource_agents_netlink::{Changes, Error, Netlink, Route};
 
 use super::binding::Binding;
 use super::config::Config;
@@ -341,7 +341,8 @@ fn read(watched: &BTreeMap<String, Watched>) -> Result<Snapshot, Error> {
     }
 
     if watched.values().any(|watched| watched.needs_routes(&snapshot)) {
-        snapshot.routes = netlink.routes()?;
+        let is_needed = |route: &Route| route.prefix_len == 0 || route.gateway.is_none();
+        snapshot.routes = netlink.routes_where(is_needed)?;
     }
     Ok(snapshot)
 }

@@ -12,6 +12,7 @@ pub(crate) fn link(index: u32, name: &str, up: bool) -> Link {
         infiniband: None,
         kind: if name == "lo" { LinkKind::Loopback } else { LinkKind::Veth },
         master: None,
+        lower: None,
     }
 }
 
@@ -42,6 +43,7 @@ pub(crate) fn route(link: u32, text: &str, gateway: Option<&str>) -> Route {
         link: Some(link),
         preferred_source: None,
         metric: 0,
+        table: Route::MAIN_TABLE,
     }
 }
 
@@ -136,4 +138,21 @@ fn last_addresses() {
     assert_eq!(last("10.0.0.5", 0).as_deref(), Some("255.255.255.255"));
     assert_eq!(last("10.0.0.5", 31), None);
     assert_eq!(last("10.0.0.5", 32), None);
+}
+
+#[test]
+fn an_interface_in_a_vrf_is_the_last_choice() {
+    let vrf = Link { kind: LinkKind::Other(Some("vrf".into())), ..link(9, "tenant", true) };
+    let links = [link(2, "eth0", true), Link { master: Some(9), ..link(3, "eth1", true) }, vrf];
+    let addresses =
+        [address(2, "10.0.0.1/16"), address(3, "10.0.0.1/24"), address(3, "10.1.0.1/24")];
+    let chosen = |ip: &str, nic: Option<&str>| {
+        let nic = nic.map(str::to_owned);
+        let wanted = AddressSpec { ip: ip.parse().unwrap(), prefix_len: None, nic };
+        find(&wanted, &links, &addresses, &[]).unwrap().link.name
+    };
+
+    assert_eq!(chosen("10.0.0.100", None), "eth0");
+    assert_eq!(chosen("10.0.0.100", Some("eth1")), "eth1");
+    assert_eq!(chosen("10.1.0.100", None), "eth1");
 }

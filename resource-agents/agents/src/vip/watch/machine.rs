@@ -28,7 +28,7 @@ const TICKLES_MS: [u64; 4] = [50, 700, 2000, 6000];
 pub(super) struct Snapshot {
     pub(super) links: Vec<Link>,
     pub(super) addresses: Vec<Address>,
-    /// Only if [`Watched::needs_routes`].
+    /// The default and direct routes of all tables, if [`Watched::needs_routes`].
     pub(super) routes: Vec<Route>,
     /// Those of the addresses that the agent has added or adopted.
     pub(super) managed: BTreeSet<IpAddr>,
@@ -138,13 +138,7 @@ impl Watched {
         let link = self.link(network)?;
         let ip = match self.config.gateway {
             Gateway::Given(ip) => ip,
-            _ => {
-                let is_default = |route: &&Route| {
-                    let is_alike = route.ipv6 == self.config.wanted.ip.is_ipv6();
-                    is_alike && route.prefix_len == 0 && route.link == Some(link.index)
-                };
-                network.routes.iter().filter(is_default).min_by_key(|route| route.metric)?.gateway?
-            }
+            _ => default_gateway(link, self.config.wanted.ip, &network.routes)?,
         };
         Some(Target { index: link.index, nic: link.name.clone(), ip })
     }
@@ -161,10 +155,9 @@ impl Watched {
         let link = found.or_else(remembered)?;
         let name = self.nic.insert(link.name.clone()).clone();
         if self.config.follow_carrier {
-            if !link.up || !link.carrier {
+            if let Some(loss) = link_loss(link, &network.links) {
                 self.link_lost = Some(now);
-                let what = if link.up { "has no carrier" } else { "is down" };
-                return Some(format!("{name} {what}"));
+                return Some(loss);
             }
             if found.is_none() && self.link_lost.is_some_and(|at| now < at + RESTORE_TIMEOUT) {
                 return Some(format!("{name} has no address in that network"));
@@ -240,6 +233,27 @@ impl Watched {
             .chain(self.debouncer.deadline())
             .min()
     }
+}
+
+/// Why an interface has no connection to its network.
+fn link_loss(link: &Link, links: &[Link]) -> Option<String> {
+    let state = |link: &Link| if link.up { "has no carrier" } else { "is down" };
+    if !link.up || !link.carrier {
+        return Some(format!("{} {}", link.name, state(link)));
+    }
+
+    let uplink = link.dead_uplink(links)?;
+    Some(format!("{}, the uplink of {}, {}", uplink.name, link.name, state(uplink)))
+}
+
+/// The gateway of the interface's default route, for the family of `ip`. The main table has none for an interface
+/// in a VRF, or for one that is used by policy routing, so the other tables count after it.
+fn default_gateway(link: &Link, ip: IpAddr, routes: &[Route]) -> Option<IpAddr> {
+    let is_default = |route: &&Route| {
+        route.prefix_len == 0 && route.ipv6 == ip.is_ipv6() && route.link == Some(link.index)
+    };
+    let defaults = routes.iter().filter(is_default).filter(|route| route.gateway.is_some());
+    defaults.min_by_key(|route| (!route.is_in_main_table(), route.metric))?.gateway
 }
 
 fn take_due(times: &mut Vec<Duration>, now: Duration) -> bool {
@@ -331,6 +345,30 @@ mod tests {
         let lacking = problem(&mut watched("check_gateway=true"), &network, 0);
         assert_eq!(lacking, "eth0 has no route to a gateway");
         assert!(problem(&mut watched("check_gateway=10.0.0.7"), &network, 3).contains("10.0.0.7"));
+    }
+
+    #[test]
+    fn a_gateway_is_taken_from_another_table_if_the_main_one_has_none() {
+        let mut network = network();
+        network.routes.insert(0, Route { table: 10, ..route(2, "0.0.0.0/0", Some("10.0.0.253")) });
+        let pinged =
+            |network: &Snapshot| watched("check_gateway=true").gateway(network).unwrap().ip;
+
+        assert_eq!(pinged(&network).to_string(), "10.0.0.254");
+        network.routes.pop();
+        assert_eq!(pinged(&network).to_string(), "10.0.0.253");
+    }
+
+    #[test]
+    fn a_bridge_without_its_uplink_is_a_fault() {
+        let mut network = network();
+        network.links[0] = Link { kind: LinkKind::Bridge, ..link(2, "br0", true) };
+        network.links.push(Link { master: Some(2), ..link(4, "veth12ab", true) });
+        network.links.push(Link { master: Some(2), carrier: false, ..link(5, "eth0", true) });
+
+        let found = problem(&mut watched(""), &network, 0);
+        assert_eq!(found, "eth0, the uplink of br0, has no carrier");
+        assert_eq!(problem(&mut watched("follow_carrier=false"), &network, 0), "");
     }
 
     #[test]
