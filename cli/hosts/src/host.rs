@@ -8,6 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use common_fs::processes::Process;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, unshare};
@@ -263,18 +264,13 @@ impl ProcessHandle {
     }
 }
 
-/// Field 22 of `/proc/PID/stat`, in clock ticks since boot.
+/// In clock ticks since boot.
 fn start_time(pid: i32) -> Option<String> {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name in field 2 may contain anything but ends with the last parenthesis.
-    let after_name = text.rsplit_once(')')?.1;
-    after_name.split_whitespace().nth(19).map(str::to_owned)
+    Some(Process::read(pid)?.started.to_string())
 }
 
 fn is_alive(pid: i32) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    let state = stat.rsplit_once(')').and_then(|(_, rest)| rest.trim_start().chars().next());
-    state.is_some_and(|state| !matches!(state, 'Z' | 'X'))
+    Process::read(pid).is_some_and(|process| process.is_alive)
 }
 
 fn find_program(program: &OsStr, env: &[(OsString, OsString)]) -> Result<PathBuf, Error> {

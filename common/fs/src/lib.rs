@@ -1,5 +1,5 @@
-//! File access for all programs: bounded reads of user-written files, [durable] and [volatile] writes, and
-//! the [format versions](mod@format) of stored data.
+//! File access for all programs: bounded reads of user-written files, [durable] and [volatile] writes,
+//! the [format versions](mod@format) of stored data, and the kernel's lists of [processes] and [mounts].
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 #![forbid(unsafe_code)]
@@ -7,6 +7,8 @@
 pub mod bounded;
 pub mod durable;
 pub mod format;
+pub mod mounts;
+pub mod processes;
 mod reading;
 pub mod volatile;
 

@@ -21,14 +21,15 @@ use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
 
 use anyhow::Context;
+use common_fs::processes::Process;
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::getpid;
+use nix::unistd::{Pid, getpid};
 use serde::Serialize;
 use tokio::process::Command;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use crate::procfs::{self, Process, boot_id};
+use crate::procfs::boot_id;
 use record::{Action, Leader, Record};
 
 /// The environment variable that marks the processes of an action.
@@ -102,7 +103,9 @@ impl Actions {
         if !interrupted.is_empty() {
             let (signalled, is_signalled) = mpsc::channel();
             std::thread::Builder::new().name("systole-orphans".into()).spawn(move || {
-                interrupted.iter_mut().for_each(Interrupted::kill);
+                for action in &mut interrupted {
+                    action.kill();
+                }
                 let _ = signalled.send(());
                 wait_for_exits(interrupted, &publish);
             })?;
@@ -137,7 +140,7 @@ impl Actions {
     /// get the node fenced.
     pub(crate) fn begin(&self, command: &mut Command) -> Option<Recorded> {
         let number = self.count.fetch_add(1, Ordering::Relaxed);
-        let marker = format!("{}-{}-{number}", self.daemon.id, self.daemon.started);
+        let marker = format!("{}-{}-{number}", self.daemon.pid, self.daemon.started);
         command.env(MARKER, &marker);
         let path = self.directory.join(&marker);
         let (host, since) = (self.host.clone(), self.daemon.started);
@@ -204,14 +207,21 @@ struct Interrupted {
 impl Interrupted {
     /// Stops all processes before it kills any: a killed parent's children can no longer be found as
     /// its descendants, and a script whose child is killed would run its next command.
-    fn kill(&mut self) {
+    ///
+    /// Returns false if the processes could not be listed, so that some may have been missed.
+    fn kill(&mut self) -> bool {
         let mut found: Vec<Process> = Vec::new();
+        let mut is_complete = true;
         for _ in 0..SEARCHES_MAX {
-            let marker = |process: &Process| process.variable(MARKER);
-            let mut new = self.record.processes(&procfs::all(), getpid().as_raw(), marker);
+            let Ok(all) = Process::all() else {
+                is_complete = false;
+                break;
+            };
+            let marker = |process: &Process| String::from_utf8(process.variable(MARKER)?).ok();
+            let mut new = self.record.processes(&all, getpid().as_raw(), marker);
             new.retain(|process| {
                 let mut known = self.killed.iter().chain(&found);
-                !known.any(|other| (other.id, other.started) == (process.id, process.started))
+                !known.any(|other| (other.pid, other.started) == (process.pid, process.started))
             });
             if new.is_empty() {
                 break;
@@ -221,7 +231,7 @@ impl Interrupted {
         }
         signal(&found, Signal::SIGKILL);
         if !found.is_empty() {
-            let ids: Vec<i32> = found.iter().map(|process| process.id).collect();
+            let ids: Vec<i32> = found.iter().map(|process| process.pid).collect();
             let resource = self.record.action.resource.as_deref();
             info!(
                 "killed the processes{} of {} that was running when the previous daemon died",
@@ -230,14 +240,15 @@ impl Interrupted {
             );
         }
         self.killed.extend(found);
+        is_complete
     }
 
     /// Whether all processes have exited. The record is removed then.
     fn has_ended(&mut self) -> bool {
-        self.killed.retain(Process::is_alive);
-        if self.killed.is_empty() {
-            // A process that was stopped in the middle of a fork may have left a child.
-            self.kill();
+        self.killed.retain(Process::still_runs);
+        // A process that was stopped in the middle of a fork may have left a child.
+        if self.killed.is_empty() && !self.kill() {
+            return false;
         }
         if self.killed.is_empty() {
             remove(&self.path);
@@ -247,9 +258,9 @@ impl Interrupted {
 }
 
 fn signal(processes: &[Process], signal: Signal) {
-    for process in processes.iter().filter(|process| process.is_alive()) {
+    for process in processes.iter().filter(|process| process.still_runs()) {
         // The process may have just exited. Survivors are reported by `wait_for_orphans`.
-        let _ = kill(process.pid(), signal);
+        let _ = kill(Pid::from_raw(process.pid), signal);
     }
 }
 
@@ -270,7 +281,7 @@ fn survivors(interrupted: &[Interrupted]) -> Survivors {
     let mut all = Survivors::new();
     for Interrupted { record, killed, .. } in interrupted {
         if let Some(resource) = &record.action.resource {
-            let ids = killed.iter().map(|process| process.id);
+            let ids = killed.iter().map(|process| process.pid);
             all.entry(resource.clone()).or_default().extend(ids);
         }
     }

@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use common_fs::processes::Process;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::{Gid, Pid, Uid};
 use tokio::io::AsyncWriteExt;
@@ -19,7 +20,7 @@ use tokio::time::sleep;
 
 use self::capture::Capture;
 use crate::orphans::{self, Actions, Recorded};
-use crate::{procfs, tasks};
+use crate::tasks;
 
 /// How much of each output stream is kept; the rest is read and discarded.
 pub const OUTPUT_MAX: usize = 256 << 10;
@@ -239,7 +240,9 @@ async fn has_ended(group: Pid) {
 }
 
 fn has_living_process(group: Pid) -> bool {
-    procfs::all().iter().any(|process| process.group == group.as_raw() && !process.is_zombie)
+    // Without the list, it is unknown whether the group has ended.
+    let Ok(all) = Process::all() else { return true };
+    all.iter().any(|process| process.group == group.as_raw() && process.is_alive)
 }
 
 #[cfg(test)]
@@ -345,11 +348,11 @@ mod tests {
     }
 
     /// The process whose id a script writes to `file`.
-    async fn process_in(file: &std::path::Path) -> procfs::Process {
+    async fn process_in(file: &std::path::Path) -> Process {
         loop {
             let text = std::fs::read_to_string(file).unwrap_or_default();
             if let Some(id) = text.strip_suffix('\n') {
-                return procfs::Process::read(id.parse().unwrap()).unwrap();
+                return Process::read(id.parse().unwrap()).unwrap();
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -396,16 +399,16 @@ mod tests {
             _ = run_recorded(Some(&first), agent(script), Vec::new(), killed, Options::default()) => panic!("it ended"),
             processes = spawned => processes,
         };
-        nix::sys::signal::kill(processes[0].pid(), Signal::SIGKILL).unwrap();
-        assert!(processes[1..].iter().all(procfs::Process::is_alive));
+        nix::sys::signal::kill(Pid::from_raw(processes[0].pid), Signal::SIGKILL).unwrap();
+        assert!(processes[1..].iter().all(Process::still_runs));
 
         let second = Actions::open(dir.path().join("actions")).unwrap();
         second.wait_for_orphans(&agent(""), Duration::from_secs(100)).await.unwrap();
-        let alive: Vec<_> = processes.iter().filter(|process| process.is_alive()).collect();
+        let alive: Vec<_> = processes.iter().filter(|process| process.still_runs()).collect();
         assert!(alive.is_empty(), "{alive:?}");
         assert_eq!(std::fs::read_dir(dir.path().join("actions")).unwrap().count(), 0);
-        assert!(service.is_alive());
-        nix::sys::signal::kill(service.pid(), Signal::SIGKILL).unwrap();
+        assert!(service.still_runs());
+        nix::sys::signal::kill(Pid::from_raw(service.pid), Signal::SIGKILL).unwrap();
     }
 
     #[tokio::test]

@@ -25,8 +25,7 @@ struct Thread {
 
 impl Thread {
     fn read(pid: i32, id: i32) -> Option<Thread> {
-        let stat = fs::read(format!("/proc/{pid}/task/{id}/stat")).ok()?;
-        let state = String::from_utf8_lossy(&stat).rsplit_once(") ")?.1.chars().next()?;
+        let state = common_fs::processes::thread_state(pid, id)?;
 
         let times = fs::read_to_string(format!("/proc/{pid}/task/{id}/schedstat")).ok()?;
         let ran = Duration::from_nanos(times.split(' ').next()?.parse().ok()?);

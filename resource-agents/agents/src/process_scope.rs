@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, SystemTime};
 
+use common_fs::{mounts, processes};
 use nix::errno::Errno;
 use nix::sys::signal::SigSet;
 use nix::unistd::{ForkResult, dup2_stderr, dup2_stdin, dup2_stdout, fork, setsid};
@@ -21,7 +22,6 @@ use crate::process_tree::{Process, ProcessTree};
 const GROUP_PREFIX: &str = "systole-process-";
 /// A younger group may be empty because its program is about to start.
 const GROUP_AGE_MIN: Duration = Duration::from_secs(600);
-const MOUNTS_MAX: u64 = 16 << 20;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
@@ -162,15 +162,13 @@ fn with_subgroups(top: &Path) -> Vec<PathBuf> {
 
 /// The directory of this process's control group, if that is mounted.
 fn own_group() -> Option<PathBuf> {
-    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+    let groups = processes::read_text(std::process::id().cast_signed(), "cgroup").ok()?;
     let own = Path::new(groups.lines().find_map(|line| line.strip_prefix("0::"))?);
 
-    let mounts = common_fs::bounded::read_to_string("/proc/self/mountinfo", MOUNTS_MAX).ok()?;
-    let mut hierarchies = mounts.lines().filter(|line| line.contains(" - cgroup2 "));
-    hierarchies.find_map(|line| {
-        let mut fields = line.split(' ').skip(3);
-        let below_root = own.strip_prefix(fields.next()?).ok()?;
-        let directory = Path::new(fields.next()?).join(below_root);
+    let mounts = mounts::own().ok()?;
+    let mut hierarchies = mounts.iter().filter(|mount| mount.kind == "cgroup2");
+    hierarchies.find_map(|mount| {
+        let directory = mount.at.join(own.strip_prefix(&mount.root).ok()?);
 
         // Another mount may hide this one.
         let members = fs::read_to_string(directory.join("cgroup.procs")).ok()?;

@@ -2,68 +2,14 @@
 //! group, the orphans that carry its mark, and their descendants.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+
+pub use common_fs::processes::Process;
 
 /// The environment variable that marks the processes of a program, even those that have become daemons.
 pub const MARK: &str = "SYSTOLE_PROCESS";
-/// The kernel limits the environment to a quarter of the stack.
-const ENVIRONMENT_MAX: u64 = 8 << 20;
-
-/// Fields of `/proc/PID/stat` (proc(5)).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Process {
-    pub(crate) pid: i32,
-    pub(crate) parent: i32,
-    session: i32,
-    /// In clock ticks since the boot. Process ids are reused, so this is part of the identity.
-    pub started: u64,
-    pub(crate) is_alive: bool,
-}
-
-impl Process {
-    pub fn read(pid: i32) -> Option<Process> {
-        // The name of the program may be in any encoding.
-        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
-        Process::parse(pid, &String::from_utf8_lossy(&stat))
-    }
-
-    fn parse(pid: i32, stat: &str) -> Option<Process> {
-        let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-        let field = |number: usize| fields.get(number - 3).copied();
-        let threads: u32 = field(20)?.parse().ok()?;
-        Some(Process {
-            pid,
-            parent: field(4)?.parse().ok()?,
-            session: field(6)?.parse().ok()?,
-            started: field(22)?.parse().ok()?,
-            // A process whose main thread has exited looks like a zombie.
-            is_alive: !matches!(field(3)?, "Z" | "X") || threads > 1,
-        })
-    }
-
-    pub(crate) fn is_kernel_thread(&self) -> bool {
-        fs::read(format!("/proc/{}/cmdline", self.pid)).is_ok_and(|line| line.is_empty())
-            && self.session == 0
-    }
-
-    fn has_mark(&self, value: &Path) -> bool {
-        let mark = [MARK.as_bytes(), b"=", value.as_os_str().as_bytes()].concat();
-        let environment =
-            common_fs::bounded::read(format!("/proc/{}/environ", self.pid), ENVIRONMENT_MAX);
-        environment.is_ok_and(|all| all.split(|byte| *byte == 0).any(|entry| entry == mark))
-    }
-
-    pub fn all() -> io::Result<Vec<Process>> {
-        let mut all = Vec::new();
-        for entry in fs::read_dir("/proc")? {
-            let pid = entry?.file_name().to_str().and_then(|name| name.parse().ok());
-            all.extend(pid.and_then(Process::read));
-        }
-        Ok(all)
-    }
-}
 
 /// Identifies this boot of the host; empty if that is not possible.
 pub fn boot_id() -> String {
@@ -111,7 +57,8 @@ impl ProcessTree {
             return false;
         }
         let parent = all.iter().find(|other| other.pid == process.parent);
-        parent.is_none_or(|parent| parent.started <= self.started) && process.has_mark(mark)
+        parent.is_none_or(|parent| parent.started <= self.started)
+            && process.variable(MARK).is_some_and(|value| value == mark.as_os_str().as_bytes())
     }
 
     /// The members among `all` that are still running.
@@ -143,7 +90,7 @@ mod tests {
     use super::*;
 
     fn process(pid: i32, parent: i32, session: i32, started: u64) -> Process {
-        Process { pid, parent, session, started, is_alive: true }
+        Process { pid, parent, group: session, session, started, is_alive: true }
     }
 
     #[test]
@@ -162,14 +109,5 @@ mod tests {
         assert!(ProcessTree::from_record("10 500 earlier", "now").is_none());
         assert!(ProcessTree::from_record("10 500 now", "now").is_some());
         assert!(ProcessTree::from_record("10 500", "now").is_some(), "as written by 0.1.0");
-    }
-
-    #[test]
-    fn a_zombie_has_ended_unless_it_has_threads() {
-        for (threads, expected) in [(1, false), (3, true)] {
-            let stat = format!("7 (a) b) Z 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 555 0");
-            let expected = Process { is_alive: expected, ..process(7, 1, 7, 555) };
-            assert_eq!(Process::parse(7, &stat), Some(expected));
-        }
     }
 }

@@ -15,6 +15,7 @@ use cib_model::container::{RunOptions, option_values};
 use cib_model::known_agents::{self, AgentKind};
 use cib_model::{ResourceKind, is_true, unit_name};
 use cib_xml::Doc;
+use common_fs::mounts::{self, FstabEntry};
 use common_text::command;
 use common_text::words::{Dialect, script, split};
 use crm_service::{Class, Code, Remedy};
@@ -235,21 +236,15 @@ impl<'a> Host<'a> {
         let directory = Path::new(resource.parameter("directory")?);
         let device = resource.parameter("device").and_then(|name| self.block_device(name));
 
-        for line in read(&self.root.join("etc/fstab"))
-            .lines()
-            .filter(|line| !line.trim_start().starts_with('#'))
-        {
-            let mut fields = line.split_whitespace().map(|field| field.replace("\\040", " "));
-            let (Some(source), Some(target)) = (fields.next(), fields.next()) else { continue };
-            let options = fields.nth(1).unwrap_or_default();
-
-            let has = |option: &str| options.split(',').any(|own| own == option);
+        let entries = mounts::read_fstab(&self.root.join("etc/fstab")).unwrap_or_default();
+        for FstabEntry { source, at, options } in entries {
+            let has = |option: &str| options.iter().any(|own| own == option);
             let is_automatic = !has("noauto") || has("x-systemd.automount");
-            let is_same = Path::new(&target) == directory
-                || (device.is_some() && self.block_device(&source) == device);
+            let is_same =
+                at == directory || (device.is_some() && self.block_device(&source) == device);
             if is_automatic && is_same {
                 return Some(Starter {
-                    how: format!("/etc/fstab mounts {source} on {target} at boot"),
+                    how: format!("/etc/fstab mounts {source} on {} at boot", at.display()),
                     remedy: Remedy::repair("remove that entry"),
                 });
             }

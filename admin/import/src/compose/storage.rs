@@ -490,14 +490,8 @@ pub(super) fn detected_home(project: &Project<'_>, path: &str) -> Option<Home> {
     }
 
     project.local_node.as_ref()?;
-    let table = common_fs::bounded::read_to_string("/proc/self/mounts", 16 << 20).ok()?;
-    let mounts = table.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(1);
-        Some((fields.next()?, fields.next()?))
-    });
-    let (_, kind) = mounts
-        .filter(|(directory, _)| Path::new(path).starts_with(directory))
-        .max_by_key(|(directory, _)| directory.len())?;
+    let mounts = common_fs::mounts::own().ok()?;
+    let kind = common_fs::mounts::enclosing(&mounts, Path::new(path))?.kind.as_str();
     SHARED.contains(&kind).then_some(Home::Shared)
 }
 

@@ -1,8 +1,7 @@
 //! The record of a running action, and which processes belong to it.
 
+use common_fs::processes::Process;
 use serde::{Deserialize, Serialize};
-
-use crate::procfs::Process;
 
 /// The first line of a record file, written before the agent is started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +51,7 @@ impl Record {
     ) -> Vec<Process> {
         // A process id is reused only after the last member of its group has exited.
         let is_reused = |leader: &Leader| {
-            table.iter().any(|p| p.id == leader.id && p.started != leader.started)
+            table.iter().any(|p| p.pid == leader.id && p.started != leader.started)
         };
         let leader = self.leader.filter(|leader| !is_reused(leader));
         // The session id distinguishes a later group with the same id whose leader has also exited.
@@ -64,9 +63,9 @@ impl Record {
         let since = self.leader.map_or(self.action.since, |leader| leader.started);
         let is_marked =
             |p: &Process| p.started >= since && marker(p).as_ref() == Some(&self.action.marker);
-        let spared = with_descendants(table, |p| p.id == own);
-        let mut found = with_descendants(table, |p| !p.is_zombie && (in_group(p) || is_marked(p)));
-        found.retain(|process| !process.is_zombie && !spared.contains(process));
+        let spared = with_descendants(table, |p| p.pid == own);
+        let mut found = with_descendants(table, |p| p.is_alive && (in_group(p) || is_marked(p)));
+        found.retain(|process| process.is_alive && !spared.contains(process));
         found
     }
 }
@@ -75,7 +74,7 @@ fn with_descendants(table: &[Process], is_root: impl Fn(&Process) -> bool) -> Ve
     let (mut found, mut rest): (Vec<Process>, Vec<Process>) =
         table.iter().partition(|process| is_root(process));
     let mut next = 0;
-    while let Some(parent) = found.get(next).map(|process| process.id) {
+    while let Some(parent) = found.get(next).map(|process| process.pid) {
         found.extend(rest.extract_if(.., |process| process.parent == parent));
         next += 1;
     }
@@ -88,16 +87,16 @@ mod tests {
 
     const OWN: i32 = 900;
 
-    fn process(id: i32, parent: i32, group: i32, session: i32, started: u64) -> Process {
-        Process { id, parent, group, session, started, is_zombie: false }
+    fn process(pid: i32, parent: i32, group: i32, session: i32, started: u64) -> Process {
+        Process { pid, parent, group, session, started, is_alive: true }
     }
 
     /// The processes of an agent that was process 20 in session 10, started at 100.
     fn found(table: &[Process], marked: &[i32]) -> Vec<i32> {
         let action = Action { host: "h".into(), marker: "m".into(), resource: None, since: 50 };
         let record = Record { action, leader: Some(Leader { id: 20, session: 10, started: 100 }) };
-        let marker = |p: &Process| Some(if marked.contains(&p.id) { "m" } else { "other" }.into());
-        record.processes(table, OWN, marker).iter().map(|process| process.id).collect()
+        let marker = |p: &Process| Some(if marked.contains(&p.pid) { "m" } else { "other" }.into());
+        record.processes(table, OWN, marker).iter().map(|process| process.pid).collect()
     }
 
     #[test]
@@ -109,7 +108,7 @@ mod tests {
             process(23, 22, 22, 22, 103),
             process(24, 1, 24, 10, 104), // `timeout`: a new group
             process(25, 15, 15, 10, 105),
-            Process { is_zombie: true, ..process(26, 21, 20, 10, 106) },
+            Process { is_alive: false, ..process(26, 21, 20, 10, 106) },
         ];
         assert_eq!(found(&table, &[24]), [21, 24, 22, 23]);
     }

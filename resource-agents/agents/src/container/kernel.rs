@@ -9,7 +9,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use common_fs::volatile;
+use common_fs::mounts::{self, Mount};
+use common_fs::{processes, volatile};
 use serde_json::Value;
 
 use crate::process_tree::Process;
@@ -53,7 +54,7 @@ enum Freezer {
 impl Freezer {
     /// Those that a process may be in. A host mounts only some of them.
     fn all_of(pid: i32) -> Vec<Freezer> {
-        let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+        let groups = processes::read_text(pid, "cgroup").unwrap_or_default();
 
         let mut all = Vec::new();
         for line in groups.lines() {
@@ -142,7 +143,7 @@ enum Supervisor {
 impl Supervisor {
     fn of(pid: i32) -> Option<Supervisor> {
         let directory = PathBuf::from(format!("/proc/{pid}"));
-        let program = fs::read_to_string(directory.join("comm")).ok()?;
+        let program = processes::read_text(pid, "comm").ok()?;
         let is_conmon = program.trim_end() == "conmon";
         if !is_conmon && !program.starts_with("containerd-shim") {
             return None;
@@ -151,9 +152,7 @@ impl Supervisor {
             return Some(Supervisor::Foreign);
         }
 
-        let line =
-            common_fs::bounded::read(directory.join("cmdline"), FILE_MAX).unwrap_or_default();
-        let line = String::from_utf8_lossy(&line);
+        let line = processes::read_text(pid, "cmdline").unwrap_or_default();
         let value_of = |option: &str| line.split('\0').skip_while(|word| *word != option).nth(1);
 
         Some(if is_conmon {
@@ -190,20 +189,14 @@ fn name_in_docker(bundle: &Path) -> Option<String> {
 }
 
 fn has_engine_mounts(pid: i32) -> bool {
-    let table =
-        common_fs::bounded::read(format!("/proc/{pid}/mountinfo"), FILE_MAX).unwrap_or_default();
-    String::from_utf8_lossy(&table).lines().any(is_engine_mount)
+    mounts::of_process(pid).unwrap_or_default().iter().any(is_engine_mount)
 }
 
-/// Whether a line of `mountinfo` shows a file from a directory that is named after a container's id.
-fn is_engine_mount(line: &str) -> bool {
-    let is_id = |part: &str| part.len() == 64 && part.bytes().all(|byte| byte.is_ascii_hexdigit());
-    match line.split(' ').collect::<Vec<_>>()[..] {
-        [_, _, _, source, target, ..] => {
-            ENGINE_FILES.contains(&target) && source.split('/').any(is_id)
-        }
-        _ => false,
-    }
+/// Whether this is a file from a directory that is named after a container's id.
+fn is_engine_mount(mount: &Mount) -> bool {
+    let is_id = |part: &[u8]| part.len() == 64 && part.iter().all(u8::is_ascii_hexdigit);
+    ENGINE_FILES.iter().any(|file| mount.at == Path::new(file))
+        && mount.root.iter().any(|part| is_id(part.as_encoded_bytes()))
 }
 
 #[cfg(test)]
@@ -214,7 +207,8 @@ mod tests {
     fn only_an_engines_files_show_a_container() {
         let id = "5f".repeat(32);
         let mount = |source: &str, target: &str| {
-            is_engine_mount(&format!("7 1 8:1 {source} {target} rw - ext4"))
+            let line = format!("7 1 8:1 {source} {target} rw - ext4 /dev/sda1 rw");
+            is_engine_mount(&mounts::parse(line.as_bytes())[0])
         };
 
         assert!(mount(&format!("/var/lib/docker/containers/{id}/hostname"), "/etc/hostname"));

@@ -3,21 +3,19 @@
 //! A bind mount of a directory, such as `/` for a monitoring agent, includes private copies of the mounts below it.
 //! They would keep a file system of the cluster in use after its stop, so that it could not move.
 
-use std::path::Path;
-
 use cib_model::container::{Flag, Occurrence};
+use common_fs::mounts::{self, Mount};
 
-const MOUNTS_MAX: u64 = 16 << 20;
 const PROPAGATIONS: [&str; 4] = ["private", "shared", "slave", "unbindable"];
 
 /// Adds `rslave` to the bind mounts among the runtime's options that need it, unless they name a propagation.
 pub(super) fn follow_host(options: &mut [String]) {
-    if let Ok(table) = common_fs::bounded::read_to_string("/proc/self/mountinfo", MOUNTS_MAX) {
+    if let Ok(table) = mounts::own() {
         follow(options, &table);
     }
 }
 
-fn follow(options: &mut [String], table: &str) {
+fn follow(options: &mut [String], table: &[Mount]) {
     for found in Occurrence::all(options) {
         if found.flag == Flag::Volume
             && let Some(suffix) = suffix(&found.value, table)
@@ -28,7 +26,7 @@ fn follow(options: &mut [String], table: &str) {
 }
 
 /// What to append to `SOURCE:TARGET[:OPTIONS]`.
-fn suffix(bind: &str, table: &str) -> Option<&'static str> {
+fn suffix(bind: &str, table: &[Mount]) -> Option<&'static str> {
     // Podman's `O` makes an overlay, which takes no other options.
     let is_decided =
         |option: &str| option == "O" || PROPAGATIONS.contains(&option.trim_start_matches('r'));
@@ -42,20 +40,11 @@ fn suffix(bind: &str, table: &str) -> Option<&'static str> {
     }
 
     let source = std::fs::canonicalize(source).unwrap_or_else(|_| source.into());
-    let has_mounts_below = mounts(table).any(|(at, _)| at != source && at.starts_with(&source));
+    let has_mounts_below =
+        table.iter().any(|mount| mount.at != source && mount.at.starts_with(&source));
     // Docker refuses the option for a directory on a private mount.
-    let enclosing = mounts(table).filter(|(at, _)| source.starts_with(at));
-    let (_, is_shared) = enclosing.max_by_key(|(at, _)| at.as_os_str().len())?;
+    let is_shared = mounts::enclosing(table, &source)?.is_shared;
     (has_mounts_below && is_shared).then_some(suffix)
-}
-
-/// The mount points in a proc_pid_mountinfo(5), and whether each is shared.
-fn mounts(table: &str) -> impl Iterator<Item = (&Path, bool)> {
-    table.lines().filter_map(|line| {
-        let mut fields = line.split(' ').take_while(|field| *field != "-");
-        let at = Path::new(fields.nth(4)?);
-        Some((at, fields.any(|field| field.starts_with("shared:"))))
-    })
 }
 
 #[cfg(test)]
@@ -70,7 +59,7 @@ mod tests {
 
     fn followed(options: &str) -> String {
         let mut options = Vec::from_iter(options.split(' ').map(str::to_owned));
-        follow(&mut options, TABLE);
+        follow(&mut options, &mounts::parse(TABLE.as_bytes()));
         options.join(" ")
     }
 
@@ -87,5 +76,14 @@ mod tests {
         let options =
             "-v /pool/db:/db -v /own:/o -v /:/r:ro,rprivate -v /:/s:O -v pool:/p -v /pool -e /:/x";
         assert_eq!(followed(options), options);
+    }
+
+    #[test]
+    fn mount_points_may_have_spaces_and_any_encoding() {
+        let table = mounts::parse(
+            b"20 1 8:1 / / rw shared:1 - ext4 /dev/sda1 rw\n\
+              21 20 8:2 / /my\\040pool/B\xfcro rw shared:2 - ext4 /dev/sda2 rw",
+        );
+        assert_eq!(suffix("/my pool:/backup", &table), Some(":rslave"));
     }
 }

@@ -210,8 +210,7 @@ fn default_grace_period(init: Option<Init>) -> Duration {
 
 /// The kernel drops a signal for the first process of a container, unless the process catches it or waits for it.
 fn is_deaf_to(pid: i32, signal: i32) -> bool {
-    let read =
-        |name: &str| std::fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
+    let read = |name: &str| common_fs::processes::read_text(pid, name).unwrap_or_default();
     let status = read("status");
     let lacks_signal = |set: &str| {
         let mask = status.lines().find_map(|line| line.strip_prefix(set));

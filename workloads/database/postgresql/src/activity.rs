@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use common_fs::processes;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sample {
     /// The letter of proc(5), or `None` if the process is gone.
@@ -11,7 +13,7 @@ pub(super) struct Sample {
 
 impl Sample {
     pub(super) fn of(pid: i32) -> Sample {
-        Sample::parse(&fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default())
+        Sample::parse(&processes::read_text(pid, "status").unwrap_or_default())
     }
 
     /// [`Sample::of`] covers only the main thread, which may just wait for the others.
@@ -53,7 +55,7 @@ impl Sample {
 
 /// Counters that change with every read or write of a process, but not when only a timer wakes it.
 pub(super) fn transfers(pid: i32) -> String {
-    fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default()
+    processes::read_text(pid, "io").unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -80,5 +82,14 @@ mod tests {
         assert!(!sample("D (disk sleep)", 7).has_run_since(&earlier));
         assert!(sample("D (disk sleep)", 8).has_run_since(&earlier));
         assert!(sample("R (running)", 7).has_run_since(&earlier));
+    }
+
+    #[test]
+    fn a_name_that_is_cut_off_in_a_character_does_not_hide_a_process() {
+        let worker = std::thread::spawn(|| {
+            nix::sys::prctl::set_name(c"Sicherung_der_\xc3").unwrap();
+            Sample::of(nix::unistd::gettid().as_raw()).is_runnable()
+        });
+        assert!(worker.join().unwrap());
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use common_fs::mounts;
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, eaccess};
 
@@ -27,7 +28,7 @@ pub(super) fn directories(place: &Place) -> Vec<PathBuf> {
 pub(super) fn remember(place: &Place) -> anyhow::Result<()> {
     let used: Vec<PathBuf> = directories(place).iter().map(|path| resolve(path)).collect();
     let mut text = String::new();
-    for point in read_table("/proc/self/mounts") {
+    for point in mounted() {
         if used.iter().any(|path| path.starts_with(&point)) {
             text += &format!("{}\n", point.display());
         }
@@ -42,11 +43,12 @@ pub(super) fn remember(place: &Place) -> anyhow::Result<()> {
 
 /// What is missing, and the remedy. Must run as the server's user.
 pub(super) fn missing(place: &Place) -> Option<String> {
-    let mounted = read_table("/proc/self/mounts");
+    let mounted = mounted();
     let memory = place.home.join(MEMORY_FILE);
     let remembered =
         untrusted::read_text(&memory).unwrap_or_default().lines().map(PathBuf::from).collect();
-    let sources = [(Path::new("/etc/fstab"), read_table("/etc/fstab")), (&memory, remembered)];
+    let fstab = Path::new("/etc/fstab");
+    let sources = [(fstab, listed_in(fstab)), (&memory, remembered)];
 
     for directory in directories(place).iter().filter(|path| is_empty(path)) {
         let directory = resolve(directory);
@@ -95,16 +97,17 @@ fn resolve(path: &Path) -> PathBuf {
     resolved
 }
 
-fn read_table(file: &str) -> BTreeSet<PathBuf> {
-    mount_points(&String::from_utf8_lossy(&fs::read(file).unwrap_or_default()))
+fn mounted() -> BTreeSet<PathBuf> {
+    below_root(mounts::own().unwrap_or_default().into_iter().map(|mount| mount.at))
 }
 
-/// Parses the format of fstab(5). The root is always there, although a chroot does not list it.
-fn mount_points(table: &str) -> BTreeSet<PathBuf> {
-    let entries = table.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let points = entries.filter_map(|line| line.split_whitespace().nth(1));
-    let points = points.filter(|point| point.starts_with('/') && *point != "/");
-    points.map(|point| PathBuf::from(point.replace("\\040", " "))).collect()
+fn listed_in(fstab: &Path) -> BTreeSet<PathBuf> {
+    below_root(mounts::read_fstab(fstab).unwrap_or_default().into_iter().map(|entry| entry.at))
+}
+
+/// The root is always there, although a chroot does not list it.
+fn below_root(points: impl Iterator<Item = PathBuf>) -> BTreeSet<PathBuf> {
+    points.filter(|point| point.is_absolute() && point != Path::new("/")).collect()
 }
 
 #[cfg(test)]
@@ -116,7 +119,9 @@ mod tests {
     #[test]
     fn comments_swap_and_the_root_are_no_mount_points() {
         let table = "#/dev/a /old ext4\n/dev/b none swap\n/dev/c / xfs\n/dev/d /my\\040db/ xfs\n";
-        assert_eq!(Vec::from_iter(mount_points(table)), [Path::new("/my db")]);
+        let fstab = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&fstab, table).unwrap();
+        assert_eq!(Vec::from_iter(listed_in(fstab.path())), [Path::new("/my db")]);
     }
 
     #[test]

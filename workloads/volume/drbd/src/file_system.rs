@@ -6,14 +6,15 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Seek};
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use common_fs::mounts;
 use volume_workload::job::staging_directory;
 use volume_workload::report::{Mount, Writing};
 
 const DRBD_MAJOR: u32 = 147;
-const TABLE_MAX: u64 = 16 << 20;
 const TEST_EVERY: Duration = Duration::from_secs(10);
 const HUNG_AFTER: Duration = Duration::from_secs(30);
 /// An unmount may kill the programs, which gives another status than their failure.
@@ -23,8 +24,9 @@ const TEST: &str = r#"touch -ca "$0" && sync "$0"; printf '%-3s' $?"#;
 pub(crate) fn observe(name: &str, minor: u32) -> Option<Mount> {
     let staging = staging_directory(name);
     let result = format!("{staging}.test");
-    let table = common_fs::bounded::read_to_string("/proc/self/mountinfo", TABLE_MAX).ok()?;
-    let Some(directory) = mount_point(&table, minor).filter(|directory| *directory != staging)
+    let table = mounts::own().ok()?;
+    let Some(directory) =
+        mount_point(&table, minor).filter(|directory| *directory != Path::new(&staging))
     else {
         let _ = fs::remove_file(result);
         return None;
@@ -47,20 +49,15 @@ pub(crate) fn observe(name: &str, minor: u32) -> Option<Mount> {
 }
 
 /// An error makes only the superblock read-only, whereas an operator changes the mount's own options too.
-fn mount_point(table: &str, minor: u32) -> Option<&str> {
-    let device = format!("{DRBD_MAJOR}:{minor}");
-    table.lines().find_map(|line| match Vec::from_iter(line.split(' '))[..] {
-        [_, _, number, "/", directory, options, ..]
-            if number == device && options.starts_with("rw") =>
-        {
-            Some(directory)
-        }
-        _ => None,
-    })
+fn mount_point(table: &[mounts::Mount], minor: u32) -> Option<&Path> {
+    let found = table.iter().find(|mount| {
+        mount.device == (DRBD_MAJOR, minor) && mount.root == Path::new("/") && mount.is_writable
+    });
+    Some(&found?.at)
 }
 
 /// Returns the last result, and starts the next test if that is due.
-fn test(directory: &str, result: &str) -> io::Result<Writing> {
+fn test(directory: &Path, result: &str) -> io::Result<Writing> {
     let mut file =
         File::options().read(true).write(true).create(true).truncate(false).open(result)?;
     let is_running = file.try_lock().is_err();
@@ -72,7 +69,7 @@ fn test(directory: &str, result: &str) -> io::Result<Writing> {
         file.rewind()?;
         file.set_modified(std::time::SystemTime::now())?;
         let mut shell = Command::new("sh");
-        shell.args(["-c", TEST, directory]).current_dir("/").process_group(0);
+        shell.args(["-c", TEST]).arg(directory).current_dir("/").process_group(0);
         // The agent exits in a moment, and init reaps the test.
         drop(shell.stdin(Stdio::null()).stdout(file).stderr(Stdio::null()).spawn()?);
     }
@@ -92,12 +89,15 @@ mod tests {
 
     #[test]
     fn an_aborted_file_system_is_tested_and_one_that_was_mounted_read_only_is_not() {
-        let table = "40 1 147:100 /sub /bound rw - ext4 /dev/drbd100 ro\n\
-                     41 1 147:100 / /srv/a rw,relatime - ext4 /dev/drbd100 ro,abort\n\
-                     42 1 147:101 / /srv/b ro,relatime - ext4 /dev/drbd101 ro";
+        let table = mounts::parse(
+            b"39 1 0:50 / /mnt/B\xfcro rw - cifs //nas/share rw\n\
+              40 1 147:100 /sub /bound rw - ext4 /dev/drbd100 ro\n\
+              41 1 147:100 / /srv/my\\040data rw,relatime - ext4 /dev/drbd100 ro,abort\n\
+              42 1 147:101 / /srv/b ro,relatime - ext4 /dev/drbd101 ro",
+        );
         assert_eq!(
-            [100, 101, 10].map(|minor| mount_point(table, minor)),
-            [Some("/srv/a"), None, None]
+            [100, 101, 10].map(|minor| mount_point(&table, minor)),
+            [Some(Path::new("/srv/my data")), None, None]
         );
     }
 }
