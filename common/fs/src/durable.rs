@@ -123,13 +123,21 @@ pub fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Creates a directory and its missing parents, each with `mode` less the umask.
+/// Creates a directory and its missing parents, each with `mode`. The umask has no effect, and only the owner
+/// ever gets write permission.
 pub fn create_directories(path: &Path, mode: u32) -> io::Result<()> {
     let is_missing = |directory: &&Path| !directory.as_os_str().is_empty() && !directory.exists();
     let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
 
+    let mode = mode & !0o022;
     DirBuilder::new().recursive(true).mode(mode).create(path)?;
     for directory in missing {
+        // Other users need the directory although root has a strict umask. An inherited setgid bit stays.
+        let created = fs::symlink_metadata(directory)?;
+        if created.is_dir() && created.mode() & mode != mode {
+            // A file system without modes, such as a Windows share, may refuse this.
+            let _ = fs::set_permissions(directory, Permissions::from_mode(created.mode() | mode));
+        }
         sync_directory(parent(directory))?;
     }
     Ok(())
@@ -224,5 +232,25 @@ mod tests {
 
         assert!(!abandoned.exists() && unrelated.exists());
         assert_eq!(fs::read_to_string(&path).unwrap(), "later");
+    }
+
+    /// The umask belongs to the whole process, so the test runs itself in another one.
+    #[test]
+    fn directories_get_their_mode_despite_a_strict_umask() {
+        const TARGET: &str = "DIRECTORY_TO_CREATE";
+        if let Some(path) = std::env::var_os(TARGET) {
+            create_directories(Path::new(&path), 0o777).unwrap();
+            return;
+        }
+
+        let root = tempfile::tempdir().unwrap();
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", r#"umask 077; exec "$0" despite_a_strict_umask"#]);
+        shell.arg(std::env::current_exe().unwrap()).env(TARGET, root.path().join("a/b"));
+        assert!(shell.output().unwrap().status.success());
+
+        for name in ["a", "a/b"] {
+            assert_eq!(fs::metadata(root.path().join(name)).unwrap().mode() & 0o777, 0o755);
+        }
     }
 }

@@ -17,6 +17,7 @@ pub(crate) fn block_on<T>(
     mut builder: Builder,
     main: impl AsyncFnOnce(Signals) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
+    crm_runner::inherited::adjust();
     let runtime = builder.enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(async {
         main(Signals::catch().context("cannot install signal handlers")?).await

@@ -20,7 +20,7 @@ use tokio::task::AbortHandle;
 use tracing::debug;
 
 use crate::sink::Inputs;
-use crate::{address_watcher, bundles, process, systemd, tasks};
+use crate::{address_watcher, bundles, inherited, process, systemd, tasks};
 
 /// Prefix of the line with which an agent names a process.
 const PROCESS: &str = "pid=";
@@ -64,15 +64,26 @@ impl ExitWatcher {
         if monitor && operation.interval_ms > 0 && runs {
             let mut watches = self.watches();
             let watched = watches.get(&operation.resource).is_some_and(|w| !w.is_finished());
-            if !watched && let Some(watch) = self.watch(operation, &outcome) {
+            let has_room = watches.len() < inherited::watches_max();
+            if !watched && let Some(watch) = self.watch(operation, &outcome, has_room) {
                 watches.insert(operation.resource.clone(), watch);
             }
         }
         outcome
     }
 
-    fn watch(&self, operation: &Operation, outcome: &Outcome) -> Option<AbortHandle> {
+    /// `has_room` tells whether the watch may take a file descriptor, which that of a unit does not need.
+    fn watch(
+        &self,
+        operation: &Operation,
+        outcome: &Outcome,
+        has_room: bool,
+    ) -> Option<AbortHandle> {
         let life = WatchTarget::of(operation, outcome)?;
+        if !has_room && !matches!(life, WatchTarget::Unit(_)) {
+            return None;
+        }
+
         let (resource, inputs) = (operation.resource.clone(), self.inputs.clone());
         let watch = tasks::spawn(async move {
             match life.has_ended().await {

@@ -14,6 +14,7 @@ mod exit_watcher;
 pub mod fence;
 mod file_worker;
 pub mod fs;
+pub mod inherited;
 mod lookup;
 pub mod orphans;
 pub mod process;

@@ -13,6 +13,7 @@ use std::process::Command;
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
+use nix::sys::resource::{Resource, rlim_t, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::stat::Mode;
 use nix::unistd::{
@@ -41,6 +42,8 @@ pub(super) struct Launch {
     pipes: Pipes,
     daemon: Pid,
     is_exempt_from_oom: bool,
+    /// The soft and the hard limit on open files.
+    file_limits: Option<(rlim_t, rlim_t)>,
 }
 
 impl Launch {
@@ -58,6 +61,7 @@ impl Launch {
             pipes,
             daemon: getpid(),
             is_exempt_from_oom: is_exempt_from_oom(),
+            file_limits: crate::inherited::file_limits_for_children(),
         })
     }
 
@@ -94,6 +98,10 @@ impl Launch {
         if self.is_exempt_from_oom {
             // Run the agent even if the exemption cannot be removed.
             let _ = end_exemption_from_oom();
+        }
+        if let Some((soft, hard)) = self.file_limits {
+            // This fails only if somebody has lowered the daemon's hard limit since its start.
+            let _ = setrlimit(Resource::RLIMIT_NOFILE, soft, hard);
         }
         if let Some((user, group)) = self.account {
             become_user(user, group)?;
