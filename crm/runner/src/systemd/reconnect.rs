@@ -6,9 +6,9 @@ use tokio::time::{Instant, sleep};
 use tracing::debug;
 use zbus::{DBusError, Error};
 
-const PAUSE: Duration = Duration::from_millis(200);
+pub(super) const PAUSE: Duration = Duration::from_millis(200);
 
-/// Calls `attempt`, which must be idempotent and open its own connection, until systemd has answered. After
+/// Calls `attempt`, which must be idempotent and get the current connection, until systemd has answered. After
 /// `limit`, the last error is returned.
 pub(super) async fn until_answered<T, F>(
     limit: Duration,
@@ -35,6 +35,9 @@ pub(super) fn lost() -> Error {
 
 /// Whether an error concerns the way to systemd, instead of being its answer.
 pub(super) fn is_interruption(error: &Error) -> bool {
+    if is_over_limit(error) {
+        return true;
+    }
     match error {
         Error::InputOutput(_) | Error::Connection(..) | Error::Handshake(_) => true,
         Error::MethodError(name, ..) => is_undelivered(name.as_str()),
@@ -42,6 +45,16 @@ pub(super) fn is_interruption(error: &Error) -> bool {
             zbus::fdo::Error::ZBus(error) => is_interruption(error),
             error => is_undelivered(error.name().as_str()),
         },
+        _ => false,
+    }
+}
+
+/// Whether a quota is used up. Some are shared with all other programs of the user.
+pub(super) fn is_over_limit(error: &Error) -> bool {
+    const NAME: &str = "org.freedesktop.DBus.Error.LimitsExceeded";
+    match error {
+        Error::MethodError(name, ..) => name.as_str() == NAME,
+        Error::FDO(error) => error.name().as_str() == NAME,
         _ => false,
     }
 }
@@ -84,6 +97,7 @@ mod tests {
     async fn only_interruptions_are_retried_and_only_until_the_limit() {
         assert!(succeeds(lost(), 50).await);
         assert!(succeeds(fdo::Error::NoReply(String::new()).into(), 1).await);
+        assert!(succeeds(fdo::Error::LimitsExceeded(String::new()).into(), 1).await);
         assert!(!succeeds(fdo::Error::AccessDenied(String::new()).into(), 1).await);
         assert!(!succeeds(lost(), 200).await);
     }

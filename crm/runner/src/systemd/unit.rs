@@ -1,0 +1,94 @@
+//! The state of a unit, as systemd reports it.
+
+use std::sync::Arc;
+
+use zbus::{OwnedObjectPath, OwnedVariant};
+
+use super::bus::{Bus, MANAGER, MANAGER_PATH, PROPERTIES};
+
+pub(super) const UNIT: &str = "org.freedesktop.systemd1.Unit";
+const SERVICE: &str = "org.freedesktop.systemd1.Service";
+
+/// What a unit's `ActiveState` means for its resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Activity {
+    Up,
+    /// A failed unit also counts as not running; the cluster decides whether that is a failure.
+    Down,
+    /// It starts or stops, or has a state that a later systemd has added. It may have processes.
+    Unsettled,
+}
+
+impl Activity {
+    pub(super) fn of(state: &str) -> Activity {
+        match state {
+            "active" | "reloading" | "refreshing" => Activity::Up,
+            "inactive" | "failed" | "maintenance" => Activity::Down,
+            _ => Activity::Unsettled,
+        }
+    }
+}
+
+/// A unit on one connection.
+pub(super) struct Unit {
+    pub(super) bus: Arc<Bus>,
+    /// As configured, so it may be an alias.
+    pub(super) name: String,
+    pub(super) path: OwnedObjectPath,
+}
+
+impl Unit {
+    /// Also succeeds for a unit that does not exist; see [`Unit::load_state`].
+    pub(super) async fn load(name: &str) -> zbus::Result<Unit> {
+        let bus = Bus::shared().await?;
+        let reply = bus.call(MANAGER_PATH, MANAGER, "LoadUnit", name.to_owned()).await?;
+        Ok(Unit { bus, name: name.to_owned(), path: reply.body().deserialize()? })
+    }
+
+    pub(super) async fn activity(&self) -> zbus::Result<Activity> {
+        Ok(Activity::of(&self.text(UNIT, "ActiveState").await?))
+    }
+
+    pub(super) async fn load_state(&self) -> zbus::Result<String> {
+        self.text(UNIT, "LoadState").await
+    }
+
+    /// The main name, which differs from an alias.
+    pub(super) async fn id(&self) -> zbus::Result<String> {
+        self.text(UNIT, "Id").await
+    }
+
+    pub(super) async fn drop_in_paths(&self) -> zbus::Result<Vec<String>> {
+        property(&self.bus, &self.path, UNIT, "DropInPaths").await?.try_into()
+    }
+
+    /// How a service has last ended. Other types of units do not have this property.
+    pub(super) async fn result(&self) -> Option<String> {
+        self.text(SERVICE, "Result").await.ok()
+    }
+
+    async fn text(&self, interface: &'static str, name: &'static str) -> zbus::Result<String> {
+        property(&self.bus, &self.path, interface, name).await?.try_into()
+    }
+}
+
+/// A property of one of systemd's objects.
+pub(super) async fn property(
+    bus: &Bus,
+    path: &OwnedObjectPath,
+    interface: &'static str,
+    name: &'static str,
+) -> zbus::Result<OwnedVariant> {
+    bus.call(path.as_str(), PROPERTIES, "Get", (interface, name)).await?.body().deserialize()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_state_does_not_count_as_stopped() {
+        assert_eq!(Activity::of("failed"), Activity::Down);
+        assert_eq!(Activity::of("hibernating"), Activity::Unsettled);
+    }
+}
