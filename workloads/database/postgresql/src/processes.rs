@@ -2,6 +2,8 @@
 
 use std::ffi::CString;
 use std::fs;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -26,9 +28,27 @@ pub(super) fn of_server(data: &Path) -> Vec<i32> {
         let is_inside = |cwd: &Path| cwd == data || cwd == Path::new(&deleted);
         matches!(&name[..], b"postgres\n" | b"postmaster\n")
             && fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| is_inside(&cwd))
+            && shares_directory(*pid, &data)
     };
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(is_member).collect()
+    common_fs::processes::ids().unwrap_or_default().into_iter().filter(is_member).collect()
+}
+
+/// Whether the working directory of a process, which has the path `data`, is also the same directory. A server in a
+/// container often has its own data under the same path.
+fn shares_directory(pid: i32, data: &Path) -> bool {
+    // These links can be read while the storage hangs, and after the directory has been deleted.
+    let namespace = |process: &str| fs::read_link(format!("/proc/{process}/ns/mnt")).ok();
+    if namespace(&pid.to_string()) == namespace("self") {
+        return true;
+    }
+
+    // A unit with `PrivateTmp` has its own namespace too, but the host's data.
+    match (fs::metadata(format!("/proc/{pid}/cwd")), fs::metadata(data)) {
+        (Ok(theirs), Ok(ours)) => (theirs.dev(), theirs.ino()) == (ours.dev(), ours.ino()),
+        (Ok(theirs), Err(error)) if error.kind() == ErrorKind::NotFound => theirs.nlink() == 0,
+        // A server must not be overlooked because its storage fails.
+        _ => true,
+    }
 }
 
 /// Whether a process of the server is of this kind, such as `archiver`.
@@ -130,4 +150,37 @@ pub(super) fn as_root<T>(work: impl FnOnce() -> T) -> T {
     let result = work();
     assert_eq!(become_(ids.effective.as_raw()), 0, "root can become any user");
     result
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root"]
+    fn a_server_in_a_container_with_the_same_path_is_not_ours() {
+        let root = tempfile::tempdir().unwrap();
+        let data = root.path().join("data");
+        fs::create_dir(&data).unwrap();
+        std::os::unix::fs::symlink("/bin/sh", root.path().join("postgres")).unwrap();
+
+        let server = |preparation: &str| {
+            let script = format!("{preparation}; cd data; exec ../postgres -c 'echo; read line'");
+            let mut unshare = Command::new("unshare");
+            unshare.args(["--mount", "sh", "-ec", &script]).current_dir(root.path());
+            let mut child = unshare.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+            child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+            child
+        };
+        let mut own = server("true");
+        let mut foreign = server("mount -t tmpfs none data");
+
+        let found = of_server(&data);
+        own.wait().unwrap();
+        foreign.wait().unwrap();
+        assert_eq!(found, [own.id().cast_signed()]);
+    }
 }
