@@ -63,6 +63,7 @@ pub(super) fn is_damage(reason: &str) -> bool {
 pub(super) fn rejection(error: &sql::Error) -> Option<Rejection> {
     /// Authorization, resources, an object's state or locks, and cancellation.
     const HARMLESS_CODES: [&str; 5] = ["28", "53", "55", "57014", "57P01"];
+    const UNDEFINED_FILE: &str = "58P01";
 
     let sql::Error::Server { code, message } = error else { return None };
     if HARMLESS_CODES.iter().any(|prefix| code.starts_with(prefix)) {
@@ -71,9 +72,9 @@ pub(super) fn rejection(error: &sql::Error) -> Option<Rejection> {
     Some(Rejection {
         reason: message.clone(),
         is_damage: is_damage(message),
-        // With `RemoveIPC`, systemd deletes the segments when the server's user logs out.
-        needs_restart: message.contains("could not open shared memory segment")
-            && message.contains("No such file"),
+        // With `RemoveIPC`, systemd deletes the segments when the server's user logs out. The message may be
+        // translated, but has the segment's name.
+        needs_restart: code == UNDEFINED_FILE && message.contains("/PostgreSQL."),
     })
 }
 
@@ -130,5 +131,16 @@ mod tests {
         assert!(prevents_rewind("could not find previous WAL record at 0/3000060"));
         assert!(is_damage("could not read file \"global/pg_filenode.map\": read 0 of 512"));
         assert!(is_damage("could not locate a valid checkpoint record"));
+    }
+
+    #[test]
+    fn lost_shared_memory_is_recognized_in_any_language() {
+        let needs_restart = |code: &str, message: &str| {
+            let error = sql::Error::Server { code: code.to_owned(), message: message.to_owned() };
+            rejection(&error).unwrap().needs_restart
+        };
+        assert!(needs_restart("58P01", "Segment »/PostgreSQL.4711« nicht gefunden"));
+        assert!(!needs_restart("58P01", "Datei »global/1262« nicht gefunden"));
+        assert!(!needs_restart("42501", "Segment »/PostgreSQL.4711«: keine Berechtigung"));
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::config::Config;
 use crate::diagnosis;
 use crate::observe::QUERY_TIME;
-use crate::sql::{Connection, Error};
+use crate::sql::{Connection, Error, UNREADABLE};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Each round opens this many databases, in turn, so that a server with thousands is not kept busy.
@@ -65,8 +65,11 @@ impl Inspection {
 
 fn round(config: &Config, mut findings: Findings) -> Result<Findings, Error> {
     let sql = Connection::open(config, QUERY_TIME)?;
-    let databases: Vec<String> = sql.query(DATABASES, QUERY_TIME)?.into_iter().flatten().collect();
+    let mut databases: Vec<String> =
+        sql.query(DATABASES, QUERY_TIME)?.into_iter().flatten().collect();
     sql.close();
+    // The client cannot name such a database, which is no defect of the server.
+    databases.retain(|name| name != UNREADABLE);
 
     findings.defects.retain(|(database, _)| databases.contains(database));
     let first = if findings.next < databases.len() { findings.next } else { 0 };

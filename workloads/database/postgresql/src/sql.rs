@@ -13,11 +13,11 @@ use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 use super::config::Config;
 
 /// The agent's own commits must not wait for standbys, and user settings must not abort or redirect its
-/// queries.
+/// queries, or translate their errors.
 const OPTIONS: &str = "-c synchronous_commit=local -c statement_timeout=0 -c idle_session_timeout=0 \
                        -c search_path=pg_catalog -c default_transaction_read_only=off \
                        -c default_transaction_isolation=read\\ committed -c log_statement=none \
-                       -c standard_conforming_strings=on";
+                       -c standard_conforming_strings=on -c lc_messages=C";
 
 #[derive(Debug)]
 pub(super) enum Error {
@@ -58,6 +58,10 @@ impl From<std::io::Error> for Error {
         Error::Failed(error.to_string())
     }
 }
+
+/// Stands for a value that is not UTF-8. The names of databases and roles are stored in the encoding of the session that
+/// created them, and are not converted.
+pub(super) const UNREADABLE: &str = "\u{fffd}";
 
 /// The values of a row as text. NULL is empty.
 pub(super) type Row = Vec<String>;
@@ -151,7 +155,8 @@ impl Connection {
             .block_on(async { timeout(time, self.client.simple_query(statements)).await });
         let row = |message: SimpleQueryMessage| match message {
             SimpleQueryMessage::Row(row) => {
-                Some((0..row.len()).map(|at| row.get(at).unwrap_or_default().to_owned()).collect())
+                let value = |at| row.try_get(at).unwrap_or(Some(UNREADABLE)).unwrap_or_default();
+                Some((0..row.len()).map(|at| value(at).to_owned()).collect())
             }
             _ => None,
         };
@@ -172,4 +177,45 @@ impl Connection {
 /// A string constant.
 pub(super) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+
+    use super::*;
+
+    fn message(tag: u8, body: &[u8]) -> Vec<u8> {
+        let length = u32::try_from(body.len() + 4).unwrap();
+        [&[tag][..], &length.to_be_bytes(), body].concat()
+    }
+
+    #[test]
+    fn a_name_in_another_encoding_does_not_affect_other_rows() {
+        let (client, mut server) = std::os::unix::net::UnixStream::pair().unwrap();
+        let ready = message(b'Z', b"I");
+        let welcome = [message(b'R', &[0; 4]), ready.clone()].concat();
+        let result = [
+            message(b'T', &[&b"\0\x01datname\0"[..], &[0; 18]].concat()),
+            message(b'D', b"\0\x01\0\0\0\x04B\xfcro"),
+            message(b'D', b"\0\x01\0\0\0\x04shop"),
+            message(b'C', b"SELECT 2\0"),
+            ready,
+        ];
+        let serving = std::thread::spawn(move || {
+            for answer in [welcome, result.concat()] {
+                assert!(server.read(&mut [0; 1024]).unwrap() > 0);
+                server.write_all(&answer).unwrap();
+            }
+            server
+        });
+
+        let time = Duration::from_secs(60);
+        client.set_nonblocking(true).unwrap();
+        let stream = async { UnixStream::from_std(client) };
+        let sql =
+            Connection::connect(tokio_postgres::Config::new().user("a"), stream, time).unwrap();
+        assert_eq!(sql.query("select datname", time).unwrap(), [[UNREADABLE], ["shop"]]);
+        serving.join().unwrap();
+    }
 }
