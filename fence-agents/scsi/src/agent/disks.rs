@@ -56,7 +56,11 @@ pub(super) fn all(options: &Options) -> Result<Vec<SharedDisk>, String> {
 
 /// The physical volumes of shared or clustered volume groups.
 fn shared_volumes(vgs: &str) -> Result<Vec<String>, String> {
+    /// Overrides the settings in `lvm.conf` that change the form of a report.
+    const PLAIN_REPORT: &str = "report{prefixes=0 columns_as_rows=0 compact_output=0} log{report_command_log=0 command_names=0 prefix=\"\"}";
+
     let output = Command::new(vgs)
+        .args(["--reportformat", "basic", "--config", PLAIN_REPORT])
         .args(["--noheadings", "--separator", ":", "--options", "vg_attr,pv_name"])
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())

@@ -1,8 +1,8 @@
 //! What the jobs see of this host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
-use std::io::{ErrorKind, Seek, SeekFrom};
+use std::io::{ErrorKind, Read, Seek, SeekFrom};
 use std::net::{IpAddr, UdpSocket};
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::Path;
@@ -11,7 +11,7 @@ use volume_workload::job::{Act, Device, Directory, Group, Host, Survey};
 use volume_workload::report::{State, read_events};
 
 use crate::programs::{self, run};
-use crate::{acts, listings, module, superblock};
+use crate::{acts, listings, lvm, module, superblock};
 
 const TABLE_MAX: u64 = 16 << 20;
 
@@ -21,9 +21,12 @@ pub(crate) fn name() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-fn table(path: &str) -> Result<String, String> {
-    common_fs::bounded::read_to_string(path, TABLE_MAX)
-        .map_err(|error| format!("cannot read {path}: {error}"))
+/// The kernel lists the listening sockets first, so the connections of a busy host may be cut off.
+fn listening_ports(table: impl Read) -> BTreeSet<u16> {
+    let mut bytes = Vec::new();
+    // What has been read before an error still counts.
+    let _ = table.take(TABLE_MAX).read_to_end(&mut bytes);
+    listings::listening_ports(&String::from_utf8_lossy(&bytes))
 }
 
 pub(crate) fn drbd_states() -> Result<BTreeMap<String, State>, String> {
@@ -78,7 +81,10 @@ impl Host for ThisHost {
         }
 
         for path in ["/proc/net/tcp", "/proc/net/tcp6"] {
-            survey.ports.extend(listings::listening_ports(&table(path).unwrap_or_default()));
+            // A host without IPv6 lacks the second table.
+            if let Ok(table) = fs::File::open(path) {
+                survey.ports.extend(listening_ports(table));
+            }
         }
         Ok(survey)
     }
@@ -96,24 +102,11 @@ impl Host for ThisHost {
     }
 
     fn groups(&mut self) -> Result<Vec<Group>, String> {
-        let list = |command, fields| {
-            run(
-                "lvm",
-                &[
-                    command,
-                    "--noheadings",
-                    "--nosuffix",
-                    "--units=b",
-                    "--separator=|",
-                    "--options",
-                    fields,
-                ],
-            )
-        };
-        listings::groups(
-            &list("vgs", listings::GROUP_FIELDS)?,
-            &list("lvs", listings::VOLUME_FIELDS)?,
-        )
+        lvm::all_groups()
+    }
+
+    fn group(&mut self, name: &str) -> Result<Option<Group>, String> {
+        lvm::group(name)
     }
 
     fn device(&mut self, path: &str) -> Result<Option<Device>, String> {
@@ -150,13 +143,12 @@ impl Host for ThisHost {
         }
 
         let real = fs::canonicalize(path).map_err(unreadable)?;
-        let mounts = table("/proc/self/mounts")?;
-        if let Some((source, _)) =
-            listings::mounts(&mounts).filter(|(_, at)| real == Path::new(at)).last()
-        {
-            return Ok(Directory::Mounted(source.to_owned()));
+        let mounts = common_fs::mounts::own()
+            .map_err(|error| format!("cannot read the mounts in /proc: {error}"))?;
+        if let Some(mount) = mounts.iter().rfind(|mount| mount.at == real) {
+            return Ok(Directory::Mounted(mount.source.clone()));
         }
-        if listings::mounts(&mounts).any(|(_, at)| Path::new(at).starts_with(&real)) {
+        if mounts.iter().any(|mount| mount.at.starts_with(&real)) {
             return Ok(Directory::Unsuitable);
         }
 
@@ -176,5 +168,16 @@ impl Host for ThisHost {
 
     fn act(&mut self, act: Act<'_>) -> Result<(), String> {
         acts::perform(act)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_connections_do_not_hide_a_listening_port() {
+        let listener = b"0: 00000000:1E6C 00000000:0000 0A 00000000:00000000\n";
+        assert_eq!(listening_ports(listener.chain(std::io::repeat(b'1'))), [7788].into());
     }
 }

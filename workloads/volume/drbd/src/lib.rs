@@ -10,6 +10,7 @@ mod acts;
 mod file_system;
 mod host;
 mod listings;
+mod lvm;
 mod metadata;
 mod module;
 mod programs;

@@ -87,14 +87,6 @@ pub(crate) fn signatures(text: &str) -> Vec<Signature> {
     text.lines().filter_map(read).collect()
 }
 
-/// The source and the directory of each line of `/proc/self/mounts`.
-pub(crate) fn mounts(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    text.lines().filter_map(|line| {
-        let mut fields = line.split(' ');
-        Some((fields.next()?, fields.next()?))
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

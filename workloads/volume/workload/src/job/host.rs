@@ -19,6 +19,10 @@ pub trait Host {
     fn has_address(&mut self, address: IpAddr) -> bool;
 
     fn groups(&mut self) -> Result<Vec<Group>, String>;
+    /// One of [`Host::groups`]. A host may be able to read it although it cannot read all.
+    fn group(&mut self, name: &str) -> Result<Option<Group>, String> {
+        Ok(self.groups()?.into_iter().find(|group| group.name == name))
+    }
 
     /// `None` if there is no such block device.
     fn device(&mut self, path: &str) -> Result<Option<Device>, String>;

@@ -280,8 +280,7 @@ impl Inspection {
 }
 
 pub(super) fn named_group(host: &mut dyn Host, name: &str) -> Result<Group, String> {
-    let group = host.groups()?.into_iter().find(|group| group.name == name);
-    group.ok_or_else(|| {
+    host.group(name)?.ok_or_else(|| {
         format!("it has no volume group {name}; make it with 'vgcreate {name} DEVICE'")
     })
 }
