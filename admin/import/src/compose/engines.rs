@@ -12,6 +12,8 @@ use serde_json::Value;
 const TIMEOUT_S: &str = "120";
 /// The exit status of `timeout` for a program that does not exist.
 const NOT_INSTALLED: i32 = 127;
+/// Selects the containers that Compose has created.
+const OF_COMPOSE: &str = "--filter=label=com.docker.compose.project";
 
 #[derive(Debug, Default)]
 pub struct Engines {
@@ -139,18 +141,36 @@ fn read_container(engine: &str, json: &Value) -> Container {
 
 /// The descriptions of all containers, or of all volumes.
 fn describe(engine: &str, noun: &str, options: &[&str]) -> anyhow::Result<Vec<Value>> {
-    let names = ask(engine, &[&[noun, "ls", "--quiet"], options].concat())?;
+    let list = |filter: &[&str]| ask(engine, &[&[noun, "ls", "--quiet"], options, filter].concat());
+    let names = list(&[])?;
     let names = Vec::from_iter(names.split_whitespace());
 
     let mut all = Vec::new();
     // The output of one call is limited.
     for names in names.chunks(50) {
-        let json = ask(engine, &[&[noun, "inspect"], names].concat())?;
-        let described: Vec<Value> = serde_json::from_str(&json)
-            .with_context(|| format!("the answer of {engine} cannot be read"))?;
-        all.extend(described);
+        if let Ok(described) = inspect(engine, noun, names) {
+            all.extend(described);
+            continue;
+        }
+
+        // One that has been removed meanwhile is skipped, and so is a damaged container that is not from Compose.
+        let needed = list(if noun == "container" { &[OF_COMPOSE] } else { &[] })?;
+        for name in names {
+            match inspect(engine, noun, &[name]) {
+                Ok(described) => all.extend(described),
+                Err(error) if needed.split_whitespace().any(|one| one == *name) => {
+                    return Err(error);
+                }
+                Err(_) => {}
+            }
+        }
     }
     Ok(all)
+}
+
+fn inspect(engine: &str, noun: &str, names: &[&str]) -> anyhow::Result<Vec<Value>> {
+    let json = ask(engine, &[&[noun, "inspect"], names].concat())?;
+    serde_json::from_str(&json).with_context(|| format!("the answer of {engine} cannot be read"))
 }
 
 /// An engine that is not installed has nothing.
@@ -171,4 +191,35 @@ fn ask(engine: &str, arguments: &[&str]) -> anyhow::Result<String> {
     let reason = errors.lines().last().unwrap_or("no answer in time");
     ensure!(output.status.success(), "{engine} does not answer ({reason})");
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_damaged_container_of_compose_is_an_obstacle() {
+        let directory = tempfile::tempdir().unwrap();
+        let describe_with = |of_compose: &str| {
+            let engine = directory.path().join("engine");
+            let script = format!(
+                "case $* in *label=*) echo {of_compose} ;; *--quiet*) echo good bad ;; *bad*) exit 125 ;; \
+                 *) echo '[1]' ;; esac"
+            );
+            // A file that this process has written could still be open in another test's child, and not be executable.
+            let install = r#"printf '#!/bin/sh\n%s\n' "$0" >"$1"; chmod +x "$1""#;
+            assert!(
+                Command::new("sh")
+                    .args(["-c", install, &script])
+                    .arg(&engine)
+                    .status()
+                    .unwrap()
+                    .success()
+            );
+            describe(engine.to_str().unwrap(), "container", &["--all"])
+        };
+
+        assert_eq!(describe_with("good").unwrap(), [1]);
+        assert!(describe_with("bad").is_err());
+    }
 }

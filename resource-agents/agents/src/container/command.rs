@@ -433,30 +433,35 @@ fn missing(what: &str) -> Failure {
 
 /// Kills the processes that have this `NAME=VALUE` in their environment.
 pub(super) fn kill_marked(mark: &str) {
-    const ENVIRONMENT_MAX: u64 = 4 << 20;
+    let Some((name, value)) = mark.split_once('=') else { return };
 
-    for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
-            continue;
-        };
-        let environment = common_fs::bounded::read(entry.path().join("environ"), ENVIRONMENT_MAX)
-            .unwrap_or_default();
-        if environment.split(|byte| *byte == 0).any(|variable| variable == mark.as_bytes()) {
+    for process in common_fs::processes::Process::all().unwrap_or_default() {
+        if process.variable(name).is_some_and(|found| found == value.as_bytes()) {
             // It may have just exited.
-            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+            let _ = kill(Pid::from_raw(process.pid), Signal::SIGKILL);
         }
     }
 }
 
-/// The last line of the command's error output, apart from a pointer to its help, truncated.
+/// The last line of the command's error output, apart from a pointer to its help, truncated. A warning, which may
+/// concern another container, is returned only if there is nothing else.
 fn error_line(output: &Output) -> String {
     let is_message = |line: &&str| {
         !line.trim().is_empty()
             && !["See '", "Run '", "Usage:"].iter().any(|start| line.starts_with(start))
     };
     let text = String::from_utf8_lossy(&output.stderr);
-    let line = text.lines().rev().find(is_message).unwrap_or("no message");
+    let mut messages = text.lines().rev().filter(is_message);
+    let error = messages.clone().find(|line| !is_warning(line));
+    let line = error.or_else(|| messages.next()).unwrap_or("no message");
     line.chars().take(LINE_MAX).collect()
+}
+
+/// Docker's form, and Podman's forms with and without a terminal.
+fn is_warning(line: &str) -> bool {
+    line.starts_with("WARNING:")
+        || line.starts_with("WARN[")
+        || (line.starts_with("time=") && line.contains(" level=warning "))
 }
 
 impl Runtime for Command {

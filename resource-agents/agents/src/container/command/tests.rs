@@ -36,3 +36,20 @@ fn a_failed_check_is_reported_with_both_streams() {
     assert_eq!(verdict("exit 1").unwrap_err(), "exited with 1: no message");
     assert_eq!(verdict("head -c 70000000 /dev/zero"), Ok(()));
 }
+
+#[test]
+fn a_later_warning_does_not_hide_the_error() {
+    let error_line = |stderr: &str| {
+        let status = std::process::ExitStatus::default();
+        super::error_line(&std::process::Output {
+            status,
+            stdout: Vec::new(),
+            stderr: stderr.into(),
+        })
+    };
+    let warning = r#"time="2027-01-04T10:00:00Z" level=warning msg="Failed to unmount a layer""#;
+
+    let error = "Error: no such container web";
+    assert_eq!(error_line(&format!("{error}\n{warning}\n")), error);
+    assert_eq!(error_line(warning), warning);
+}
