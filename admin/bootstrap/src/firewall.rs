@@ -94,7 +94,9 @@ pub fn advice(role: Role) -> String {
 /// `None` if the program is missing, fails or hangs.
 fn output_of(program: &str, words: &[&str]) -> Option<String> {
     let mut command = Command::new("timeout");
-    command.args(["10", program]).args(words).env("LC_ALL", "C").stdin(Stdio::null());
+    command.args(["10", program]).args(words).stdin(Stdio::null());
+    // Python, and so ufw, obeys LANGUAGE even in the C locale.
+    command.env("LC_ALL", "C").env("LANGUAGE", "C");
     let output = common_fs::bounded::output(&mut command).ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -157,5 +159,10 @@ mod tests {
         assert!(blocks("accept", "udp dport 5405 drop"));
         assert!(!blocks("drop", "udp dport { 53, 5404-5412 } accept"));
         assert!(!blocks("accept", ""));
+    }
+
+    #[test]
+    fn answers_are_not_translated() {
+        assert_eq!(output_of("printenv", &["LC_ALL", "LANGUAGE"]).unwrap(), "C\nC\n");
     }
 }

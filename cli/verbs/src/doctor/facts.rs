@@ -248,16 +248,28 @@ pub(crate) fn others() -> Vec<String> {
     running(&OTHERS)
 }
 
-/// Those of the programs that have a process.
+/// Those of the programs that have a process outside of containers.
 pub(crate) fn running(programs: &[&str]) -> Vec<String> {
-    let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let program = |process: std::fs::DirEntry| {
-        let file = std::fs::read_link(process.path().join("exe")).ok()?;
-        let name = file.file_name()?.to_str()?;
-        programs.contains(&name).then(|| name.to_owned())
-    };
-    let found: BTreeSet<String> = processes.filter_map(program).collect();
+    let mut found = BTreeSet::new();
+    for pid in common_fs::processes::ids().unwrap_or_default() {
+        let Ok(file) = std::fs::read_link(format!("/proc/{pid}/exe")) else { continue };
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        // An upgrade or a removal of its package does not end a program.
+        let name = name.trim_end_matches(" (deleted)");
+        if programs.contains(&name) && !is_in_container(pid) {
+            found.insert(name.to_owned());
+        }
+    }
     found.into_iter().collect()
+}
+
+/// A cluster manager with its own processes and network belongs to another host, as far as this one is concerned.
+fn is_in_container(pid: i32) -> bool {
+    ["pid", "net"].into_iter().all(|kind| {
+        let theirs = std::fs::read_link(format!("/proc/{pid}/ns/{kind}"));
+        let ours = std::fs::read_link(format!("/proc/self/ns/{kind}"));
+        matches!((theirs, ours), (Ok(theirs), Ok(ours)) if theirs != ours)
+    })
 }
 
 /// The watchdog configured for SBD.
@@ -285,4 +297,37 @@ fn inspect_watchdog(device: &str) -> Option<Watchdog> {
 fn free(directory: &str) -> Option<u64> {
     let state = nix::sys::statvfs::statvfs(directory).ok()?;
     Some(state.blocks_available() * state.fragment_size() / (1 << 20))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use super::*;
+
+    /// Whether a copy of the shell counts as running, once it has been started through `launcher` and has run `script`.
+    fn is_found(name: &str, launcher: &str, script: &str) -> bool {
+        let directory = tempfile::tempdir().unwrap();
+        let start =
+            format!("cp /bin/sh {name}; exec {launcher} ./{name} -c '{script}; echo; read line'");
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", &start]).current_dir(directory.path());
+        let mut child = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+
+        let found = running(&[name]);
+        child.wait().unwrap();
+        found == [name]
+    }
+
+    #[test]
+    fn a_program_whose_file_was_replaced_still_runs() {
+        assert!(is_found("replaced-manager", "", "rm replaced-manager"));
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn a_program_in_a_container_does_not_count() {
+        assert!(!is_found("contained-manager", "unshare --net --pid --fork", "true"));
+    }
 }
