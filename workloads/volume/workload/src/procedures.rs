@@ -11,6 +11,7 @@ use cib_store::{Operation, Target};
 use cib_xml::Doc;
 use common_text::command;
 use crm_api::Request;
+use crm_procedures::claims::Claims;
 use crm_procedures::edit;
 use crm_procedures::kinds::{NEVER, write};
 use crm_procedures::observation::Observation;
@@ -59,6 +60,16 @@ impl Jobs {
 
     fn key(&self, job: &Job) -> String {
         format!("{}-{:x}-{}-{}", self.volume, self.token, self.retries, job.name())
+    }
+
+    /// The claims of a procedure that changes an existing volume.
+    fn claims(&self) -> Claims {
+        Claims::on_resources(&resources::clones(&self.volume))
+    }
+
+    /// The rights for such a procedure.
+    fn rights(&self, cib: &Doc) -> Vec<Request> {
+        rights(cib, &resources::tops(cib, &self.volume))
     }
 
     fn tasks(&self, jobs: Vec<(&str, Job)>) -> Vec<Task> {
@@ -198,6 +209,11 @@ fn await_mount(seen: &Observation<'_>, name: &str) -> Step {
             &format!("{name} was not mounted (see {})", command!("systole explain {}", name)),
         ),
     }
+}
+
+/// Ends a failed procedure whose steps cannot be undone.
+fn keep_steps() -> Step {
+    Step::Done("its steps so far stay in effect; see 'systole volume status'".to_owned())
 }
 
 fn are_stopped(seen: &Observation<'_>, ids: &[String]) -> bool {

@@ -10,7 +10,7 @@ use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use crm_procedures::task::Task;
 use serde::{Deserialize, Serialize};
 
-use super::{Jobs, await_mount, copies, unavailable};
+use super::{Jobs, await_mount, copies, keep_steps, unavailable};
 use crate::definition::{self, Standing, disk_id};
 use crate::deleted::{Deleted, lacks_secret};
 use crate::job::Job;
@@ -123,11 +123,11 @@ impl Kind for Reclaim {
     }
 
     fn claims(&self) -> Claims {
-        Claims::on_resources(&resources::clones(&self.jobs.volume))
+        self.jobs.claims()
     }
 
     fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
-        Ok(super::rights(cib, &resources::tops(cib, &self.jobs.volume)))
+        Ok(self.jobs.rights(cib))
     }
 
     fn is_new(&self) -> bool {
@@ -143,7 +143,7 @@ impl Kind for Reclaim {
     }
 
     fn undo(&mut self, _: &Observation<'_>, _: Age, _: &Failure) -> Result<Step, Failure> {
-        Ok(Step::Done("its steps so far stay in effect; see 'systole volume status'".to_owned()))
+        Ok(keep_steps())
     }
 
     fn step(&mut self, seen: &Observation<'_>, _: Age) -> Result<Step, Failure> {

@@ -405,11 +405,11 @@ impl Kind for Replace {
     }
 
     fn claims(&self) -> Claims {
-        Claims::on_resources(&resources::clones(&self.jobs.volume))
+        self.jobs.claims()
     }
 
     fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
-        Ok(super::rights(cib, &resources::tops(cib, &self.jobs.volume)))
+        Ok(self.jobs.rights(cib))
     }
 
     fn is_new(&self) -> bool {
