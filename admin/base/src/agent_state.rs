@@ -35,8 +35,6 @@ const WELL_KNOWN_BLOCKS: [&str; 6] = [
     database_replication::names::RECORDS,
     crm_procedures::reboot::record::BLOCK,
 ];
-/// Id prefix of the constraints created by DRBD's fence handler.
-const DRBD_FENCE: &str = "drbd-fence-by-handler";
 /// Node attributes that are named after a resource, but are set by the administrator.
 const SETTINGS_OF_AGENTS: [&str; 2] = ["_mysql_master_IP", "-tunnel-port"];
 
@@ -168,7 +166,7 @@ fn is_well_known(item: &Item<'_>, resources: &BTreeSet<&str>, promotable: &[&str
             let block = item.element.parent().and_then(|block| block.attr("id"));
             is_listed() || block.is_some_and(|id| WELL_KNOWN_BLOCKS.contains(&id))
         }
-        Kind::Constraint => name.starts_with(DRBD_FENCE),
+        Kind::Constraint => name.starts_with(crm_procedures::split::DRBD_FENCE_PREFIX),
         Kind::Capacity => false,
     }
 }

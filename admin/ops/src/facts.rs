@@ -82,6 +82,7 @@ pub(crate) fn with_cib(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts>
         let prefix = crm_api::witness::KEYS.to_owned();
         let response = if_available(cluster.ask(Request::Cmap { prefix }))?;
         facts.witness_address = response.as_ref().and_then(crm_api::witness::address_in);
+        facts.tie_breaker = response.as_ref().and_then(crm_api::witness::tie_breaker_in);
     }
     facts.membership = membership;
 

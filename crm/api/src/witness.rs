@@ -1,5 +1,8 @@
 //! What a daemon's cmap says about the witness.
 
+use membership_base::NodeId;
+pub use membership_qdevice::wire::TieBreaker;
+
 use crate::Response;
 
 /// The prefix of its keys in `corosync.conf`.
@@ -13,15 +16,24 @@ const DEFAULT_PORT: &str = "5403";
 
 /// The host and the port in the answer to a [`Request::Cmap`](crate::Request::Cmap) for [`KEYS`].
 pub fn address_in(response: &Response) -> Option<String> {
-    let Response::Cmap(entries) = response else { return None };
-    let get = |name: &str| {
-        let entry = entries.iter().find(|(key, ..)| key.strip_prefix(KEYS) == Some(name));
-        entry.map(|(.., value)| value.as_str())
-    };
-
-    let host = get("host")?;
-    let port = get("port").unwrap_or(DEFAULT_PORT);
+    let host = value_in(response, "host")?;
+    let port = value_in(response, "port").unwrap_or(DEFAULT_PORT);
     Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+}
+
+/// The tie-breaker in the same answer; `None` unless `corosync.conf` sets one.
+pub fn tie_breaker_in(response: &Response) -> Option<TieBreaker> {
+    match value_in(response, "tie_breaker")? {
+        "lowest" => Some(TieBreaker::Lowest),
+        "highest" => Some(TieBreaker::Highest),
+        id => Some(TieBreaker::Node(NodeId(id.parse().ok()?))),
+    }
+}
+
+fn value_in<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
+    let Response::Cmap(entries) = response else { return None };
+    let (.., value) = entries.iter().find(|(key, ..)| key.strip_prefix(KEYS) == Some(name))?;
+    Some(value)
 }
 
 #[cfg(test)]

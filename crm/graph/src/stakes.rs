@@ -2,6 +2,8 @@
 //!
 //! Each plan states what is at stake: where every service could run, and where it does. Any member can then compare two
 //! sides. The result is only a preference: quorum and fencing keep the sides apart, whatever they believe.
+//!
+//! Invariant: a side that the operator prefers yields only if it can run nothing, or lacks data.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -61,18 +63,50 @@ pub struct Stakes {
 pub enum Inferiority {
     /// It may run no service, as in standby.
     RunsNothing,
-    /// It could not promote as many services, because it lacks their data or may not run them.
+    /// It lacks the data of more promotable services.
     LacksData,
-    RunsLess,
     LowerPriority,
+    /// It could run fewer services.
+    RunsLess,
     /// It serves less, so more would have to move to it.
     Idle,
 }
 
+impl Inferiority {
+    /// Whether this reason counts even against a preference of the operator.
+    pub fn overrules_operator(self) -> bool {
+        matches!(self, Inferiority::RunsNothing | Inferiority::LacksData)
+    }
+}
+
 impl Stakes {
+    /// Whether `side` should ask the witness to prefer `rival`. If neither asks, the witness uses its tie-breaker.
+    ///
+    /// `has_tie_breaker` says that the operator has chosen that. For `has_data`, see [`Stakes::inferiority`].
+    pub fn should_yield_vote(
+        &self,
+        side: &[&str],
+        rival: &[&str],
+        has_tie_breaker: bool,
+        has_data: impl Fn(&str, &[&str], &[&str]) -> bool,
+    ) -> bool {
+        // The witness prefers the larger side anyway.
+        if side.len() != rival.len() {
+            return false;
+        }
+
+        match self.inferiority(side, rival, has_data) {
+            None => false,
+            Some(reason) if reason.overrules_operator() => true,
+            Some(Inferiority::LowerPriority) if self.has_priority_delay => true,
+            Some(_) => !has_tie_breaker,
+        }
+    }
+
     /// Why `side` should lose to `rival`; `None` if it is as good.
     ///
-    /// `has_data` is asked whether a promotable service could go on with only some nodes, and on one of some hosts among them.
+    /// `has_data` is asked whether some nodes have the data of a promotable service. Its last argument has those of them
+    /// that may be promoted, and may be empty.
     pub fn inferiority(
         &self,
         side: &[&str],
@@ -107,7 +141,9 @@ impl Stakes {
             }
         }
 
-        let (mut possible, mut promotable, mut served) = (0, 0, 0);
+        let mut with_data = 0;
+        let mut runnable = 0;
+        let mut served = 0;
         for (stake, count) in &self.services {
             let count = i64::from(*count);
             if stake.serving.meets(side) {
@@ -115,19 +151,19 @@ impl Stakes {
             }
 
             let hosts = self.names_in(stake.hosts.and(side));
-            match &stake.promotable {
-                _ if hosts.is_empty() => {}
-                Some(id) if has_data(id, names, &hosts) => promotable += count,
-                Some(_) => {}
-                None => possible += count,
+            if stake.promotable.as_ref().is_none_or(|id| has_data(id, names, &hosts)) {
+                with_data += count;
+                if !hosts.is_empty() {
+                    runnable += count;
+                }
             }
         }
 
         [
-            (Inferiority::RunsNothing, i64::from(possible + promotable > 0)),
-            (Inferiority::LacksData, promotable),
-            (Inferiority::RunsLess, possible),
+            (Inferiority::RunsNothing, i64::from(runnable > 0)),
+            (Inferiority::LacksData, with_data),
             (Inferiority::LowerPriority, priority),
+            (Inferiority::RunsLess, runnable),
             (Inferiority::Idle, served),
         ]
     }
@@ -184,6 +220,40 @@ mod tests {
         );
         assert_eq!(verdicts(&stakes(&services, [0; 4]), ""), [Some(Inferiority::Idle), None]);
         assert_eq!(verdicts(&stakes(&services[1..], [0; 4]), ""), [None, None]);
+    }
+
+    /// Whether north and south yield, while all nodes have all data.
+    fn yielding(stakes: &Stakes, has_tie_breaker: bool) -> [bool; 2] {
+        [(NORTH, SOUTH), (SOUTH, NORTH)].map(|(side, rival)| {
+            stakes.should_yield_vote(side, rival, has_tie_breaker, |_, _, _| true)
+        })
+    }
+
+    #[test]
+    fn a_pinned_job_decides_only_if_the_operator_has_no_preference() {
+        for job in ["job", "db"] {
+            let services = [("vip", "abcd", "a"), (job, "c", "c")];
+            let plain = stakes(&services, [0; 4]);
+            assert_eq!(yielding(&plain, false), [true, false], "{job}");
+            assert_eq!(yielding(&plain, true), [false, false], "{job}");
+
+            let mut important = stakes(&services, [100, 0, 0, 0]);
+            assert_eq!(yielding(&important, false), [false, true], "{job}");
+            assert_eq!(yielding(&important, true), [false, false], "{job}");
+
+            important.has_priority_delay = true;
+            assert_eq!(yielding(&important, true), [false, true], "{job}");
+        }
+    }
+
+    #[test]
+    fn standby_and_missing_data_overrule_the_operator() {
+        let in_standby = stakes(&[("web", "cd", "c")], [0; 4]);
+        assert_eq!(yielding(&in_standby, true), [true, false]);
+
+        let mut outdated = stakes(&[("db", "abcd", "c"), ("vip", "abcd", "a")], [100, 0, 0, 0]);
+        outdated.has_priority_delay = true;
+        assert!(outdated.should_yield_vote(NORTH, SOUTH, true, |_, side, _| side == SOUTH));
     }
 
     #[test]

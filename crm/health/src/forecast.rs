@@ -8,7 +8,8 @@
 //! 4. the fencer's prospects, whether and when each fence of that plan succeeds (`fences`).
 //!
 //! It then follows the plan's actions (`execution`), and sees which services are served in the end (`side`). Nodes
-//! that are cut off still run, so the same is done for them, and the side that fences first wins.
+//! that are cut off still run, so the same is done for them, and the side that fences first wins. If both sides
+//! reach the witness, the members' own rule and the witness's algorithm first say which one is cut off (`ties`).
 //!
 //! It assumes that nothing else fails meanwhile, and that no lost node returns.
 
@@ -21,9 +22,10 @@ mod plans;
 mod side;
 mod sites;
 pub mod table;
+mod ties;
 mod votes;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -74,6 +76,8 @@ pub enum Kind {
     LostPower,
     /// Nobody reaches the witness. Any nodes lose power with it.
     WitnessLost,
+    /// They and the other members lose each other, and nothing else. A witness chooses one side.
+    Split,
 }
 
 impl Failure {
@@ -122,6 +126,8 @@ pub struct Forecast<'a> {
     serving: side::Serving<'a>,
     plans: RefCell<BTreeMap<plans::Key, Rc<plans::Planned>>>,
     plans_left: Cell<usize>,
+    /// `None` inside if no effort was left to plan them.
+    stakes: OnceCell<Option<crm_graph::Stakes>>,
 }
 
 impl<'a> Forecast<'a> {
@@ -139,6 +145,7 @@ impl<'a> Forecast<'a> {
             serving: side::Serving::of(cluster, &survey),
             survey,
             plans: RefCell::default(),
+            stakes: OnceCell::new(),
             plans_left: Cell::new(effort.0 / (view.resources.len() * view.nodes.len()).max(1)),
         }
     }
@@ -189,10 +196,11 @@ impl<'a> Forecast<'a> {
 
     /// What the failure would do.
     pub fn after(&self, failure: &Failure) -> Outlook<'a> {
-        let mut rest = Side::after(self, failure);
-        if failure.kind == Kind::CutOff {
-            rest = self.split(failure, rest);
-        }
+        let rest = match failure.kind {
+            Kind::Split if self.has_witness() => self.split_before_witness(failure),
+            Kind::Split | Kind::CutOff => self.split(Side::after(self, failure)),
+            Kind::SwitchedOff | Kind::LostPower | Kind::WitnessLost => Side::after(self, failure),
+        };
 
         let mut outlook = rest.into_outlook(self);
         if let Some(doubt) = causes::unsettled(self.cluster) {
@@ -208,13 +216,29 @@ impl<'a> Forecast<'a> {
 
     /// What would become of a service on the failed nodes that could run anywhere, and has no data.
     pub fn for_any_service(&self, failure: &Failure) -> Outcome {
-        Side::after(self, failure).for_any_service(self)
+        let side = if failure.kind == Kind::Split && self.has_witness() {
+            self.split_before_witness(failure)
+        } else {
+            Side::after(self, failure)
+        };
+        side.for_any_service(self)
+    }
+
+    /// The side without the vote fares as if it were cut off.
+    fn split_before_witness(&self, failure: &Failure) -> Side {
+        let Some(losers) = self.losers_of_split(&failure.nodes) else {
+            return Side::after(self, failure).in_doubt(causes::too_large());
+        };
+
+        let mut winners = self.votes.partition(&losers, true, Power::On);
+        winners.do_lost_nodes_answer = true;
+        self.split(Side::of(self, winners))
     }
 
     /// Decides between the nodes that are cut off and the rest.
-    fn split(&self, failure: &Failure, rest: Side) -> Side {
+    fn split(&self, rest: Side) -> Side {
         let mut others = self.members();
-        others.retain(|node| !failure.nodes.contains(*node));
+        others.retain(|node| !rest.partition.lost.contains(*node));
         let cut_off = self.votes.cut_off(&others);
         if cut_off.members.is_empty()
             || (rest.fences_all(&cut_off.members) && !self.may_fence(&cut_off))

@@ -38,6 +38,8 @@ pub struct Facts {
     pub prospects: Option<Prospects>,
     /// The host and port of the witness, for messages.
     pub witness_address: Option<String>,
+    /// The witness's `tie_breaker`, if the operator has set one. Only clients collect it.
+    pub tie_breaker: Option<crm_api::witness::TieBreaker>,
     /// Whether this node is known to be connected to the witness. Collected only if it lacks the vote.
     pub reaches_witness: bool,
     /// The latest outages of nodes, oldest first.
@@ -77,6 +79,7 @@ impl Facts {
             voting: None,
             prospects: None,
             witness_address: None,
+            tie_breaker: None,
             reaches_witness: false,
             absences: Vec::new(),
             reports: BTreeMap::new(),

@@ -38,6 +38,7 @@ pub mod registry;
 pub mod replicated;
 pub mod reprobes;
 pub mod restarts;
+pub mod split;
 pub mod step;
 pub mod takeover;
 pub mod task;

@@ -140,3 +140,32 @@ pub fn chooses_lone(
         Algorithm::Other(_) => false,
     }
 }
+
+/// The members that get the vote when a ring that had it splits into `sides`. Each side comes with whether it yields.
+/// Only the `connected` nodes reach the witness, and their own heuristics are taken to be equal.
+pub fn chooses_between(
+    algorithm: Algorithm,
+    breaker: TieBreaker,
+    sides: &[(BTreeSet<NodeId>, bool)],
+    connected: &BTreeSet<NodeId>,
+    configured: &BTreeSet<NodeId>,
+) -> Option<BTreeSet<NodeId>> {
+    let mut voters = Vec::new();
+    for (members, yields) in sides {
+        for id in members.intersection(connected) {
+            voters.push(Voter {
+                id: *id,
+                ring: RingId::default(),
+                members: members.clone(),
+                configured: configured.clone(),
+                heuristics: if *yields { Heuristics::Fail } else { Heuristics::Undefined },
+            });
+        }
+    }
+
+    match algorithm {
+        Algorithm::FfSplit => ffsplit(&voters, connected, false, breaker),
+        Algorithm::Lms => lms(&voters, connected, breaker),
+        Algorithm::Other(_) => None,
+    }
+}

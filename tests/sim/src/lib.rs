@@ -42,7 +42,7 @@ pub use world::{
     Fault, Kind, Often, Planned, Quirk, Report, Scenario, Tally, Told, all_stops_fail, bad_devices,
     bad_storage, cut_off_migration, deployment, draw, fence_that_does_nothing, forecasts,
     forgetful_node, incompatible_release, late_return, one_stop_fails_everywhere, past, play,
-    play_recorded, procedure_pairs, refused_everywhere, remote_life, rolling_update,
+    play_recorded, preferences, procedure_pairs, refused_everywhere, remote_life, rolling_update,
     rolling_upgrade, run, run_with_readiness, short_disturbances, short_outages, sites, slow_start,
     splits, switch_outage, two_nodes_apart, upgrade_from_previous, verdicts, volume_splits,
     volumes,
@@ -52,7 +52,7 @@ pub use world::{
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 23] = [
+pub const SCRIPTS: [(&str, Script); 24] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -76,6 +76,7 @@ pub const SCRIPTS: [(&str, Script); 23] = [
     ("volumes", volumes),
     ("volume-splits", volume_splits),
     ("sites", sites),
+    ("preferences", preferences),
 ];
 
 /// The number of scripts used to detect mutants.

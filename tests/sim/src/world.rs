@@ -77,7 +77,7 @@ pub use fault::{Fault, Kind, Often};
 pub use fault_plan::{Planned, draw};
 pub use forgetting::forgetful_node;
 use host::Host;
-pub use past::{Tally, forecasts, past, sites, splits};
+pub use past::{Tally, forecasts, past, preferences, sites, splits};
 pub use procedures::{procedure_pairs, verdicts};
 pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade, upgrade_from_previous};
@@ -619,6 +619,11 @@ impl World {
         });
         if !self.on_corosync {
             self.host(id).ring = Some(self.new_ring(id, incarnation, versions));
+        }
+        if self.witness.tie_breaker.is_some()
+            && let Some(daemon) = &mut self.host(id).daemon
+        {
+            daemon.node.handle(now, crm_node::Input::TieBreaker { is_explicit: true });
         }
         self.start_witness();
         self.checker.booted(id);

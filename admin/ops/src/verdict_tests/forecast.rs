@@ -168,14 +168,15 @@ pub(super) fn table(state: &ClusterState) -> String {
 fn the_table_joins_nodes_and_services_that_fare_alike() {
     let entries = format!(
         "{WEB}primitive mail ocf:x:y op monitor interval=10s\nprimitive old ocf:x:y op monitor interval=10s\n\
-         location only old node=n2 score=-INFINITY"
+         primitive dns ocf:x:y op monitor interval=10s\nlocation only old node=n2 score=-INFINITY"
     );
     expect_test::expect![[r#"
-        If this happened now      old               web and mail
-        a node is switched off    STAYS DOWN (1)    recovered
-        a node is cut off         STAYS DOWN (1)    recovered
-        a node loses all power    STAYS DOWN (1)    STAYS DOWN (2)
-        the witness is lost       stays up          stays up
+        If this happened now      old               web and dns       mail
+        a node is switched off    STAYS DOWN (1)    recovered         recovered
+        a node is cut off         STAYS DOWN (1)    recovered         recovered
+        a node loses all power    STAYS DOWN (1)    STAYS DOWN (2)    STAYS DOWN (2)
+        the witness is lost       stays up          stays up          stays up
+        the nodes are split       stays up          recovered         stays up
 
         (1) Because it cannot run on n2: banned by location constraint only.
             Allow another node to run it. For its constraints, run 'systole explain old'.
@@ -193,6 +194,7 @@ fn the_table_of_a_new_cluster_is_about_any_service() {
         a node is cut off         recovered
         a node loses all power    STAYS DOWN (1)
         the witness is lost       stays up
+        the nodes are split       recovered
 
         (1) Because its BMC would be off too, and nothing else can prove that the node is down.
             Add a fencing level with a switched PDU, or run 'systole stonith watchdog enable'.

@@ -106,7 +106,7 @@ impl Side {
     pub(super) fn after(forecast: &Forecast<'_>, failure: &Failure) -> Side {
         let power = match failure.kind {
             Kind::SwitchedOff => Power::Off,
-            Kind::CutOff => Power::On,
+            Kind::CutOff | Kind::Split => Power::On,
             Kind::LostPower | Kind::WitnessLost => Power::Lost,
         };
         let lost = failure.nodes.iter().map(String::as_str).collect();

@@ -174,6 +174,8 @@ impl Line {
             Kind::LostPower => format!("{nodes} loses all power"),
             Kind::WitnessLost if self.sites.is_empty() => "the witness is lost".to_owned(),
             Kind::WitnessLost => format!("{nodes} loses all power, with the witness"),
+            Kind::Split if self.sites.is_empty() => "the nodes are split".to_owned(),
+            Kind::Split => "the sites are split".to_owned(),
         }
     }
 }
@@ -201,6 +203,17 @@ impl Table {
         let sites = sites::running(forecast, &nodes);
         for kind in [Kind::CutOff, Kind::LostPower] {
             failures.extend(sites.iter().map(|site| (site.failure(kind), Some(site.name.clone()))));
+        }
+
+        // Without a witness, the nodes that are split off are simply cut off. The split is listed for each side, so
+        // that its row names both.
+        let members = forecast.members();
+        if forecast.has_witness() && members.len() == 2 {
+            failures.extend(members.iter().map(|node| (Failure::new(Kind::Split, [node]), None)));
+        } else if forecast.has_witness() && sites.len() == 2 {
+            for site in &sites {
+                failures.push((site.failure(Kind::Split), Some(site.name.clone())));
+            }
         }
 
         let mut services = Vec::new();

@@ -9,7 +9,8 @@ use crm_fencer::prospect::Power;
 use crm_scheduler::overview::NodeSort;
 use membership_base::NodeId;
 use membership_base::mutant::{Mutant, mutant};
-use membership_qdevice::{client, server};
+use membership_qdevice::wire::{Algorithm, TieBreaker};
+use membership_qdevice::{client, decision, server};
 use membership_quorum::Standing;
 
 use crate::services::is_up;
@@ -31,6 +32,8 @@ pub(super) struct Partition {
     pub(super) is_vote_unknown: bool,
     /// See [`membership_base::View::outnumbered`].
     pub(super) is_outnumbered: bool,
+    /// The lost nodes still answer the witness, so it need not wait for their leases to expire.
+    pub(super) do_lost_nodes_answer: bool,
 }
 
 impl Votes {
@@ -87,6 +90,34 @@ impl Votes {
 
     pub(super) fn detection(&self) -> Duration {
         self.voting.detection
+    }
+
+    /// Whether the daemons connect to the witness themselves, and not `corosync-qdevice`.
+    fn has_own_client(&self) -> bool {
+        self.voting.rules.device.is_some_and(|device| !device.may_linger)
+    }
+
+    /// Whether the witness votes for the first of two sides. Each comes with whether it would yield.
+    pub(super) fn is_first_chosen(
+        &self,
+        sides: [(&[&str], bool); 2],
+        tie_breaker: Option<TieBreaker>,
+    ) -> bool {
+        let sides = sides.map(|(names, yields)| {
+            let ids: BTreeSet<NodeId> = names.iter().filter_map(|name| self.id_of(name)).collect();
+            // `corosync-qdevice` does not tell the witness that a side yields.
+            (ids, yields && self.has_own_client())
+        });
+        let holders = self.membership.device.iter().flat_map(|(_, holders)| holders);
+
+        let chosen = decision::chooses_between(
+            self.voting.witness.map_or(Algorithm::FfSplit, |witness| witness.algorithm),
+            tie_breaker.unwrap_or(TieBreaker::Lowest),
+            &sides,
+            &holders.copied().collect(),
+            &self.voting.rules.votes.keys().copied().collect(),
+        );
+        chosen.as_ref() == Some(&sides[0].0)
     }
 
     /// The members other than `lost`. Hosts on which only Corosync runs stay with them.
@@ -155,6 +186,7 @@ impl Votes {
             standing,
             is_vote_unknown: gets_vote.is_none() && standing.awaits_device,
             is_outnumbered,
+            do_lost_nodes_answer: false,
         }
     }
 
@@ -164,8 +196,7 @@ impl Votes {
         let lost: Vec<NodeId> = partition.lost.iter().filter_map(|node| self.id_of(node)).collect();
         let has_lease = holders.into_iter().any(|holder| lost.contains(holder));
         // `corosync-qdevice` does not tell the witness about nodes that are off.
-        let is_told =
-            are_read_as_off && self.voting.rules.device.is_some_and(|device| !device.may_linger);
+        let is_told = partition.do_lost_nodes_answer || (are_read_as_off && self.has_own_client());
 
         match self.voting.witness {
             Some(Witness { heartbeat, .. })

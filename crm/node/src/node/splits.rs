@@ -3,11 +3,8 @@
 //! With a witness, every member compares the two sides when the ring splits, and the worse side tells the witness so.
 //! Two nodes without one cannot ask anybody then, so they agree beforehand on who fences last.
 
-use std::collections::BTreeSet;
-
 use crm_graph::{Inferiority, Stakes, Yielding};
-use crm_procedures::replicated::Replicated;
-use crm_service::Survival;
+use crm_procedures::split::DataLocations;
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId};
 
@@ -62,11 +59,16 @@ impl Node {
             return;
         }
 
-        let yielding = |node: NodeId, rival: NodeId| match self.inferiority(&[node], &[rival])? {
-            Inferiority::RunsNothing | Inferiority::LacksData => Some((node, Yielding::Unable)),
-            Inferiority::RunsLess | Inferiority::LowerPriority | Inferiority::Idle => None,
+        let is_unable = |node: NodeId, rival: NodeId| {
+            self.inferiority(&[node], &[rival]).is_some_and(Inferiority::overrules_operator)
         };
-        let proposal = yielding(one, other).or_else(|| yielding(other, one));
+        let proposal = if is_unable(one, other) {
+            Some((one, Yielding::Unable))
+        } else if is_unable(other, one) {
+            Some((other, Yielding::Unable))
+        } else {
+            None
+        };
         self.controller.handle(now, crm_controller::Input::Yielding(proposal));
     }
 
@@ -84,7 +86,7 @@ impl Node {
             // A side that has lost must not take the vote back by forming its ring anew.
             self.splits.yields && !self.view.quorate
         } else {
-            side.len() == rival.len() && self.should_yield(&side, &rival)
+            self.should_yield(&side, &rival)
         };
         self.effects.push_back(Effect::YieldVote { ring, yields: self.splits.yields });
     }
@@ -92,43 +94,29 @@ impl Node {
     fn should_yield(&self, side: &[NodeId], rival: &[NodeId]) -> bool {
         let Some(stakes) = &self.splits.stakes else { return false };
 
-        match self.inferiority(side, rival) {
-            None => false,
-            Some(Inferiority::RunsNothing | Inferiority::LacksData | Inferiority::RunsLess) => true,
-            Some(Inferiority::LowerPriority) if stakes.has_priority_delay => true,
-            Some(Inferiority::LowerPriority | Inferiority::Idle) => !self.splits.has_tie_breaker,
-        }
+        stakes.should_yield_vote(
+            &self.names_of_side(side),
+            &self.names_of_side(rival),
+            self.splits.has_tie_breaker,
+            |id, side, hosts| self.has_data(id, side, hosts),
+        )
     }
 
     fn inferiority(&self, side: &[NodeId], rival: &[NodeId]) -> Option<Inferiority> {
-        let names = |nodes: &[NodeId]| -> Vec<&str> {
-            nodes.iter().filter_map(|id| self.setup.nodes.get(id)).map(String::as_str).collect()
-        };
+        let stakes = self.splits.stakes.as_ref()?;
         let has_data = |id: &str, side: &[&str], hosts: &[&str]| self.has_data(id, side, hosts);
-        self.splits.stakes.as_ref()?.inferiority(&names(side), &names(rival), has_data)
+        stakes.inferiority(&self.names_of_side(side), &self.names_of_side(rival), has_data)
     }
 
-    /// Asks the service's workload. Of any other promotable service, nothing is known that speaks against a side.
+    fn names_of_side(&self, nodes: &[NodeId]) -> Vec<&str> {
+        nodes.iter().filter_map(|id| self.setup.nodes.get(id)).map(String::as_str).collect()
+    }
+
     fn has_data(&self, id: &str, side: &[&str], hosts: &[&str]) -> bool {
-        let services = self.setup.workloads.services(self.cib());
-        let Some((_, workload)) = services.into_iter().find(|(known, _)| *known == id) else {
-            return true;
-        };
-
-        let reports = self.reports().remove(id).unwrap_or_default();
-        let running: BTreeSet<String> = reports.keys().cloned().collect();
-        let service = Replicated { id: id.to_owned(), running, reports, ..Replicated::default() };
-        let summary = workload.summarize(self.cib(), &service, 0);
-        let survivors =
-            side.iter().copied().filter(|node| service.running.contains(*node)).collect();
-
-        match workload.foresee(self.cib(), &service, &survivors) {
-            Survival::Continues | Survival::WaitsForRecord | Survival::WaitsForFence => true,
-            Survival::Elects { .. } => {
-                hosts.iter().any(|node| summary.has(node, |member| member.has_all_commits))
-            }
-            Survival::NoWinner { .. } => false,
-        }
+        let reports = self.reports();
+        let data =
+            DataLocations { workloads: self.setup.workloads, cib: self.cib(), reports: &reports };
+        data.has_data(id, side, hosts)
     }
 
     pub(super) fn has_report(&self, message: &crm_attributes::Message) -> bool {

@@ -8,6 +8,7 @@ mod disasters;
 mod events;
 mod forecasts;
 mod operator;
+mod preferences;
 mod sites;
 mod splits;
 
@@ -25,6 +26,7 @@ use crm_service::{Code, Severity};
 use membership_base::{NodeId, Rng};
 
 pub use self::forecasts::{Tally, forecasts};
+pub use self::preferences::preferences;
 pub use self::sites::sites;
 pub use self::splits::splits;
 use super::host::TIME_LIMIT;

@@ -100,6 +100,7 @@ impl World {
     pub(super) fn count_votes(&self, id: NodeId, facts: &mut Facts) {
         let Some(ring) = &self.hosts[&id].ring else { return };
         let status = ring.views.quorum().status();
+        facts.tie_breaker = self.witness.tie_breaker;
 
         let present = self.names.iter().filter(|(_, name)| !facts.is_absent(name));
         let votes = |id: &NodeId| self.rules.votes.get(id).copied().unwrap_or(0);

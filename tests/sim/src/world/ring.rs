@@ -91,7 +91,7 @@ impl World {
             views,
             nodes: self.names.keys().copied().collect(),
             programs: Programs::new(id),
-            device: client_of(id, &self.rules),
+            device: client_of(id, &self.rules, self.witness.tie_breaker),
             id: RingId::default(),
             installed: self.now,
             transitional: 0,

@@ -108,7 +108,7 @@ fn pair(text: &str) -> (&str, &str) {
     text.split_once('=').unwrap_or_else(|| panic!("{text} is not a pair"))
 }
 
-fn modify(section: &str, xml: String) -> Request {
+pub(super) fn modify(section: &str, xml: String) -> Request {
     let target = Target::Section(section.to_owned());
     let operation = Operation::Modify { target, xml, allow_create: true, score: false };
     Request::Cib { operation, force: false }

@@ -55,17 +55,23 @@ pub(super) struct Witness {
     server: Option<Server>,
     connections: BTreeMap<ConnectionId, Connection>,
     count: u64,
+    /// The `tie_breaker` in the nodes' `corosync.conf`.
+    pub(super) tie_breaker: Option<TieBreaker>,
 }
 
 /// A node's witness client, if the cluster has a quorum device.
-pub(super) fn client_of(me: NodeId, rules: &Rules) -> Option<Client> {
+pub(super) fn client_of(
+    me: NodeId,
+    rules: &Rules,
+    tie_breaker: Option<TieBreaker>,
+) -> Option<Client> {
     rules.device?;
     Some(Client::new(client::Settings {
         cluster: "sim".to_owned(),
         me,
         nodes: rules.votes.keys().copied().collect(),
         algorithm: Algorithm::FfSplit,
-        tie_breaker: TieBreaker::Lowest,
+        tie_breaker: tie_breaker.unwrap_or(TieBreaker::Lowest),
         keep_active: true,
         tls: Tls::Off,
         heartbeat: HEARTBEAT,

@@ -18,7 +18,7 @@ use crate::definition::{
 };
 
 /// The ids of the fence handler's constraints begin with this.
-pub(crate) const FENCE_PREFIX: &str = "drbd-fence-by-handler";
+pub(crate) const FENCE_PREFIX: &str = crm_procedures::split::DRBD_FENCE_PREFIX;
 
 /// An action, its timeout, its interval, and its role.
 type Op = (&'static str, &'static str, &'static str, Option<&'static str>);

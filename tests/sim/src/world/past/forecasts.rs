@@ -349,6 +349,11 @@ impl Past {
             Kind::SwitchedOff | Kind::LostPower => {
                 self.world.strike(&Fault::PowerOff(nodes.to_vec()))
             }
+            Kind::Split => {
+                let mut others = self.nodes();
+                others.retain(|node| !nodes.contains(node));
+                self.world.strike(&Fault::Partition(vec![nodes.to_vec(), others]));
+            }
             Kind::CutOff => {
                 // Nodes that were cut off earlier stay apart.
                 let mut parts: Vec<Vec<NodeId>> = Vec::new();
