@@ -1,5 +1,7 @@
 //! Runs fence agents and devices on this machine.
 
+pub mod power;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;

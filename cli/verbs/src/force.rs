@@ -29,13 +29,13 @@ pub(crate) fn described(parent: Command) -> Command {
             ("node", "reboot") => {
                 force.help("Accept the outage of a service, and override holds and limits")
             }
+            ("node", "abandon") => force.help("Do so although a fence device reads a node as on"),
             ("cluster", "stop") => force.help("Skip the checks of whether this node may leave"),
             ("volume", "create") => force.help("Do without fencing, and override holds and limits"),
             ("quorum", "expect") => force.help("Accept the loss of quorum"),
             ("sbd", "create" | "enable") => force.help("Overwrite other data on the disks"),
             ("ticket" | "quorum" | "sbd", _)
             | ("volume", "resize" | "promote" | "reclaim")
-            | ("node", "abandon")
             | ("procedure", "follow")
             | ("stonith", "history" | "confirm") => force.hide(true),
             (_, name) if UNUSED.split(' ').any(|unused| unused == name) => force.hide(true),

@@ -38,6 +38,7 @@ mod power_on;
 pub mod prospect;
 mod race;
 mod readiness;
+mod readings;
 mod recall;
 mod record;
 mod refused_commands;
@@ -69,6 +70,7 @@ pub use interface::{AgentFailure, Effect, Input, Message, RemoteContact, RunId, 
 use operation::{Operation, Target};
 pub use race::Race;
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};
+pub use readings::{HostPower, Reading};
 use record::MANUAL;
 pub use record::{Cause, OperationId, Record, State, proof_by};
 pub use refused_commands::REFUSED_ATTRIBUTE;
@@ -79,7 +81,7 @@ use verify::Verifier;
 pub use waits::{Awaited, FenceWait};
 
 /// The exit status of a fence agent's `status` if the target is off.
-const STATUS_OFF: i32 = 2;
+pub const STATUS_OFF: i32 = 2;
 /// The driver reports this as the code of an agent whose device has rejected its credentials.
 pub const LOGIN_REJECTED: i32 = 3;
 

@@ -14,7 +14,7 @@ use membership_base::mutant::{Mutant, mutant};
 
 use crate::Fencer;
 use crate::agent::is_bmc_agent;
-use crate::device::Device;
+use crate::device::{Configuration, Device};
 use crate::fault::{Contradiction, Fault};
 use crate::identity;
 use crate::readiness::{Check, Refusals};
@@ -157,8 +157,8 @@ impl Fencer {
                     self.config.devices.get(device).is_some_and(|d| is_bmc_agent(&d.agent));
                 // A BMC without a host list answers for any node, but is meant for the one that names it.
                 let other_is_wrong = self.trust.contradiction(other_device, other_node).is_some()
-                    || (self.is_assigned(device, node)
-                        && !self.is_assigned(other_device, other_node));
+                    || (self.config.is_assigned(device, node)
+                        && !self.config.is_assigned(other_device, other_node));
                 // Virtual machines on one server may share its BMC on purpose.
                 let attribute = (node.clone(), identity::ATTRIBUTE.to_owned());
                 let is_vouched_for = self.config.node_attributes.contains_key(&attribute);
@@ -170,11 +170,13 @@ impl Fencer {
             }
         }
     }
+}
 
+impl Configuration {
     /// Whether a host list or a fencing level names the device for the node.
-    fn is_assigned(&self, device: &String, node: &str) -> bool {
-        let hosts = self.config.devices.get(device).map(Device::hosts).unwrap_or_default();
-        let levels = self.config.levels_for(node).unwrap_or_default();
+    pub(crate) fn is_assigned(&self, device: &String, node: &str) -> bool {
+        let hosts = self.devices.get(device).map(Device::hosts).unwrap_or_default();
+        let levels = self.levels_for(node).unwrap_or_default();
         hosts.iter().any(|host| host.eq_ignore_ascii_case(node))
             || levels.iter().any(|level| level.devices.contains(device))
     }

@@ -1,5 +1,7 @@
 //! `systole node abandon`: states that nodes will never return.
 
+mod power;
+
 use std::io::IsTerminal;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,6 +16,7 @@ use anyhow::{Context, ensure};
 use common_text::command;
 use crm_api::{Membership, Request, Response};
 
+pub(super) use self::power::IfPowered;
 use crate::apply::prompt_yes_no;
 use crate::outcome::{CHANGES_PENDING, DECLINED};
 use crate::session::Session;
@@ -45,6 +48,8 @@ pub(crate) struct Args {
 pub(super) struct Plan {
     /// The nodes, as the cluster spells them.
     names: Vec<String>,
+    /// Those of them that have not been abandoned yet. The name of another one may belong to a new host by now.
+    newly_gone: Vec<String>,
     /// `None` if all of them have been abandoned already.
     text: Option<String>,
     witness: Witness,
@@ -113,7 +118,7 @@ impl Plan {
             }
         }
         if gone.is_empty() {
-            return Ok(Plan { names, text: None, witness: Witness::Kept });
+            return Ok(Plan { names, newly_gone: Vec::new(), text: None, witness: Witness::Kept });
         }
 
         ensure_possible(&facts::state(session)?, &names)?;
@@ -121,7 +126,20 @@ impl Plan {
         let witness = fate_of_witness(&ring, config.expected_votes());
         let key = files::read_key(Path::new(CONF), &config)?;
         let text = conf::with_abandoned(&text, &config, key.as_deref(), &gone, witness)?;
-        Ok(Plan { names, text: Some(text), witness })
+        let newly_gone = gone.iter().map(|(_, name)| (*name).to_owned()).collect();
+        Ok(Plan { names, newly_gone, text: Some(text), witness })
+    }
+
+    /// Fails if a fence device reads one of the nodes as on. Returns what the operator has to know of the readings.
+    pub(super) fn check_power(
+        &self,
+        session: &mut Session,
+        if_powered: IfPowered,
+    ) -> anyhow::Result<Vec<String>> {
+        if self.newly_gone.is_empty() {
+            return Ok(Vec::new());
+        }
+        power::check(session, &self.newly_gone, if_powered)
     }
 
     /// What the operator has to know beforehand.
@@ -202,7 +220,9 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let json = session.json;
     let plan = Plan::new(session, &args.nodes)?;
     let names = plan.names.clone();
-    let consequences = plan.consequences(session)?;
+    let if_powered = if session.force { IfPowered::Warn } else { IfPowered::Refuse };
+    let mut consequences = plan.check_power(session, if_powered)?;
+    consequences.extend(plan.consequences(session)?);
     if !json {
         outln!("This gives up {} for good. It cannot be undone.", names.join(", "));
         consequences.iter().for_each(|line| outln!("  - {line}"));
@@ -224,6 +244,11 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
         if !prompt_yes_no("Abandon them?")? {
             outln!("Nothing was changed.");
             return Ok(DECLINED);
+        }
+
+        // A host may have been switched on while the operator was reading.
+        if if_powered == IfPowered::Refuse {
+            plan.check_power(session, if_powered)?;
         }
     }
 

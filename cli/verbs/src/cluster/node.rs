@@ -12,7 +12,7 @@ use anyhow::ensure;
 use clap::{Args, Subcommand};
 use crm_api::Request;
 
-use super::abandon::Plan;
+use super::abandon::{IfPowered, Plan};
 use super::conf::{change_file, reload};
 use super::invitation::InvitationOptions;
 use super::remote::{self, AddGuest, AddRemote};
@@ -241,7 +241,11 @@ fn is_down_by_order(session: &mut Session, name: &str) -> anyhow::Result<bool> {
 /// The absent nodes have a majority of the old votes, so a mere removal would leave them a cluster of their own.
 fn abandon(session: &mut Session, name: &str) -> anyhow::Result<()> {
     let plan = Plan::new(session, &[name.to_owned()])?;
+    // The `--force` of this verb is about quorum and limits, and says nothing against a fence device.
+    let doubts = plan.check_power(session, IfPowered::Refuse)?;
+
     session.warn(&format!("{name} is abandoned, as by 'systole node abandon'"));
+    doubts.iter().for_each(|line| session.warn(line));
     plan.consequences(session)?.iter().for_each(|line| session.warn(line));
     plan.carry_out(session)?;
 
