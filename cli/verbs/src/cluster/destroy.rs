@@ -1,7 +1,7 @@
 //! `systole cluster destroy`: undoes a setup.
 
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use admin_bootstrap::host::{self, Host};
@@ -12,17 +12,19 @@ use anyhow::{Context, ensure};
 use cib_xml::Doc;
 use clap::Args;
 use crm_api::{Request, exit};
+use membership_base::NodeId;
 
+use super::stop;
 use crate::cib::read_cib;
 use crate::print_done;
 use crate::session::Session;
 
-/// For a daemon that systemd does not run.
+/// Longer than the default of `shutdown-escalation`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1800);
 
 #[derive(Args)]
 pub(crate) struct Destroy {
-    /// Also do so on the other nodes, by logging in to them with ssh
+    /// Stop the whole cluster, and also do so on the other nodes, by logging in to them with ssh
     #[arg(long)]
     ssh: bool,
     /// Do so although the cluster has resources. They are stopped, and their data stays
@@ -49,8 +51,12 @@ pub(super) fn run(verb: &Destroy, json: bool) -> anyhow::Result<()> {
 
     let witness = files::read(Path::new(CONF)).ok().and_then(|(_, config)| config.quorum.device);
     let others = other_nodes();
+    if verb.ssh {
+        stop_everywhere(&others, json)?;
+    }
+
     let mut left = Vec::new();
-    for other in others {
+    for (_, other) in others {
         if !verb.ssh || !destroy_on(&other, verb.force, json) {
             left.push(other);
         }
@@ -73,19 +79,57 @@ pub(super) fn run(verb: &Destroy, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn other_nodes() -> Vec<String> {
+/// The id and the host name of each.
+fn other_nodes() -> Vec<(NodeId, String)> {
     let Ok((_, config)) = files::read(Path::new(CONF)) else { return Vec::new() };
     let own = Host::here().find_node(&config).map(|node| node.id);
-    config.nodes.iter().filter(|node| Some(node.id) != own).map(host::reachable_name).collect()
+    let others = config.nodes.iter().filter(|node| Some(node.id) != own);
+    others.map(|node| (node.id, host::reachable_name(node))).collect()
+}
+
+/// Stops the members of each partition together. If they left one by one, their resources would fail over, and the
+/// last one would lose quorum while it runs them all.
+fn stop_everywhere(others: &[(NodeId, String)], json: bool) -> anyhow::Result<()> {
+    let stopped = stop_own_partition(json)?;
+
+    for (id, host) in others {
+        if !stopped.contains(id) {
+            // This fails where no daemon runs. Any other cause also fails the destruction there, which reports it.
+            progress!(json, "Logging in to {host}, to stop the cluster if it runs there.");
+            let _ = ssh(host, "systole cluster stop --all --force").stderr(Stdio::null()).status();
+        }
+    }
+    Ok(())
+}
+
+/// Returns the nodes that have been told to stop.
+fn stop_own_partition(json: bool) -> anyhow::Result<Vec<NodeId>> {
+    let Ok(mut session) = Session::connect(json) else { return Ok(Vec::new()) };
+    let Ok(info) = session.info() else { return Ok(Vec::new()) };
+    admin_ops::objections::ensure_none_outlast_the_stop(&mut session)?;
+
+    let has_stopped = stop::try_to_stop_all(&mut session, STOP_TIMEOUT).context(
+        "the cluster has not stopped, and nothing was removed; repeat the command once it has",
+    )?;
+    if !has_stopped {
+        return Ok(Vec::new());
+    }
+
+    let members = info.nodes.into_iter().filter(|(.., is_member)| *is_member);
+    Ok(members.map(|(id, ..)| id).collect())
 }
 
 fn destroy_on(host: &str, is_forced: bool, json: bool) -> bool {
     progress!(json, "Logging in to {host}.");
     let command =
         if is_forced { "systole cluster destroy --force" } else { "systole cluster destroy" };
+    ssh(host, command).status().is_ok_and(|status| status.success())
+}
+
+fn ssh(host: &str, command: &str) -> Command {
     let mut ssh = Command::new("ssh");
-    ssh.args(["-o", "ConnectTimeout=10", "--", host, command]).stdout(std::process::Stdio::null());
-    ssh.status().is_ok_and(|status| status.success())
+    ssh.args(["-o", "ConnectTimeout=10", "--", host, command]).stdout(Stdio::null());
+    ssh
 }
 
 /// The resources of this host's cluster, apart from its fence devices.
@@ -121,7 +165,12 @@ pub(super) fn leave(json: bool) -> anyhow::Result<()> {
         service::stop_for_good()?;
     }
     if let Ok(mut session) = Session::connect(json) {
-        session.ask(Request::Shutdown)?;
+        // After a stop of the whole cluster, the daemon may exit before it answers.
+        if let Err(error) = session.ask(Request::Shutdown)
+            && crm_ipc::Client::connect().is_ok()
+        {
+            return Err(error);
+        }
         let until = Instant::now() + STOP_TIMEOUT;
         while crm_ipc::Client::connect().is_ok() {
             ensure!(Instant::now() < until, "the daemon has not stopped; see 'systole status'");

@@ -48,7 +48,14 @@ pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::
     if let Ok(mut other) = Session::connect(session.json) {
         admin_ops::objections::ensure_none_outlast_the_stop(&mut other)?;
     }
-    let has_begun = if args.all { stop_all(session)? } else { begin_to_leave(session, None)? };
+    let has_begun = if args.all {
+        for name in stop_all(session)? {
+            session.warn(&format!("{name} is not a member, so this command does not stop it"));
+        }
+        true
+    } else {
+        begin_to_leave(session, None)?
+    };
     request_and_wait(session, args, &daemon, has_begun)?;
 
     if args.all {
@@ -57,8 +64,25 @@ pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::
     Ok(())
 }
 
-/// Asks all members to leave, in one message so that nothing moves. Returns true, because their shutdown has begun.
-fn stop_all(session: &mut Session) -> anyhow::Result<bool> {
+/// Stops all members as `--all --force` does, and waits until the session's daemon has exited. Returns false, with a
+/// warning, if that daemon cannot pass the request on.
+pub(super) fn try_to_stop_all(session: &mut Session, timeout: Duration) -> anyhow::Result<bool> {
+    let daemon = Daemon::at(&crm_ipc::socket_path());
+    session.force = true;
+    if let Err(error) = stop_all(session) {
+        session.warn(&format!("this node cannot stop the other members: {error:#}"));
+        return Ok(false);
+    }
+
+    // An idle node may have left already.
+    let _ = session.ask(Request::Shutdown);
+    let args = Args { wait: timeout.as_secs(), no_wait: false, all: true };
+    wait_for_exit(session, &args, &daemon)?;
+    Ok(true)
+}
+
+/// Asks all members to leave, in one message so that nothing moves. Returns the nodes that are not members.
+fn stop_all(session: &mut Session) -> anyhow::Result<Vec<String>> {
     let (mut members, mut absent) = (Vec::new(), Vec::new());
     for (_, name, is_member) in session.info()?.nodes {
         if is_member { &mut members } else { &mut absent }.push(name);
@@ -79,10 +103,7 @@ fn stop_all(session: &mut Session) -> anyhow::Result<bool> {
         let ids = Vec::from_iter(unmanaged).join(", ");
         session.warn(&format!("what is unmanaged or in maintenance keeps running: {ids}"));
     }
-    for name in absent {
-        session.warn(&format!("{name} is not a member, so this command does not stop it"));
-    }
-    Ok(true)
+    Ok(absent)
 }
 
 /// If the shutdown `has_begun`, an idle node may have left before it gets the request.
@@ -99,13 +120,25 @@ fn request_and_wait(
         return Err(error);
     }
 
-    let (name, began) = (local_node_name(), Instant::now());
+    let name = local_node_name();
     let text = "Stopping: this node will leave once its resources have moved or stopped.";
     if args.no_wait {
         print_done(session.json, "leaving", &[&name], text);
     } else if !session.json {
         outln!("{text}");
     }
+
+    wait_for_exit(session, args, daemon)?;
+    if !args.no_wait {
+        print_done(session.json, "stopped", &[&name], "Stopped: this node has left the cluster.");
+    }
+    Ok(())
+}
+
+/// Says meanwhile what the stop waits for. With `--no-wait`, it only looks for an obstacle.
+fn wait_for_exit(session: &mut Session, args: &Args, daemon: &Daemon) -> anyhow::Result<()> {
+    let name = local_node_name();
+    let began = Instant::now();
     let timeout = if args.no_wait { DECISION_TIME } else { Duration::from_secs(args.wait) };
     let mut obstacle = None;
     let mut look_at = LOOK_INTERVAL;
@@ -138,7 +171,6 @@ fn request_and_wait(
         while is_unit_stopping() && began.elapsed() < timeout {
             std::thread::sleep(POLL);
         }
-        print_done(session.json, "stopped", &[&name], "Stopped: this node has left the cluster.");
     }
     Ok(())
 }
@@ -183,8 +215,7 @@ impl Daemon {
 
 /// Whether a process has exited but has not been reaped.
 fn is_zombie(pid: Pid) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    status.lines().any(|line| line.starts_with("State:\tZ"))
+    common_fs::processes::Process::read(pid.as_raw()).is_some_and(|process| !process.is_alive)
 }
 
 /// Fails if stopping `node` (default: the local node) would end quorum, violate a hold or disruption limit, or block
