@@ -52,7 +52,7 @@ pub struct ServerOptions {
 /// A cluster of servers. Each has the empty disks `/dev/ubdb` and `/dev/ubdc`.
 pub struct Servers {
     cluster: Cluster,
-    /// Holds the root disk of a newly installed server.
+    /// Holds what the servers are installed from.
     images: tempfile::TempDir,
 }
 
@@ -77,6 +77,11 @@ impl Servers {
     pub fn lab_of(name: &str, count: usize, program: &Path) -> LabBuilder {
         let totem = "    token: 10000\n    heartbeat_interval: 500\n    heartbeat_suspect: 3000\n    heartbeat_suspect_max: 3000\n    heartbeat_confirm: 2000\n";
         Lab::cluster_of(name, count, totem, program).guest_kernel(Kernel::Fast)
+    }
+
+    /// Guests that were installed in another way, from the files in `images`. They must serve a shell on port 99.
+    pub(crate) fn of(cluster: Cluster, images: tempfile::TempDir) -> Servers {
+        Servers { cluster, images }
     }
 
     /// Starts the nodes as a cluster with a fence device for each.

@@ -19,6 +19,7 @@ mod guests;
 mod ipmi_sim;
 mod libraries;
 mod manual;
+mod oddities;
 mod on_corosync;
 mod operate;
 mod oracle;
@@ -34,6 +35,7 @@ mod redfish;
 mod serve;
 mod shared_disk;
 mod shop;
+mod site;
 mod systemd;
 mod terminal;
 mod users;
@@ -66,6 +68,7 @@ pub use reboot::REBOOTS;
 pub use serve::Server;
 pub use shared_disk::SharedDisk;
 pub use shop::{Runtime, Shop};
+pub use site::Site;
 pub use terminal::Terminal;
 pub use users::PASSWORD;
 pub use watch::{ArpWatch, Tenure};
@@ -236,7 +239,7 @@ impl LabBuilder {
         files.push(("/etc/hosts".into(), work.join("hosts")));
         let host = |name: &String| HostConfig {
             name: name.clone(),
-            command: self.command.clone(),
+            command: oddities::before(&self.command),
             command_is_init: self.systemd,
             env: env.clone(),
             persistent: self.persistent.clone(),

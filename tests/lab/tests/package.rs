@@ -7,7 +7,6 @@ mod rpm;
 mod selinux;
 mod source;
 mod stubs;
-mod tutorial;
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -35,7 +34,7 @@ pub(crate) fn pack(words: &[&str], version: &str, to: &Path) {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
 }
 
-fn debs() -> &'static Path {
+pub(crate) fn debs() -> &'static Path {
     static MADE: OnceLock<PathBuf> = OnceLock::new();
     MADE.get_or_init(|| packages_of("deb"))
 }

@@ -139,6 +139,11 @@ const GROUPS: &[Group] = &[
         tests: Tests::Modules(&["package"]),
     },
     Group {
+        name: "site",
+        contents: "the tutorial and the four uses on the reference site",
+        tests: Tests::Modules(&["site"]),
+    },
+    Group {
         name: "debian-12",
         contents: "takeover from Pacemaker 2.1",
         tests: Tests::Installed(on_debian_12),

@@ -11,11 +11,12 @@ const ACTIONLINT_VERSION: &str = "1.7";
 const WORKFLOWS: [&str; 2] = [".github/workflows/ci.yml", ".github/workflows/release.yml"];
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 18] = [
+const SCRIPTS: [&str; 24] = [
     ".ci/run",
     "cli/systole/package/selinux.sh",
     "tests/fixtures/record.sh",
     "tests/chaos/agents/fabric.sh",
+    "tests/lab/guests/cards.sh",
     "tests/lab/guests/drbd.sh",
     "tests/lab/guests/emulated.sh",
     "tests/lab/guests/fallback.sh",
@@ -26,6 +27,11 @@ const SCRIPTS: [&str; 18] = [
     "tests/lab/guests/postgresql_image.sh",
     "tests/lab/guests/shop_image.sh",
     "tests/lab/guests/start_corosync.sh",
+    "tests/lab/site/disk.sh",
+    "tests/lab/site/host.sh",
+    "tests/lab/site/install.sh",
+    "tests/lab/site/neighbours.sh",
+    "tests/lab/site/system.sh",
     "tests/lab/tests/container/role.sh",
     "tests/oracle/agents/alert",
     "tests/oracle/agents/resource",
@@ -33,9 +39,10 @@ const SCRIPTS: [&str; 18] = [
 ];
 
 /// The Python scripts that are linted.
-const PYTHON_SCRIPTS: [&str; 4] = [
+const PYTHON_SCRIPTS: [&str; 5] = [
     "tests/conformance/scheduler.py",
     "tests/lab/guests/ledger.py",
+    "tests/lab/site/vlan.py",
     "tests/lab/src/delay.py",
     "tests/lab/src/shop_images.py",
 ];

@@ -20,6 +20,7 @@ mod previous;
 mod record;
 mod release;
 mod selection;
+mod site;
 mod soak;
 mod steps;
 
@@ -51,6 +52,7 @@ usage: cargo xtask COMMAND
   soak --minutes N [NAME] searches with new seeds: simulators, property tests, fuzzing and chaos
   chaos --minutes N       random faults on real daemons
   chaos --database N      N faults on a PostgreSQL database with writers
+  site [PACKAGE]...       boots the reference site with the test build's .deb files, or these; needs root
   debian-12 COMMAND...    runs a command in a Debian 12 system with Pacemaker; needs mmdebstrap
   debian-13 COMMAND...    the same with Debian 13
   baseline COMMAND...     the same with what the benchmarks need to measure Pacemaker 3
@@ -89,6 +91,7 @@ fn main() -> ExitCode {
         ["advisories"] => deny::advisories(true),
         ["advisories", "--no-fetch"] => deny::advisories(false),
         ["soak", "--minutes", minutes, ref names @ ..] => soak::search(minutes, names),
+        ["site", ..] => site::command(rest),
         ["ratchet"] => ratchet(),
         ["chaos", ..] => chaos(rest),
         ["debian-12", program, ref words @ ..] => {

@@ -44,6 +44,10 @@ pub(crate) const FULL: Packages =
 /// Additional packages for the chaos tests.
 pub(crate) const CHAOS: Packages = Packages { installed: FOR_CHAOS, unpacked: &[], fetched: &[] };
 
+/// What installs the system of the reference site.
+pub(crate) const BOOTSTRAP: Packages =
+    Packages { installed: &[("mmdebstrap", "/usr/bin/mmdebstrap")], unpacked: &[], fetched: &[] };
+
 const FOR_RELEASE: &[(&str, &str)] =
     &[("dpkg-dev", "/usr/bin/dpkg-shlibdeps"), ("rpm", "/usr/bin/rpmbuild")];
 
@@ -273,6 +277,7 @@ pub(crate) fn setup() -> anyhow::Result<()> {
 pub(crate) fn setup_full() -> anyhow::Result<()> {
     setup()?;
     install(&FULL)?;
+    crate::site::install_system()?;
     install_from_conda()
 }
 

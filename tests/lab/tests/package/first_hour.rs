@@ -10,7 +10,7 @@ const SETUP: &str = "systole cluster setup first node1=10.77.0.1 node2=10.77.0.2
 const TIME_LIMIT: Duration = Duration::from_secs(300);
 
 /// Three hosts with the package. node1 can log in to the others.
-pub(super) fn hosts(name: &str, directory: &tempfile::TempDir) -> Cluster {
+fn hosts(name: &str, directory: &tempfile::TempDir) -> Cluster {
     let cluster =
         boot(Lab::builder(name, 3).packages().build().expect("a lab (root, systemd, dbus)"));
     std::thread::scope(|scope| {
@@ -34,7 +34,7 @@ fn install(cluster: &Cluster, node: &str) {
 }
 
 /// Whether the script succeeded on node1, and all its output.
-pub(super) fn run(cluster: &Cluster, script: &str) -> (bool, String) {
+fn run(cluster: &Cluster, script: &str) -> (bool, String) {
     let output =
         cluster.exec("node1", &["sh", "-c", &format!("exec 2>&1; {script}")], TIME_LIMIT).unwrap();
     (output.success(), output.stdout)
