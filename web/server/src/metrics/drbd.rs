@@ -117,13 +117,7 @@ fn status() -> Vec<Resource> {
     command.args([TIMEOUT_S, PROGRAM, "status", "--json"]).stdin(Stdio::null());
     match common_fs::bounded::output(&mut command) {
         Ok(done) if done.status.success() => {
-            let known = serde_json::from_slice::<Vec<Resource>>(&done.stdout);
-            let mut all = known.unwrap_or_else(|error| {
-                tracing::warn!(
-                    "cannot collect DRBD metrics: cannot parse the output of {PROGRAM}: {error}"
-                );
-                Vec::new()
-            });
+            let mut all = parse(&done.stdout);
             find_split_brains(&mut all, Path::new(SPLIT_BRAINS));
             all
         }
@@ -137,6 +131,18 @@ fn status() -> Vec<Resource> {
             Vec::new()
         }
     }
+}
+
+/// A resource with unexpected fields does not hide the others.
+fn parse(status: &[u8]) -> Vec<Resource> {
+    let warn = |error: &serde_json::Error| {
+        tracing::warn!(
+            "cannot collect DRBD metrics: cannot parse the output of {PROGRAM}: {error}"
+        );
+    };
+    let all: Vec<serde_json::Value> =
+        serde_json::from_slice(status).inspect_err(warn).unwrap_or_default();
+    all.into_iter().filter_map(|one| serde_json::from_value(one).inspect_err(warn).ok()).collect()
 }
 
 fn find_split_brains(all: &mut [Resource], directory: &Path) {
@@ -286,5 +292,12 @@ mod tests {
         ] {
             assert!(text.lines().any(|known| known == line), "no line '{line}' in\n{text}");
         }
+    }
+
+    #[test]
+    fn an_unreadable_resource_does_not_hide_the_others() {
+        let all =
+            parse(br#"[{"name": "odd"}, {"name": "data", "role": "Primary", "devices": []}]"#);
+        assert_eq!(Vec::from_iter(all.iter().map(|resource| &resource.name)), ["data"]);
     }
 }
