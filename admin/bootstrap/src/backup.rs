@@ -4,8 +4,9 @@ use std::io::ErrorKind as IoError;
 use std::path::{Path, PathBuf};
 
 use admin_base::secrets;
-use admin_ops::backup::{Backup, Private, running_conf, secrets_in, secrets_with_revisions};
-use admin_ops::settings::CONF;
+use admin_ops::configure::secrets::{secrets_in, secrets_with_revisions};
+use admin_ops::recovery::backup::{Backup, Private};
+use admin_ops::shared::corosync_conf::{CONF, running_conf};
 use admin_ops::{Cluster, ErrorKind};
 use anyhow::{Context, anyhow};
 use base64::prelude::{BASE64_STANDARD, Engine};

@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::ops::Range;
 
 use admin_base::exit;
-use admin_ops::edit::refusal;
+use admin_ops::shared::edit::refusal;
 use anyhow::{Context, bail, ensure};
 use membership_conf::{Config, Node, parse_named};
 

@@ -8,8 +8,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use admin_base::exit;
-use admin_ops::edit::refusal;
-use admin_ops::settings::CONF;
+use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::shared::edit::refusal;
 use anyhow::{Context, anyhow};
 use common_fs::durable::{self, Access};
 use crm_settings::environment::Environment;

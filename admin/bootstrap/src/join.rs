@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use admin_ops::settings::CONF;
+use admin_ops::shared::corosync_conf::CONF;
 use anyhow::{Context, anyhow, bail, ensure};
 use membership_conf::{Config, parse_named};
 use serde::{Deserialize, Serialize};

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use admin_base::child;
-use admin_ops::reboot::worker;
+use admin_ops::operate::reboot::worker;
 use anyhow::{Context, bail, ensure};
 use common_fs::durable::{self, Access};
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use admin_ops::settings::CONF;
+use admin_ops::shared::corosync_conf::CONF;
 use anyhow::{Context, ensure};
 
 /// The unit of a remote node's daemon.

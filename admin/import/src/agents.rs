@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin_base::agents::{self, Agent};
-use admin_ops::agents::named;
+use admin_ops::shared::agents::named;
 use cib_model::AgentMetadata;
 
 use super::words::one_of;

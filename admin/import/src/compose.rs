@@ -39,8 +39,8 @@ mod variables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use admin_ops::application::Source;
-use admin_ops::edit::xml_id;
+use admin_ops::shared::edit::xml_id;
+use admin_ops::workloads::application::Source;
 use anyhow::{Context, bail, ensure};
 use application_workload::application::history::History;
 use application_workload::application::{self, Definition};

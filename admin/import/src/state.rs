@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 use std::time::{Duration, Instant};
 
-use admin_ops::application::Source;
-use admin_ops::edit::{KINDS, pair, xml_id};
+use admin_ops::shared::edit::{KINDS, pair, xml_id};
+use admin_ops::workloads::application::Source;
 use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
 use crm_api::Info;

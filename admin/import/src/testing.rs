@@ -47,7 +47,7 @@ impl Imported {
     fn onto(cib: &Doc, read: Read, text: &str) -> Imported {
         let imported =
             Imported::new(ImportState::in_cluster(cib, Info::default()), Some(cib), read, text);
-        assert_eq!(admin_ops::change::schema_problems(&imported.doc), [""; 0], "{text}");
+        assert_eq!(admin_ops::writing::preview::schema_problems(&imported.doc), [""; 0], "{text}");
         imported
     }
 
@@ -87,7 +87,7 @@ impl Imported {
     /// Ids of the direct children of `id`, or of the top-level resources.
     #[track_caller]
     pub(super) fn members(&self, id: Option<&str>) -> Vec<&str> {
-        let all = admin_ops::resource::resources(&self.doc).unwrap();
+        let all = admin_ops::configure::resource::resources(&self.doc).unwrap();
         let outer = id.map_or(all, |id| all.find_id(id).unwrap());
         super::state::members(outer).iter().filter_map(|id| self.doc.node(*id).attr("id")).collect()
     }

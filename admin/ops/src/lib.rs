@@ -2,70 +2,40 @@
 //!
 //! The `systole` verbs (`cli/verbs`) print the results and `systole-web` (`web/server`) serves them, so both
 //! give the same answers. This crate never writes to a terminal.
+//!
+//! The modules are grouped by the operator's task. A group uses only groups that are listed above it, and its header
+//! names them.
+//!
+//! | group | task |
+//! |---|---|
+//! | [`shared`] | none: the connection, errors and helpers |
+//! | [`syntax`] | read and write the configuration as text |
+//! | [`state`] | see what the cluster is doing now |
+//! | [`writing`] | preview a change, and send it to the cluster |
+//! | [`configure`] | change resources, constraints and options |
+//! | [`fence`] | make sure that nodes can be fenced |
+//! | [`operate`] | act on resources and nodes; update and reboot |
+//! | [`records`] | see what has happened |
+//! | [`judge`] | find what is wrong, or would fail next |
+//! | [`workloads`] | manage applications, databases and volumes |
+//! | [`recovery`] | restore a backup, undo a change, abandon a node |
 
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
-pub mod abandon;
-pub mod addition;
-pub mod agent_state;
-pub mod agents;
-pub mod application;
-pub mod audit;
-pub mod backup;
-pub mod change;
-pub mod changes;
-pub mod check;
-mod cluster;
-pub mod command;
-pub mod constraint;
-pub mod database;
-pub mod deletion;
-pub mod disruption;
-pub mod drill;
-pub mod edit;
-pub mod entry;
-pub mod error;
-pub mod expected_data;
-pub mod explain;
-pub mod facts;
-pub mod faults;
-pub mod fence_preview;
-pub mod fencing;
-pub mod forecast;
-pub mod history;
-pub mod incident;
-pub mod intervention;
-pub mod logs;
-pub mod node;
-pub mod object;
-pub mod objections;
-mod on_corosync;
-pub mod outage;
-pub mod procedure;
-mod procedure_list;
-pub mod property;
-pub mod quorum;
-mod random;
-pub mod readiness;
-pub mod reboot;
-pub mod relations;
-pub mod replace;
-pub mod resource;
-pub mod settings;
-pub mod settle;
-pub mod status;
-pub mod summary;
-pub mod text;
-pub mod ticket;
-pub mod transaction;
-pub mod undo;
-pub mod update;
+pub mod configure;
+pub mod fence;
+pub mod judge;
+pub mod operate;
+pub mod records;
+pub mod recovery;
+pub mod shared;
+pub mod state;
+pub mod syntax;
 #[cfg(test)]
 mod verdict_tests;
-pub mod verify;
-pub mod volume;
-pub mod watchdog;
+pub mod workloads;
+pub mod writing;
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -74,8 +44,36 @@ use admin_base::dates::Date;
 use cib_model::{Model, Time};
 use cib_xml::Doc;
 
-pub use cluster::Cluster;
-pub use error::ErrorKind;
+pub use self::shared::cluster::Cluster;
+pub use self::shared::error::ErrorKind;
+
+// The paths of release 0.5.0, for code outside this workspace. Do not use them here, and do not add any.
+#[doc(hidden)]
+pub use self::{
+    configure::{addition, constraint, object, property, relations, resource, ticket},
+    fence::{audit, drill, fence_preview, watchdog},
+    judge::{check, faults, forecast, readiness, verify},
+    operate::{command, intervention, objections, quorum, reboot, update},
+    records::{fence_history as fencing, history, incident, logs, outage},
+    recovery::{abandon, agent_state, expected_data, undo},
+    shared::{agents, edit, error},
+    state::{explain, facts, node, settle, status},
+    syntax::{diff as changes, entry, replace, text},
+    workloads::{application, database, volume},
+    writing::{deletion, disruption, preview as change, procedure, summary, transaction},
+};
+#[doc(hidden)]
+pub mod backup {
+    pub use crate::configure::secrets::{secrets_in, secrets_with_revisions};
+    pub use crate::recovery::backup::*;
+    pub use crate::shared::corosync_conf::running_conf;
+}
+#[doc(hidden)]
+pub mod settings {
+    pub use crate::shared::corosync_conf::CONF;
+    pub use crate::state::ineffective_settings::*;
+}
+// End of the paths of release 0.5.0.
 
 /// A time in milliseconds since the epoch.
 pub fn epoch_ms(at: SystemTime) -> u64 {

@@ -5,8 +5,8 @@
 use std::fs;
 use std::path::Path;
 
-use admin_ops::change::differences;
-use admin_ops::text;
+use admin_ops::syntax::text;
+use admin_ops::writing::preview::differences;
 use cib_xml::Doc;
 
 /// A configuration with everything that entries can express.
@@ -32,7 +32,7 @@ fn refused(text: &str, reason: &str) {
 #[test]
 fn all_entries_round_trip() {
     let cib = text::parse(&nodes(), EVERYTHING).unwrap();
-    let wrong = admin_ops::change::schema_problems(&cib);
+    let wrong = admin_ops::writing::preview::schema_problems(&cib);
     assert!(wrong.is_empty(), "{wrong:#?}");
     let text = text::print(&cib);
     text.lines().zip(EVERYTHING.lines()).for_each(|(found, expected)| assert_eq!(found, expected));

@@ -405,7 +405,7 @@ fn a_backup_and_the_incident_log_open_whole() {
     for recorded in recordings("cluster") {
         println!("{}", recorded.display());
         let text = read(recorded.join("site.backup"));
-        let backup = admin_ops::backup::Backup::parse(&text).unwrap();
+        let backup = admin_ops::recovery::backup::Backup::parse(&text).unwrap();
         assert!(contains(&json(&backup.to_text()), &json(&text)));
 
         for line in read(recorded.join("incidents.jsonl")).lines() {
@@ -452,7 +452,9 @@ fn procedures_and_their_results_open_whole() {
 fn an_application_opens_whole_and_equals_its_latest_revision() {
     for recorded in recordings("application") {
         println!("{}", recorded.display());
-        let backup = admin_ops::backup::Backup::parse(&read(recorded.join("site.backup"))).unwrap();
+        let backup =
+            admin_ops::recovery::backup::Backup::parse(&read(recorded.join("site.backup")))
+                .unwrap();
         let cib = Doc::parse(&backup.cib).unwrap();
 
         let history = History::read(&cib, "shop");
@@ -469,7 +471,9 @@ fn an_application_opens_whole_and_equals_its_latest_revision() {
 fn the_agent_reads_the_volumes_networks_and_files_of_an_application() {
     for recorded in recordings("application") {
         println!("{}", recorded.display());
-        let backup = admin_ops::backup::Backup::parse(&read(recorded.join("site.backup"))).unwrap();
+        let backup =
+            admin_ops::recovery::backup::Backup::parse(&read(recorded.join("site.backup")))
+                .unwrap();
         let cib = Doc::parse(&backup.cib).unwrap();
         let parameter = |service: &str, name: &str| {
             let bundle = cib.root().find_id(service).unwrap();
@@ -523,7 +527,9 @@ fn the_provenance_of_a_cib_with_a_loss_opens_whole() {
 #[test]
 fn a_volume_opens_whole_and_gives_drbd_the_same_configuration() {
     for recorded in recordings("volume") {
-        let backup = admin_ops::backup::Backup::parse(&read(recorded.join("site.backup"))).unwrap();
+        let backup =
+            admin_ops::recovery::backup::Backup::parse(&read(recorded.join("site.backup")))
+                .unwrap();
         let volume = ReplicatedVolume::of(&Doc::parse(&backup.cib).unwrap(), "data").unwrap();
 
         let secrets = &backup.private.as_ref().unwrap().secrets;

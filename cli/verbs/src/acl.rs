@@ -1,6 +1,6 @@
 //! `systole acl`: access control lists.
 
-use admin_ops::property;
+use admin_ops::configure::property;
 use clap::Subcommand;
 
 use crate::objects;

@@ -1,6 +1,6 @@
 //! The option `--reset-agent-state` of the verbs that restore a configuration.
 
-use admin_ops::agent_state;
+use admin_ops::recovery::agent_state;
 use cib_xml::Doc;
 
 /// Handling of the state that resource agents store in the configuration.

@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use admin_ops::agents::{self, AgentMetadata};
+use admin_ops::shared::agents::{self, AgentMetadata};
 
 use crate::{print_json, print_list};
 
@@ -77,7 +77,7 @@ fn text(described: &AgentMetadata) -> String {
 
 #[cfg(test)]
 mod tests {
-    use admin_ops::agents::{described, named};
+    use admin_ops::shared::agents::{described, named};
 
     use super::*;
 

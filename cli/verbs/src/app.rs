@@ -9,10 +9,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use admin_import::{ComposeOptions, Format, ImportState, Purpose, Replication};
-use admin_ops::application::{self, Plan, Settings, Target};
-use admin_ops::transaction::Transaction;
-use admin_ops::volume;
-use admin_ops::{ErrorKind, change, update};
+use admin_ops::ErrorKind;
+use admin_ops::operate::update;
+use admin_ops::workloads::application::{self, Plan, Settings, Target};
+use admin_ops::workloads::volume;
+use admin_ops::writing::preview;
+use admin_ops::writing::transaction::Transaction;
 use anyhow::Context;
 use cib_xml::Doc;
 use clap::{Args, Subcommand};
@@ -375,7 +377,7 @@ fn carry_out(
         return Ok(0);
     }
 
-    let problems = change::schema_problems(&plan.after);
+    let problems = preview::schema_problems(&plan.after);
     if !problems.is_empty() {
         return Err(
             ErrorKind::Invalid.error(format!("nothing was changed: {}", problems.join("; ")))

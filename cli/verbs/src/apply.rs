@@ -4,11 +4,14 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use admin_base::exit;
-use admin_ops::application::{Source, Stored};
-use admin_ops::edit::{delete, difference};
-use admin_ops::replace::with_file;
-use admin_ops::resource::placement::end_of;
-use admin_ops::{ErrorKind, disruption, expected_data, text};
+use admin_ops::ErrorKind;
+use admin_ops::configure::resource::placement::end_of;
+use admin_ops::recovery::expected_data;
+use admin_ops::shared::edit::{delete, difference};
+use admin_ops::syntax::replace::with_file;
+use admin_ops::syntax::text;
+use admin_ops::workloads::application::{Source, Stored};
+use admin_ops::writing::disruption;
 use anyhow::{Context, Error, bail, ensure};
 use cib_store::{Version, unconfirmed};
 use cib_xml::Doc;
@@ -55,7 +58,7 @@ pub(crate) struct ConfirmOptions {
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let file = read(&args.file)?;
     if args.rolling.rolling {
-        admin_ops::update::await_earlier_changes(session)?;
+        admin_ops::operate::update::await_earlier_changes(session)?;
     }
 
     let before = session.cib()?;
@@ -65,7 +68,7 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
         false => text::parse(&before, &file).map_err(|error| with_status(error, exit::CONFIG)),
     };
     let mut after = after.with_context(|| format!("{} cannot be applied", args.file.display()))?;
-    admin_ops::update::keep_digests(&before, &mut after);
+    admin_ops::operate::update::keep_digests(&before, &mut after);
     let warnings = expected_data::describe(&before, &after);
     let left_alone = args.agent_state.keep(&before, &mut after);
     let rolling = Some(&args.rolling).filter(|options| options.rolling);
@@ -141,7 +144,7 @@ pub(crate) fn preview_and_change(
     let mut preview = match rolling {
         Some(rolling) => rolling.preview(session, before, after)?,
         None => Preview::of(session, before, after)?
-            .with(&[], &admin_ops::change::doubtful_starts(session, after)?),
+            .with(&[], &admin_ops::writing::preview::doubtful_starts(session, after)?),
     };
     preview = preview.with(&notes.changes, &notes.warnings);
     preview.left_alone = notes.left_alone;
@@ -149,12 +152,12 @@ pub(crate) fn preview_and_change(
         preview.tell(session.json);
         return Ok(0);
     }
-    let wrong = admin_ops::change::schema_problems(after);
+    let wrong = admin_ops::writing::preview::schema_problems(after);
     if !wrong.is_empty() {
         return Err(ErrorKind::Invalid.error(format!("nothing was changed: {}", wrong.join("; "))));
     }
     preview.warnings.splice(..0, session.check(before, after)?);
-    preview.warnings.extend(admin_ops::faults::resilience::warnings(session, before, after));
+    preview.warnings.extend(admin_ops::judge::faults::resilience::warnings(session, before, after));
     if asking.dry_run {
         preview.tell(session.json);
         return Ok(CHANGES_PENDING);
@@ -171,7 +174,7 @@ pub(crate) fn preview_and_change(
         }
         rolling.run(session, &|cib| {
             ensure_unchanged(before, cib)?;
-            let mut wanted = admin_ops::change::after(cib, &difference(before, after))?;
+            let mut wanted = admin_ops::writing::preview::after(cib, &difference(before, after))?;
             Version::of(cib).write(&mut wanted);
             Ok(wanted)
         })?;

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use admin_ops::audit::{Entry, Severity, audit, read_conf};
-use admin_ops::settings::CONF;
+use admin_ops::fence::audit::{Entry, Severity, audit, read_conf};
+use admin_ops::shared::corosync_conf::CONF;
 
 use crate::print_json;
 use crate::session::Session;

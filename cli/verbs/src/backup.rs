@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 
 use admin_base::rules::Writer;
 use admin_bootstrap::backup::{Restore, private_parts};
-use admin_ops::backup::Backup;
-use admin_ops::edit::difference;
-use admin_ops::procedure::RestoreClaim;
-use admin_ops::{ErrorKind, agent_state, change, disruption, expected_data};
+use admin_ops::ErrorKind;
+use admin_ops::recovery::backup::Backup;
+use admin_ops::recovery::{agent_state, expected_data};
+use admin_ops::shared::edit::difference;
+use admin_ops::writing::procedure::RestoreClaim;
+use admin_ops::writing::{disruption, preview};
 use anyhow::{Context, ensure};
 use cib_xml::Doc;
 use common_fs::durable::{self, Access};
@@ -119,7 +121,7 @@ fn restore_cluster(
     let mut after = backup.configuration(&before, &session.info()?, session.force)?;
     let expected = expected_data::describe(&before, &after);
     let left_alone = agent_state::keep(&before, &mut after);
-    let wrong = change::schema_problems(&after);
+    let wrong = preview::schema_problems(&after);
     if !wrong.is_empty() {
         return Err(ErrorKind::Invalid.error(format!("nothing was changed: {}", wrong.join("; "))));
     }
@@ -150,7 +152,7 @@ fn restore_claimed(
 ) -> anyhow::Result<()> {
     // The claim has changed the version, so the content is compared.
     let ensure_unchanged = |cib: &Doc| {
-        if admin_ops::replace::has_same_configuration(before, cib) {
+        if admin_ops::syntax::replace::has_same_configuration(before, cib) {
             return Ok(());
         }
         Err(ErrorKind::Outdated.error("the configuration was changed concurrently; restore again"))

@@ -1,8 +1,9 @@
 //! Dynamic shell completion for names that depend on the cluster or the local machine.
 
 use admin_base::agents::{all, other};
-use admin_ops::agents::{described, named};
-use admin_ops::{entry, object};
+use admin_ops::configure::object;
+use admin_ops::shared::agents::{described, named};
+use admin_ops::syntax::entry;
 use cib_model::{META, OPTIONS};
 use cib_xml::Doc;
 use clap::{ArgAction, Command};

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use admin_ops::check::{self, Host};
-use admin_ops::readiness;
-use admin_ops::settings::CONF;
-use admin_ops::status::health::{Code, Problem, Remedy, Severity};
+use admin_ops::judge::check::{self, Host};
+use admin_ops::judge::readiness;
+use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::state::status::health::{Code, Problem, Remedy, Severity};
 use crm_api::exit;
 
 use crate::doctor::{self, Probes};
@@ -66,6 +66,6 @@ fn examine_host(probes: &Probes) -> Host {
 
 /// The table with which `check` begins. It ends other commands' output, so it is left out if it cannot be made.
 pub(crate) fn forecast(session: &mut Session) -> Option<String> {
-    let table = admin_ops::forecast::table(session, readiness::Effort::QUICK).ok()?;
+    let table = admin_ops::judge::forecast::table(session, readiness::Effort::QUICK).ok()?;
     (!table.rows.is_empty()).then(|| table.to_string())
 }

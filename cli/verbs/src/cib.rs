@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use admin_base::exit;
 use admin_base::print::print_data;
-use admin_ops::change;
-use admin_ops::edit::refusal;
+use admin_ops::shared::edit::refusal;
+use admin_ops::writing::preview;
 use anyhow::{Context, anyhow, ensure};
 use cib_store::{Operation, Target};
 use cib_xml::patch::{self, Positions};
@@ -113,7 +113,7 @@ fn replace(
     let unchanged = Operation::Replace { target: target.clone(), xml: xml.clone() };
     let mut left_alone = Vec::new();
     // If the replacement is invalid, the cluster reports the error.
-    if let Ok(asked) = change::after(&before, &unchanged) {
+    if let Ok(asked) = preview::after(&before, &unchanged) {
         let mut after = asked.clone();
         left_alone = agent_state.keep(&before, &mut after);
         if !after.root().is_written_as(asked.root()) {

@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use admin_base::rules::Installed;
-use admin_ops::verify::Findings;
+use admin_ops::judge::verify::Findings;
 use clap::Subcommand;
 use serde::Serialize;
 

@@ -2,7 +2,8 @@
 
 use std::io::IsTerminal;
 
-use admin_ops::{addition, text};
+use admin_ops::configure::addition;
+use admin_ops::syntax::text;
 use anyhow::anyhow;
 use cib_xml::Doc;
 use clap::Subcommand;

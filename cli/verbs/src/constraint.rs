@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use admin_ops::constraint::NewConstraint;
-use admin_ops::edit::{each, free_id};
-use admin_ops::resource::find_constrained;
-use admin_ops::resource::words::infinity;
-use admin_ops::{ErrorKind, constraint, edit, object, relations, text};
+use admin_ops::ErrorKind;
+use admin_ops::configure::constraint::{self, NewConstraint};
+use admin_ops::configure::resource::find_constrained;
+use admin_ops::configure::resource::words::infinity;
+use admin_ops::configure::{object, relations};
+use admin_ops::shared::edit::{self, each, free_id};
+use admin_ops::syntax::text;
 use cib_xml::Style;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;

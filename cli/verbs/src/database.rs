@@ -10,9 +10,9 @@ use std::time::Duration;
 use admin_base::rules::Installed;
 use admin_base::secret_parameter;
 use admin_ops::ErrorKind;
-use admin_ops::database::{self, Selection};
-use admin_ops::edit::refusal;
-use admin_ops::status::health::sentence;
+use admin_ops::shared::edit::refusal;
+use admin_ops::state::status::health::sentence;
+use admin_ops::workloads::database::{self, Selection};
 use common_text::{command, single_line};
 use crm_api::secret::Secret;
 

@@ -3,8 +3,8 @@
 use std::process::{Command, Stdio};
 
 use admin_ops::ErrorKind;
-use admin_ops::edit::refusal;
-use admin_ops::status::view_of;
+use admin_ops::shared::edit::refusal;
+use admin_ops::state::status::view_of;
 use anyhow::Context;
 use cib_model::Role;
 use cib_xml::{Doc, Node};

@@ -318,7 +318,7 @@ impl Demo {
     fn show_forecast(&self, node: &str) -> anyhow::Result<()> {
         let mut session = Session::over(self.client_of(node)?, false);
         // The service has moved, so the nodes have new things to check.
-        admin_ops::readiness::recheck(&mut session)?;
+        admin_ops::judge::readiness::recheck(&mut session)?;
         if let Some(table) = crate::check::forecast(&mut session) {
             print_line(&format!(
                 "\n'systole check' says what the next failure would do:\n\n{table}"

@@ -10,8 +10,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use admin_bootstrap::firewall::{Firewall, Role};
-use admin_ops::audit::Severity;
-use admin_ops::settings::CONF;
+use admin_ops::fence::audit::Severity;
+use admin_ops::shared::corosync_conf::CONF;
 use common_text::{CommandLine, command};
 use crm_service::{Class, Code, Finding, Problem, Remedy};
 use membership_conf::{Config, Node};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use admin_base::agents::Agent;
 use admin_base::rules::{Agents, Review};
-use admin_ops::{property, resource};
+use admin_ops::configure::{property, resource};
 use cib_xml::{Doc, Style};
 use clap::ArgMatches;
 use clap::error::ErrorKind;

@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use admin_base::dates::Date;
-use admin_ops::drill;
+use admin_ops::fence::drill;
 use anyhow::{bail, ensure};
 use common_text::command;
 use crm_api::exit;

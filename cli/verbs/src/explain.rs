@@ -1,8 +1,9 @@
 //! `systole explain`: reasons for the placement of a resource, and for each planned action.
 
-use admin_ops::status::ClusterState;
-use admin_ops::status::health::{Code, Problem};
-use admin_ops::{Cluster, explain, facts};
+use admin_ops::Cluster;
+use admin_ops::state::status::ClusterState;
+use admin_ops::state::status::health::{Code, Problem};
+use admin_ops::state::{explain, facts};
 use cib_xml::Doc;
 use crm_scheduler::explain::{action_lines, explain_plan};
 
@@ -27,7 +28,8 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
         (Some(resource), true) => print_json(&resource_json(&cluster, resource, node)?),
         (Some(name), false) => {
             let mut texts = Vec::new();
-            for resource in admin_ops::resource::untagged(&cluster.cib, std::slice::from_ref(name))
+            for resource in
+                admin_ops::configure::resource::untagged(&cluster.cib, std::slice::from_ref(name))
             {
                 texts.push(resource_text(&cluster, &resource, node)?);
             }

@@ -1,8 +1,8 @@
 //! `systole health`: the problems of the cluster, in the form of a monitoring plugin.
 
-use admin_ops::error::full_text;
-use admin_ops::status;
-use admin_ops::status::health::{Group, Health, Problem, State, grouped};
+use admin_ops::shared::error::full_text;
+use admin_ops::state::status;
+use admin_ops::state::status::health::{Group, Health, Problem, State, grouped};
 use common_text::single_line;
 
 use crate::options::Options;
@@ -60,7 +60,7 @@ fn plain(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use admin_ops::status::health::Command;
+    use admin_ops::state::status::health::Command;
 
     #[test]
     fn every_remedy_is_a_valid_command_line() {

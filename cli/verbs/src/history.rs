@@ -11,8 +11,8 @@ mod undo;
 
 use std::path::PathBuf;
 
-use admin_ops::changes::between;
-use admin_ops::history::Context;
+use admin_ops::records::history::Context;
+use admin_ops::syntax::diff::between;
 use anyhow::Context as _;
 use clap::Subcommand;
 use serde_json::json;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use admin_import::{ComposeOptions, ImportState, Purpose};
-use admin_ops::application::{self, Source};
+use admin_ops::workloads::application::{self, Source};
 use cib_xml::{Doc, Style};
 use clap::ValueEnum;
 

@@ -1,6 +1,6 @@
 //! `systole incident`: failures, their causes and the recovery.
 
-use admin_ops::incident::{self, Incident, duration};
+use admin_ops::records::incident::{self, Incident, duration};
 use admin_ops::time;
 use clap::Subcommand;
 use common_text::command;

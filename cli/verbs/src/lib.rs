@@ -98,7 +98,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use admin_base::error::ToolError;
-use admin_ops::error::full_text as text_of;
+use admin_ops::shared::error::full_text as text_of;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub use crate::check::{Args as CheckArgs, run as check};
@@ -527,12 +527,12 @@ fn exit_status(result: anyhow::Result<i32>, json: bool) -> i32 {
 /// The exit status attached to an error.
 fn status_of(error: &anyhow::Error) -> Option<i32> {
     let unreadable = || error.is::<common_fs::Error>().then_some(crm_api::exit::DATAERR);
-    admin_ops::error::exit_status(error).or_else(unreadable)
+    admin_ops::shared::error::exit_status(error).or_else(unreadable)
 }
 
 /// Attaches an exit status to an error, unless it already has one.
 fn with_status(error: anyhow::Error, status: i32) -> anyhow::Error {
-    admin_ops::edit::refusal(status_of(&error).unwrap_or(status), text_of(&error))
+    admin_ops::shared::edit::refusal(status_of(&error).unwrap_or(status), text_of(&error))
 }
 
 /// Reports why a command failed; returns its exit status.
@@ -640,7 +640,7 @@ fn tool_error(tool: &str, error: &ToolError, json: bool) -> anyhow::Error {
         errln!("{reason}");
         reason = format!("{tool} failed");
     }
-    admin_ops::edit::refusal(error.exit, reason)
+    admin_ops::shared::edit::refusal(error.exit, reason)
 }
 
 /// Prints a notice that scripts also need: with `--json`, it becomes a warning.

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use admin_base::agents::{Agent, built_in};
-use admin_ops::agents::{AgentMetadata, described};
+use admin_ops::shared::agents::{AgentMetadata, described};
 use anyhow::Context;
 use clap::Command;
 use clap_complete::Shell;

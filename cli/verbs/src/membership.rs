@@ -1,7 +1,8 @@
 //! `systole membership`: connectivity between the nodes.
 
-use admin_ops::status::NodeFlag;
-use admin_ops::{outage, time};
+use admin_ops::records::outage;
+use admin_ops::state::status::NodeFlag;
+use admin_ops::time;
 use crm_api::{LinkHealth, Membership, PeerHealth};
 
 use crate::print_json;
@@ -133,7 +134,7 @@ fn seconds(ms: u64) -> String {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use admin_ops::status::health::failed_links;
+    use admin_ops::state::status::health::failed_links;
     use crm_api::RingHealth;
 
     use super::*;

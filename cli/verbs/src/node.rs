@@ -1,9 +1,11 @@
 //! `systole node`: nodes and their attributes.
 
-use admin_ops::command::{Command, NodeAction};
-use admin_ops::edit::{each, pair, pairs_of};
-use admin_ops::status::view_of;
-use admin_ops::{ErrorKind, node, object};
+use admin_ops::ErrorKind;
+use admin_ops::configure::object;
+use admin_ops::operate::command::{Command, NodeAction};
+use admin_ops::shared::edit::{each, pair, pairs_of};
+use admin_ops::state::node;
+use admin_ops::state::status::view_of;
 use anyhow::{Context, bail};
 use cib_model::is_true;
 use clap::Subcommand;

@@ -1,7 +1,7 @@
 //! Verbs shared by all object kinds: tags, alerts, roles, bundles and so on.
 
-use admin_ops::edit::each;
-use admin_ops::object;
+use admin_ops::configure::object;
+use admin_ops::shared::edit::each;
 use clap::Subcommand;
 
 use crate::print_json;

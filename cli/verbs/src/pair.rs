@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use admin_ops::audit::{self, Pair};
-use admin_ops::property;
-use admin_ops::settings::CONF;
+use admin_ops::configure::property;
+use admin_ops::fence::audit::{self, Pair};
+use admin_ops::shared::corosync_conf::CONF;
 use common_text::command;
 
 use crate::apply::prompt_yes_no;

@@ -1,8 +1,9 @@
 //! Preview of a configuration change.
 
-use admin_ops::change::{differences, effects};
-use admin_ops::disruption::objections;
-use admin_ops::{Cluster, deletion};
+use admin_ops::Cluster;
+use admin_ops::writing::deletion;
+use admin_ops::writing::disruption::objections;
+use admin_ops::writing::preview::{differences, effects};
 use cib_xml::Doc;
 use serde::Serialize;
 

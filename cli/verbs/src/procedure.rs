@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use admin_ops::intervention::{self, Action};
-use admin_ops::procedure::{self, ProcedureState};
+use admin_ops::operate::intervention::{self, Action};
+use admin_ops::writing::procedure::{self, ProcedureState};
 use anyhow::ensure;
 use common_text::single_line;
 

@@ -1,7 +1,7 @@
 //! `systole property`: the cluster's options.
 
-use admin_ops::property;
-use admin_ops::resource::words::all_respelled;
+use admin_ops::configure::property;
+use admin_ops::configure::resource::words::all_respelled;
 use clap::Subcommand;
 
 use crate::print_pairs;

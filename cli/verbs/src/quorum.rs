@@ -48,7 +48,7 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
 
 fn expect(session: &mut Session, votes: u32) -> anyhow::Result<()> {
     if !session.force {
-        admin_ops::quorum::ensure_kept_expecting(session, votes)?;
+        admin_ops::operate::quorum::ensure_kept_expecting(session, votes)?;
     }
     session.ask(Request::ExpectVotes(votes))?;
     session.report(&format!("The cluster now expects {votes} votes."));

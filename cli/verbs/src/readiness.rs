@@ -1,6 +1,6 @@
 //! `systole readiness`: whether each running resource could fail over.
 
-use admin_ops::readiness::{self, Effort, State};
+use admin_ops::judge::readiness::{self, Effort, State};
 use crm_api::exit;
 
 use crate::session::Session;

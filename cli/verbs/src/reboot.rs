@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use admin_ops::Cluster;
-use admin_ops::reboot::{self, New, Progress};
+use admin_ops::operate::reboot::{self, New, Progress};
 use anyhow::{Context, bail, ensure};
 
 use crate::apply::prompt_yes_no;

@@ -5,14 +5,16 @@ mod show;
 
 use std::time::Duration;
 
-use admin_ops::command::{Command, ResourceAction};
-use admin_ops::edit::{each, pairs_of};
-use admin_ops::object;
-use admin_ops::property::set_defaults;
-use admin_ops::relations::{self, fail_counts};
-use admin_ops::resource::words::all_respelled;
-use admin_ops::resource::{self, Place, executor_names, find, hold, is_stopped, placement};
-use admin_ops::status::view_of;
+use admin_ops::configure::object;
+use admin_ops::configure::property::set_defaults;
+use admin_ops::configure::relations::{self, fail_counts};
+use admin_ops::configure::resource::words::all_respelled;
+use admin_ops::configure::resource::{
+    self, Place, executor_names, find, hold, is_stopped, placement,
+};
+use admin_ops::operate::command::{Command, ResourceAction};
+use admin_ops::shared::edit::{each, pairs_of};
+use admin_ops::state::status::view_of;
 use admin_ops::time;
 use anyhow::ensure;
 use cib_model::Role;
@@ -455,7 +457,7 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
             if operations.is_empty() {
                 Ok(())
             } else {
-                session.change(admin_ops::edit::all(operations))
+                session.change(admin_ops::shared::edit::all(operations))
             }
         }
         Verb::Enable { ids } => {
@@ -708,7 +710,7 @@ fn make(session: &mut Session, create: &Create) -> anyhow::Result<()> {
         let user = create.group.as_ref().unwrap_or(&create.id);
         Ok(crm_procedures::edit::all([
             creation,
-            admin_ops::volume::use_all(cib, user, &create.volume)?,
+            admin_ops::workloads::volume::use_all(cib, user, &create.volume)?,
         ]))
     })
 }

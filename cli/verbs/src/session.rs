@@ -8,11 +8,15 @@ use std::time::{Duration, Instant};
 use admin_base::cib::FileCib;
 use admin_base::exit;
 use admin_base::rules::{Change, Installed, Writer};
-use admin_ops::command::Command;
-use admin_ops::disruption::DisruptionPolicy;
-use admin_ops::edit::{each, refusal, refused, without_secrets};
-use admin_ops::transaction::{Plan, Transaction};
-use admin_ops::{Cluster, ErrorKind, audit, change, settle, summary, verify};
+use admin_ops::fence::audit;
+use admin_ops::judge::verify;
+use admin_ops::operate::command::Command;
+use admin_ops::shared::edit::{each, refusal, refused, without_secrets};
+use admin_ops::state::settle;
+use admin_ops::writing::disruption::DisruptionPolicy;
+use admin_ops::writing::transaction::{Plan, Transaction};
+use admin_ops::writing::{preview, summary};
+use admin_ops::{Cluster, ErrorKind};
 use anyhow::{Context, bail};
 use cib_model::HIDDEN;
 use cib_store::{Operation, StoreError};
@@ -173,7 +177,7 @@ impl Session {
         if !self.advises {
             return self.change_quietly(operation);
         }
-        let after = change::after(&before, &operation);
+        let after = preview::after(&before, &operation);
         if let Err(StoreError {
             kind: cib_store::ErrorKind::Exists, output: Some(report), ..
         }) = &after
@@ -190,7 +194,7 @@ impl Session {
             return self.preview(&before, &after, &warnings);
         }
         if let Ok(after) = &after {
-            for warning in change::doubtful_starts(self, after)? {
+            for warning in preview::doubtful_starts(self, after)? {
                 self.warn(&warning);
             }
         }
@@ -214,7 +218,7 @@ impl Session {
         }
         let mut lines = shortened(if done.is_empty() { entries } else { done.to_vec() });
         if self.is_live() && !self.waits() {
-            let effects = shortened(change::effects(after));
+            let effects = shortened(preview::effects(after));
             lines.extend((!effects.is_empty()).then(|| "Planned actions:".to_owned()));
             lines.extend(effects.iter().map(|effect| format!("  {effect}")));
         }
@@ -293,13 +297,13 @@ impl Session {
 
     /// Shows what a change would do.
     fn preview(&mut self, before: &Doc, after: &Doc, warnings: &[String]) -> anyhow::Result<()> {
-        let wrong = change::schema_problems(after);
+        let wrong = preview::schema_problems(after);
         if !wrong.is_empty() {
             return Err(ErrorKind::Invalid.error(wrong.join("; ")));
         }
         let preview = Preview::of(self, before, after)?
             .with(&[], warnings)
-            .with(&[], &change::doubtful_starts(self, after)?);
+            .with(&[], &preview::doubtful_starts(self, after)?);
         self.is_outstanding |= preview.outcome == Outcome::Outstanding;
         preview.tell(self.json);
         Ok(())

@@ -12,7 +12,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use admin_ops::ErrorKind;
-use admin_ops::status::{self, Status};
+use admin_ops::state::status::{self, Status};
 use crm_api::{EventKind, Request, Response};
 
 use crate::print_json;

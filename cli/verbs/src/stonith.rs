@@ -5,9 +5,14 @@ pub(crate) mod sbd;
 use std::io::IsTerminal;
 
 use admin_base::agents::NoMetadata;
-use admin_ops::agents::named;
-use admin_ops::resource::{self, find, primitive};
-use admin_ops::{edit, fence_preview, fencing, node, object, time};
+use admin_ops::configure::object;
+use admin_ops::configure::resource::{self, find, primitive};
+use admin_ops::fence::fence_preview;
+use admin_ops::records::fence_history;
+use admin_ops::shared::agents::named;
+use admin_ops::shared::edit;
+use admin_ops::state::node;
+use admin_ops::time;
 use anyhow::{bail, ensure};
 use cib_model::FenceAgent;
 use cib_xml::{Doc, Node, quoted};
@@ -291,7 +296,7 @@ fn unfences(agent: &str, metadata: Result<String, NoMetadata>) -> anyhow::Result
 }
 
 fn history(session: &mut Session) -> anyhow::Result<()> {
-    let entries = fencing::history(session)?;
+    let entries = fence_history::history(session)?;
     print_list(session.json, &entries, |e| {
         let device = e.device.as_deref().unwrap_or("no device");
         let why = e.reason.as_ref().map_or_else(String::new, |r| format!(": {r}"));

@@ -18,7 +18,7 @@ mod steps;
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use admin_ops::edit::refusal;
+use admin_ops::shared::edit::refusal;
 use anyhow::ensure;
 use clap::ValueEnum;
 use crm_api::exit;

@@ -1,7 +1,7 @@
 //! `systole ticket`: tickets of multi-site clusters.
 
 use admin_base::tickets::{self, Action, DeleteError};
-use admin_ops::edit::{no_such, refusal};
+use admin_ops::shared::edit::{no_such, refusal};
 use clap::Subcommand;
 use serde_json::Value;
 
@@ -61,7 +61,7 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
     let operation = match action {
         Some(Action::Grant) if !session.force => return Err(needs_force(GRANT_DANGER)),
         Some(Action::Revoke) if !session.force => return Err(needs_force(REVOKE_DANGER)),
-        Some(action) => admin_ops::ticket::change(&cib, ticket, action)?,
+        Some(action) => admin_ops::configure::ticket::change(&cib, ticket, action)?,
         None => tickets::delete(&cib, ticket, session.force).map_err(|error| match error {
             DeleteError::Unknown => no_such(format!("ticket '{ticket}' does not exist")),
             DeleteError::Granted => needs_force(REVOKE_DANGER),

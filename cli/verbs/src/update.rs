@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use admin_ops::edit::no_such;
-use admin_ops::transaction::Transaction;
-use admin_ops::update::{self, Action, Phase, Policy, Progress, Settings};
-use admin_ops::{ErrorKind, change};
+use admin_ops::ErrorKind;
+use admin_ops::operate::update::{self, Action, Phase, Policy, Progress, Settings};
+use admin_ops::shared::edit::no_such;
+use admin_ops::writing::preview;
+use admin_ops::writing::transaction::Transaction;
 use anyhow::bail;
 use cib_xml::Doc;
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
@@ -62,7 +63,7 @@ impl Rolling {
             preview.outcome = Outcome::Outstanding;
         }
         if preview.outcome != Outcome::NothingToDo {
-            let wrong = change::schema_problems(after);
+            let wrong = preview::schema_problems(after);
             if !wrong.is_empty() {
                 return Err(
                     ErrorKind::Invalid.error(format!("nothing was changed: {}", wrong.join("; ")))
@@ -70,7 +71,7 @@ impl Rolling {
             }
             let planned = update::plan(before, after, policy)?;
             // These objections are to restarting all instances together.
-            let objections = admin_ops::disruption::objections(session, before, after)?;
+            let objections = admin_ops::writing::disruption::objections(session, before, after)?;
             preview.warnings.retain(|text| objections.iter().all(|one| one.to_string() != *text));
             preview.warnings.extend(planned.warnings);
             preview.effects = planned.effects;
@@ -149,7 +150,7 @@ impl BundleVerb {
     pub(crate) fn run(self, session: &mut Session) -> anyhow::Result<()> {
         match self {
             BundleVerb(objects::Verb::Update { id, words }, rolling) if rolling.rolling => {
-                admin_ops::object::find(&session.cib()?, "bundle", &id)?;
+                admin_ops::configure::object::find(&session.cib()?, "bundle", &id)?;
                 rolling.resource(session, &id, &words)
             }
             BundleVerb(verb, _) => objects::run(session, "bundle", verb),

@@ -1,8 +1,8 @@
 //! `systole verify`: finds configuration errors and failures that the cluster would not survive.
 
 use admin_base::rules::Installed;
-use admin_ops::faults;
-use admin_ops::verify::Findings;
+use admin_ops::judge::faults;
+use admin_ops::judge::verify::Findings;
 use anyhow::ensure;
 use crm_api::exit;
 

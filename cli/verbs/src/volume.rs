@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use admin_ops::ErrorKind;
-use admin_ops::status::health::sentence;
-use admin_ops::volume::{self, Backing, FileSystem, New, NewCopy, Volume, size};
+use admin_ops::state::status::health::sentence;
+use admin_ops::workloads::volume::{self, Backing, FileSystem, New, NewCopy, Volume, size};
 use common_text::single_line;
 
 use crate::session::Session;

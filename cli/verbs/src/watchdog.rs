@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use admin_ops::audit::{self, read_conf};
-use admin_ops::settings::CONF;
-use admin_ops::watchdog::{self, Survey};
+use admin_ops::fence::audit::{self, read_conf};
+use admin_ops::fence::watchdog::{self, Survey};
+use admin_ops::shared::corosync_conf::CONF;
 use clap::Subcommand;
 use crm_api::watchdog::State;
 use serde::Serialize;
@@ -36,7 +36,7 @@ pub(crate) enum Verb {
         #[arg(long)]
         yes: bool,
         /// Timeout in seconds for the node to hand over its resources, and to rejoin
-        #[arg(long, value_name = "SECONDS", default_value_t = admin_ops::drill::DEFAULT_TIMEOUT.as_secs())]
+        #[arg(long, value_name = "SECONDS", default_value_t = admin_ops::fence::drill::DEFAULT_TIMEOUT.as_secs())]
         wait: u64,
     },
 }

@@ -17,7 +17,7 @@ pub type Pulls = BTreeMap<(String, String), String>;
 
 /// What one node knows about the cluster at one time, as far as the user may see it.
 ///
-/// It is collected in two places: `Node::facts` for the DC, and `admin_ops::facts` for clients.
+/// It is collected in two places: `Node::facts` for the DC, and `admin_ops::state::facts` for clients.
 #[derive(Clone, Debug)]
 pub struct Facts {
     /// False for a CIB file, of which nothing else is known.

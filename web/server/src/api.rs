@@ -131,7 +131,7 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         description = "Shows and changes a high-availability cluster. Requests run as the authenticated \
             user and are subject to the cluster's ACLs.",
     ),
-    components(schemas(admin_ops::change::Changed)),
+    components(schemas(admin_ops::writing::preview::Changed)),
     paths(
         health::health,
         health::primary,

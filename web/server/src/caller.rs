@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use admin_base::agents::Agent;
 use admin_base::rules::{Agents, Installed};
-use admin_ops::change::Changed;
-use admin_ops::command::Command;
-use admin_ops::disruption::DisruptionPolicy;
-use admin_ops::edit::{difference, no_such};
-use admin_ops::faults::resilience;
-use admin_ops::transaction::Transaction;
-use admin_ops::{Cluster, agent_state, undo};
+use admin_ops::Cluster;
+use admin_ops::judge::faults::resilience;
+use admin_ops::operate::command::Command;
+use admin_ops::recovery::{agent_state, undo};
+use admin_ops::shared::edit::{difference, no_such};
+use admin_ops::writing::disruption::DisruptionPolicy;
+use admin_ops::writing::preview::Changed;
+use admin_ops::writing::transaction::Transaction;
 use axum::Json;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -130,7 +131,7 @@ impl Writer {
             let mut expected = Vec::new();
             let mut changed = transaction.apply(cluster, &mut |cluster, cib| {
                 let mut after = plan(cluster, cib)?;
-                expected = admin_ops::expected_data::describe(cib, &after);
+                expected = admin_ops::recovery::expected_data::describe(cib, &after);
                 left_alone = if resets_agent_state {
                     agent_state::keep_volumes(cib, &mut after)
                 } else {

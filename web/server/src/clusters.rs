@@ -13,7 +13,7 @@ use std::thread;
 use std::time::Duration;
 
 use admin_base::dates::Date;
-use admin_ops::status::Status;
+use admin_ops::state::status::Status;
 use anyhow::Context;
 use client::Client;
 use list::Entry;

@@ -1,11 +1,11 @@
-//! Drills ([`admin_ops::drill`]), which take minutes and therefore run in the background.
+//! Drills ([`admin_ops::fence::drill`]), which take minutes and therefore run in the background.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 
 use admin_ops::Cluster;
-use admin_ops::disruption::DisruptionPolicy;
-use admin_ops::drill::{self, DrillTimings};
+use admin_ops::fence::drill::{self, DrillTimings};
+use admin_ops::writing::disruption::DisruptionPolicy;
 use axum::http::StatusCode;
 use crm_ipc::Client;
 use serde::{Deserialize, Serialize};

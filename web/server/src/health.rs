@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_ops::status::{ClusterState, Serving, serving};
+use admin_ops::state::status::{ClusterState, Serving, serving};
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::routing::get;
@@ -32,7 +32,9 @@ pub(crate) struct HealthState {
 
 impl HealthState {
     async fn seen(&self) -> Result<Arc<ClusterState>, Problem> {
-        self.latest.get(self.daemon.run_as_server(admin_ops::facts::for_load_balancers)).await
+        self.latest
+            .get(self.daemon.run_as_server(admin_ops::state::facts::for_load_balancers))
+            .await
     }
 }
 
@@ -221,7 +223,7 @@ mod tests {
         let now = admin_base::dates::Date::now().time();
         let facts = ClusterState::of(
             workloads_list::ALL,
-            admin_ops::facts::Facts::new(Info::default(), recorded::cib().into(), now),
+            admin_ops::state::facts::Facts::new(Info::default(), recorded::cib().into(), now),
         );
         let role = |id: &str, node: &str| serving(&facts, id, node).map(|found| found.role);
         assert_eq!(role("db-clone", "node1"), Some(Some(Role::Promoted)));

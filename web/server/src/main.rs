@@ -21,7 +21,7 @@
 //! - `user: access::User` for the logged-in user, or `Result<access::User, Problem>` to redirect other
 //!   visitors to the login form. Forms need no CSRF token, because the extractor rejects cross-site requests;
 //! - `State(app): State<App>`, whose `app.daemon.run(&user.name, |cluster| …)` runs the functions of
-//!   `admin_ops`, for example `admin_ops::status::of`. Changes go through [`caller::Writer`];
+//!   `admin_ops`, for example `admin_ops::state::status::of`. Changes go through [`caller::Writer`];
 //! - `access::log_in` and `access::log_out` to start and end a session from a form.
 //!
 //! Scripts and style sheets must be separate files (`pages` serves them from memory), because the content

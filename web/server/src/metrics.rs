@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use admin_base::dates::Date;
 use admin_ops::Cluster;
-use admin_ops::readiness::{Effort, Report};
-use admin_ops::status::health::Health;
-use admin_ops::status::{ClusterState, Status, role};
+use admin_ops::judge::readiness::{Effort, Report};
+use admin_ops::state::status::health::Health;
+use admin_ops::state::status::{ClusterState, Status, role};
 use axum::Router;
 use axum::extract::{FromRef, State as Shared};
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
@@ -132,7 +132,7 @@ fn collect(cluster: &mut Cluster) -> anyhow::Result<Collected> {
         anyhow::bail!("unexpected response from the daemon");
     };
     let transitions = record::transitions(record::entries(cluster, None, HISTORY)?);
-    let facts = admin_ops::facts::state(cluster)?;
+    let facts = admin_ops::state::facts::state(cluster)?;
     let failover = Report::of(&facts, Effort::QUICK);
     Ok(Collected {
         health: Status::of(&facts).health,
@@ -487,7 +487,7 @@ mod tests {
             nodes: (1..=3).map(|id| (node(id), format!("node{id}"), id < 3)).collect(),
             ..Info::default()
         };
-        let mut facts = admin_ops::facts::Facts::new(
+        let mut facts = admin_ops::state::facts::Facts::new(
             info,
             Doc::parse(&cib).unwrap().into(),
             Date::now().time(),

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use admin_ops::ErrorKind;
-use admin_ops::error::full_text;
+use admin_ops::shared::error::full_text;
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};

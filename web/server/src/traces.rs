@@ -12,7 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use admin_ops::{Cluster, now_ms, outage};
+use admin_ops::records::outage;
+use admin_ops::{Cluster, now_ms};
 use anyhow::Context;
 use collector::ExportError;
 use crm_api::EventKind;

@@ -13,8 +13,10 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use admin_ops::command::{Command, NodeAction};
-use admin_ops::{Cluster, ErrorKind, now_ms, status, time, transaction};
+use admin_ops::operate::command::{Command, NodeAction};
+use admin_ops::state::status;
+use admin_ops::writing::transaction;
+use admin_ops::{Cluster, ErrorKind, now_ms, time};
 use cib_store::{Context, Operation, Requester, Version};
 use cib_xml::{Doc, Style};
 use crm_api::{Info, Request, Response};

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use admin_ops::application::{Source, stored_secret};
-use admin_ops::edit::xml_id;
+use admin_ops::shared::edit::xml_id;
+use admin_ops::workloads::application::{Source, stored_secret};
 use anyhow::Context;
 use application_workload::application::exits::RESTART_LIMIT;
 use application_workload::application::{CONSTRAINT_PREFIX, Definition, address_id};

@@ -140,7 +140,7 @@ impl<'a> Settings<'a> {
     fn resources(&self) -> anyhow::Result<Vec<String>> {
         let items = self.0.and_then(|all| all.get("depends_on")).map(YamlNode::items);
         let id = |item: &YamlNode| {
-            let id = item.text().filter(|id| admin_ops::edit::xml_id(id) == *id);
+            let id = item.text().filter(|id| admin_ops::shared::edit::xml_id(id) == *id);
             let problem =
                 || format!("line {}: {KEY}.depends_on must list ids of resources", item.line);
             id.map(str::to_owned).with_context(problem)
@@ -206,7 +206,9 @@ pub(super) fn of_volume(project: &Project<'_>, volume: &YamlNode) -> anyhow::Res
     homes.extend(settings.flag("per_node")?.then_some(Home::PerNode));
 
     let group = settings.text("group", "the name of an LVM volume group")?;
-    match settings.parsed("replicated", "20G", |text| admin_ops::volume::size::parse(text).ok())? {
+    match settings
+        .parsed("replicated", "20G", |text| admin_ops::workloads::volume::size::parse(text).ok())?
+    {
         Some(bytes) => homes.push(Home::Replicated(Replicated { bytes, group, named: None })),
         None => ensure!(group.is_none(), "line {line}: {KEY}.group needs {KEY}.replicated"),
     }

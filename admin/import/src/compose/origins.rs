@@ -61,7 +61,7 @@ impl<'a> Origins<'a> {
         if nodes.is_empty()
             && let Some(user) = user
         {
-            nodes.extend(admin_ops::application::nodes_running(cib, &user.id));
+            nodes.extend(admin_ops::workloads::application::nodes_running(cib, &user.id));
             if nodes.is_empty() {
                 nodes.extend(user.nodes());
             }

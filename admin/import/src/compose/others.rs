@@ -10,7 +10,9 @@ use super::service::Service;
 /// `own` are the ids of the application's services. Jobs are left out, because they do not keep running.
 pub(super) fn read(cib: &Doc, application: &str, own: &[String]) -> Vec<Service> {
     let mut others = Vec::new();
-    for name in admin_ops::application::names(cib).iter().filter(|name| *name != application) {
+    for name in
+        admin_ops::workloads::application::names(cib).iter().filter(|name| *name != application)
+    {
         let services = Definition::of(cib, name, &[]).services;
         let kept =
             services.iter().filter(|service| !service.is_job() && !own.contains(&service.id));
@@ -34,7 +36,7 @@ fn describe(cib: &Doc, service: &application::Service) -> Service {
     other.extension.nodes = service.nodes();
 
     for (id, score) in service.colocations() {
-        let is_service = admin_ops::application::containing(cib, &id).is_some();
+        let is_service = admin_ops::workloads::application::containing(cib, &id).is_some();
         let kind = match score {
             ..0 => &mut other.avoids,
             INFINITY.. if !is_service => &mut other.storage,
@@ -48,7 +50,7 @@ fn describe(cib: &Doc, service: &application::Service) -> Service {
 
 /// The node whose disk has the data that another application keeps in a path, or in a volume of the runtime.
 pub(super) fn node_with(cib: &Doc, application: &str, source: &str) -> Option<String> {
-    let mut names = admin_ops::application::names(cib);
+    let mut names = admin_ops::workloads::application::names(cib);
     names.retain(|name| name != application);
     let mut services = names.iter().flat_map(|name| Definition::of(cib, name, &[]).services);
     services.find_map(|service| service.data_nodes().remove(source))

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_ops::application::{Source, payload_name, stored_secret};
+use admin_ops::workloads::application::{Source, payload_name, stored_secret};
 use cib_model::container::{PAYLOAD, SECRET_PREFIX};
 use cib_model::redaction;
 use crm_api::secret::{Change, MARK, Place, Secret};

@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use admin_ops::application::Source;
-use admin_ops::volume::{self, New, size};
+use admin_ops::workloads::application::Source;
+use admin_ops::workloads::volume::{self, New, size};
 use anyhow::{Context, bail, ensure};
 use application_workload::application::Definition;
 use application_workload::application::relocation::{Relocation, image_volume_path, overlap};

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use admin_ops::application::Source;
-use admin_ops::volume::{self, Backing, New, size};
+use admin_ops::workloads::application::Source;
+use admin_ops::workloads::volume::{self, Backing, New, size};
 use anyhow::{bail, ensure};
 use common_text::command;
 

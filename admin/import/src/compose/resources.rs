@@ -16,7 +16,7 @@ pub(super) struct Prerequisite {
 
 pub(super) fn find<'a>(project: &Project<'a>, id: &str) -> Option<Node<'a>> {
     let found = cib_model::section(project.cib.root(), "resources")?.find_id(id)?;
-    admin_ops::edit::KINDS.contains(&found.name()).then_some(found)
+    admin_ops::shared::edit::KINDS.contains(&found.name()).then_some(found)
 }
 
 impl Service {
@@ -24,7 +24,8 @@ impl Service {
         for id in self.extension.resources.clone() {
             let line = &self.line;
             ensure!(
-                admin_ops::application::containing(project.cib, &id) != Some(&project.name),
+                admin_ops::workloads::application::containing(project.cib, &id)
+                    != Some(&project.name),
                 "line {line}: {id} is a service of this application; name it in depends_on itself"
             );
             let Some(resource) = find(project, &id) else {
@@ -37,7 +38,8 @@ impl Service {
             };
 
             // Clients can use a database only once its address has followed the promotion.
-            let is_database = admin_ops::database::all(project.cib).contains(&id.as_str());
+            let is_database =
+                admin_ops::workloads::database::all(project.cib).contains(&id.as_str());
             if is_database && let Some(address) = find(project, &address_id(&id)) {
                 let is_shadowed = project.declared("services", &id).is_some();
                 let can_have_entry = !self.joins.iter().any(|(option, _)| *option == "network");
@@ -56,7 +58,7 @@ impl Service {
             let outer = lineage.find(|outer| matches!(outer.name(), "clone" | "master" | "bundle"));
             self.prerequisites.push(Prerequisite {
                 id: outer.and_then(|outer| outer.attr("id")).unwrap_or(&id).to_owned(),
-                is_promoted: outer.is_some_and(admin_ops::resource::is_promotable),
+                is_promoted: outer.is_some_and(admin_ops::configure::resource::is_promotable),
             });
         }
         Ok(())

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use admin_ops::application::Source;
+use admin_ops::workloads::application::Source;
 use anyhow::{Context, bail, ensure};
 use application_workload::application::{image_volumes, parameter};
 use cib_model::container::VOLUMES;
@@ -459,7 +459,7 @@ pub(super) fn storage<'a>(project: &Project<'a>, id: &str) -> anyhow::Result<Opt
     let resources = cib_model::section(project.cib.root(), "resources");
     let found = resources
         .and_then(|all| all.find_id(id))
-        .filter(|found| admin_ops::edit::KINDS.contains(&found.name()));
+        .filter(|found| admin_ops::shared::edit::KINDS.contains(&found.name()));
     ensure!(
         found.is_some() || project.nodes.is_empty(),
         "the storage {id} does not exist; create that resource first"
@@ -514,8 +514,9 @@ fn node_with(
 
     let mut users = project.previous.services.iter();
     if let Some(user) = users.find(|user| path.starts_with('/') && user.uses(path)) {
-        return only(user.nodes())
-            .or_else(|| only(admin_ops::application::nodes_running(project.cib, &user.id)));
+        return only(user.nodes()).or_else(|| {
+            only(admin_ops::workloads::application::nodes_running(project.cib, &user.id))
+        });
     }
 
     // New data joins the rest of the application's.
@@ -652,7 +653,9 @@ pub(super) fn use_storage(
 
     service.storage.insert(clone.unwrap_or(id).to_owned());
     // By this the services of volumes that move together are known to stay together.
-    service.storage.insert(clone.unwrap_or(admin_ops::volume::leader(project.cib, id)).to_owned());
+    service
+        .storage
+        .insert(clone.unwrap_or(admin_ops::workloads::volume::leader(project.cib, id)).to_owned());
     Ok(())
 }
 

@@ -74,7 +74,7 @@ impl Directory {
             .map_err(|why| format!("{why:#}"))?;
 
         let cib = found.finish(Some(before)).unwrap();
-        assert_eq!(admin_ops::change::schema_problems(&cib), [""; 0]);
+        assert_eq!(admin_ops::writing::preview::schema_problems(&cib), [""; 0]);
         Ok(Deployed { cib, source: found.application.unwrap(), notes: found.notes.join("\n") })
     }
 
@@ -316,7 +316,8 @@ fn a_change_that_leaves_data_behind_is_noticed() {
         .unwrap();
     let left_behind = |text: &str| {
         let next = directory.deploy_onto(&first.cib, text).unwrap();
-        admin_ops::application::data_left_behind(&first.cib, &next.cib, &next.source).join("\n")
+        admin_ops::workloads::application::data_left_behind(&first.cib, &next.cib, &next.source)
+            .join("\n")
     };
 
     assert_eq!(left_behind("services: {pg: {image: y, volumes: ['v:/v']}}\nvolumes: {v: }"), "");

@@ -1,6 +1,6 @@
 //! Rules in pcs commands. The condition syntax is nearly that of Systole's text format.
 
-use admin_ops::entry;
+use admin_ops::syntax::entry;
 use anyhow::ensure;
 use cib_xml::{Node, NodeId};
 

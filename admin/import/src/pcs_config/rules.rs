@@ -1,6 +1,6 @@
 //! Rules in pcs output: one line per condition.
 
-use admin_ops::entry;
+use admin_ops::syntax::entry;
 use anyhow::{bail, ensure};
 use cib_xml::{Node, NodeId};
 

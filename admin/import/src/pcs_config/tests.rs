@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use admin_ops::change::schema_problems;
+use admin_ops::writing::preview::schema_problems;
 use cib_xml::{Doc, Node, NodeId, Style};
 
 use crate::state::ImportState;

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_ops::change::after;
-use admin_ops::edit::{pair, pairs_of};
-use admin_ops::replace::CLUSTER_MAINTAINED_OPTIONS;
-use admin_ops::{node, property};
+use admin_ops::configure::property;
+use admin_ops::shared::edit::{pair, pairs_of};
+use admin_ops::state::node;
+use admin_ops::syntax::replace::CLUSTER_MAINTAINED_OPTIONS;
+use admin_ops::writing::preview::after;
 use cib_xml::{Doc, Node, NodeId};
 use common_text::command;
 

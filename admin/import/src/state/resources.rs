@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use admin_base::agents::Agent;
-use admin_ops::edit::KINDS;
+use admin_ops::shared::edit::KINDS;
 use anyhow::{Context, ensure};
 use cib_xml::{Node, NodeId};
 

@@ -3,7 +3,7 @@
 use cib_store::Operation;
 use cib_xml::Doc;
 
-use crate::{object, property};
+use crate::configure::{object, property};
 
 /// Builds the operation that adds an entry. Entries for nodes and for the unconditional option set update the
 /// existing element instead.

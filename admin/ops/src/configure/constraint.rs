@@ -9,8 +9,8 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use crate::ErrorKind;
-use crate::edit::{self, free_id};
-use crate::resource::{find_constrained, is_promotable};
+use crate::configure::resource::{find_constrained, is_promotable};
+use crate::shared::edit::{self, free_id};
 
 /// A constraint to be created.
 #[derive(Debug, Deserialize, ToSchema)]

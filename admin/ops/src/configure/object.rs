@@ -5,9 +5,10 @@ use cib_model::container;
 use cib_store::Operation;
 use cib_xml::{Doc, Node, NodeId};
 
-use crate::edit::{change, difference, unknown};
-use crate::text::Object;
-use crate::{entry, resource, text};
+use crate::configure::resource;
+use crate::shared::edit::{change, difference, unknown};
+use crate::syntax::entry;
+use crate::syntax::text::{self, Object};
 
 /// The objects of these kinds; all objects if `kinds` is empty.
 pub fn list(cib: &Doc, kinds: &[&str]) -> Vec<Object> {

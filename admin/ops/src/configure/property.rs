@@ -8,8 +8,9 @@ use cib_store::{Operation, unconfirmed};
 use cib_xml::{Doc, Node, quoted};
 use crm_procedures::registry;
 
-use crate::edit::{self, append, merge, pair, xml_id};
-use crate::{entry, object};
+use crate::configure::object;
+use crate::shared::edit::{self, append, merge, pair, xml_id};
+use crate::syntax::entry;
 
 /// The block for newly set options; other tools use the same one.
 const DEFAULT_BLOCK: &str = "cib-bootstrap-options";

@@ -5,10 +5,10 @@ use crm_scheduler::overview::Overview;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::constraint::resources;
-use crate::edit::KINDS;
-use crate::resource::{executor_names, find};
-use crate::text;
+use crate::configure::constraint::resources;
+use crate::configure::resource::{executor_names, find};
+use crate::shared::edit::KINDS;
+use crate::syntax::text;
 
 /// A resource's relations to other resources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -39,7 +39,8 @@ pub fn of(cib: &Doc, id: &str) -> anyhow::Result<Relations> {
     let is_own = |named: &str| named == id || within.iter().any(|other| other == named);
     let is_about = |constraint: &Node<'_>| {
         let has_own = |tag: &str| {
-            crate::resource::tagged(cib, tag).is_some_and(|all| all.into_iter().any(is_own))
+            crate::configure::resource::tagged(cib, tag)
+                .is_some_and(|all| all.into_iter().any(is_own))
         };
         resources(*constraint).into_iter().any(|named| is_own(named) || has_own(named))
     };

@@ -16,10 +16,11 @@ use cib_xml::{Doc, Node, quoted};
 use crm_api::Request;
 use crm_scheduler::overview::{Overview, RscView};
 
-pub use crate::edit::KINDS;
-use crate::edit::{self, add_pairs, merge, pair, unknown};
-use crate::entry::monitors;
-use crate::{Cluster, entry, status};
+use crate::Cluster;
+pub use crate::shared::edit::KINDS;
+use crate::shared::edit::{self, add_pairs, merge, pair, unknown};
+use crate::state::status;
+use crate::syntax::entry::{self, monitors};
 pub use arrange::{ungroup, unwrap};
 pub(crate) use restart::restart_to_the_end;
 pub use restart::{restart, restart_rolling};
@@ -455,7 +456,7 @@ pub fn put_beside(
     ids: &[String],
     place: Beside<'_>,
 ) -> anyhow::Result<Operation> {
-    let mut after = crate::change::after(cib, append)?;
+    let mut after = crate::writing::preview::after(cib, append)?;
     let parent = find(&after, group)?;
     let members = parent.children().filter(|child| child.name() == "primitive");
     let (moved, others): (Vec<Node<'_>>, Vec<Node<'_>>) =
@@ -576,7 +577,7 @@ mod tests {
     use crm_procedures::pause::Pause;
 
     use super::*;
-    use crate::change;
+    use crate::writing::preview;
 
     #[test]
     fn builds_primitive_from_tokens() {
@@ -663,8 +664,8 @@ mod tests {
         let cib = cib.unwrap();
         let stopped = |end: &str| {
             let after =
-                change::after(&cib, &Pause::of(find(&cib, "db").unwrap(), end).begin).unwrap();
-            assert_eq!(change::schema_problems(&after), [""; 0]);
+                preview::after(&cib, &Pause::of(find(&cib, "db").unwrap(), end).begin).unwrap();
+            assert_eq!(preview::schema_problems(&after), [""; 0]);
             assert!(after.root().find_id("n").is_some_and(|n| n.attr("value") == Some("Started")));
             is_stopped(&status::view_of(after).resources[0])
         };
@@ -683,8 +684,8 @@ mod tests {
         let cib = cib.unwrap();
         let banned = |end: &str| -> Vec<String> {
             let ban = Pause::on_node("web", "a", end).begin;
-            let after = change::after(&cib, &ban).unwrap();
-            assert_eq!(change::schema_problems(&after), [""; 0]);
+            let after = preview::after(&cib, &ban).unwrap();
+            assert_eq!(preview::schema_problems(&after), [""; 0]);
             let view = status::view_of(after);
             view.bans.iter().map(|ban| view.nodes[ban.node].name.to_string()).collect()
         };

@@ -4,7 +4,7 @@ use admin_base::tickets::{self, Action};
 use cib_store::Operation;
 use cib_xml::Doc;
 
-use crate::edit::unknown;
+use crate::shared::edit::unknown;
 
 /// Builds the operation for an action. Only a grant may create a ticket: after a mistyped revocation, the
 /// operator would grant the real ticket to a second site.

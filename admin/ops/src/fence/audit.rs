@@ -11,7 +11,8 @@ use crm_service::{Class, Code, Remedy};
 use membership_conf::Config;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, drill, watchdog};
+use crate::Cluster;
+use crate::fence::{drill, watchdog};
 
 /// The two levels in which the audit, `doctor` and `takeover` report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -17,9 +17,11 @@ use crm_procedures::kinds::{Drill, Work};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::disruption::{self, DisruptionPolicy};
-use crate::procedure::{self, Follower};
-use crate::{Cluster, edit, watchdog};
+use crate::Cluster;
+use crate::fence::watchdog;
+use crate::shared::edit;
+use crate::writing::disruption::{self, DisruptionPolicy};
+use crate::writing::procedure::{self, Follower};
 
 const DAY_S: i64 = 86_400;
 /// Default number of days after which a drill is overdue.

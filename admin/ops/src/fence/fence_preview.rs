@@ -3,7 +3,8 @@
 use cib_xml::Doc;
 use crm_fencer::Ready;
 
-use crate::{Cluster, change};
+use crate::Cluster;
+use crate::writing::preview;
 
 /// Reasons not to fence a node now.
 ///
@@ -55,5 +56,5 @@ pub fn effects_of_loss(
             after.set_attr(state.id(), name, value);
         }
     }
-    Ok(change::effects(&after))
+    Ok(preview::effects(&after))
 }

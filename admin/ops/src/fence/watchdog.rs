@@ -14,8 +14,9 @@ use crm_api::watchdog::{self, State};
 use crm_api::{Request, Response};
 use membership_conf::Config;
 
-pub use crate::on_corosync::{ON_COROSYNC, is_on_corosync};
-use crate::{Cluster, ErrorKind, property};
+use crate::configure::property;
+pub use crate::shared::on_corosync::{ON_COROSYNC, is_on_corosync};
+use crate::{Cluster, ErrorKind};
 
 const DEVICE: &str = "fencing-watchdog-device";
 const TIMEOUT: &str = "fencing-watchdog-timeout";
@@ -222,7 +223,7 @@ pub fn disable(cib: &Doc) -> anyhow::Result<Operation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::change::after;
+    use crate::writing::preview::after;
 
     fn obstacle(nodes: u32, quorum: &str) -> Option<&'static str> {
         let node = |id| format!("node {{\nnodeid: {id}\nring0_addr: 10.0.0.{id}\n}}\n");

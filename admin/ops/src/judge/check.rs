@@ -13,7 +13,9 @@ use crm_health::status::health::causes;
 use crm_service::{Code, Problem, Severity};
 use serde::Serialize;
 
-use crate::{Cluster, audit, faults, readiness, verify};
+use crate::Cluster;
+use crate::fence::audit;
+use crate::judge::{faults, readiness, verify};
 
 /// The checks, in the order in which problems of the same severity are listed.
 const CHECKS: [fn(&Input<'_>) -> Vec<Problem>; 4] = [present, failover, host, configuration];

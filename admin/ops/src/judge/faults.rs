@@ -23,8 +23,9 @@ use serde::Serialize;
 use self::baseline::{Baseline, Idle};
 use self::fault::Fault;
 use self::scenarios::Scenarios;
-use crate::status::view_of;
-use crate::{Cluster, ErrorKind, readiness};
+use crate::judge::readiness;
+use crate::state::status::view_of;
+use crate::{Cluster, ErrorKind};
 
 pub use self::recovery::Recovery;
 pub use self::scenarios::{Kind, Scenario};
@@ -246,12 +247,12 @@ pub fn explore(
 ) -> anyhow::Result<Report> {
     readiness::recheck(cluster)?;
     let denied = "the simulation needs the whole configuration, but ACLs restrict this user";
-    let mut facts = crate::facts::read(cluster)?;
+    let mut facts = crate::state::facts::read(cluster)?;
     if facts.is_restricted() {
         return Err(ErrorKind::Denied.error(denied));
     }
 
-    crate::facts::add_prospects(cluster, &mut facts)?;
+    crate::state::facts::add_prospects(cluster, &mut facts)?;
 
     let cib = cib_xml::Doc::clone(&facts.cib);
     let mut durations = Durations::of(&view_of(cib.clone()));

@@ -2,7 +2,8 @@
 
 use crm_health::forecast::Forecast;
 
-use crate::{Cluster, readiness};
+use crate::Cluster;
+use crate::judge::readiness;
 
 pub use crm_health::forecast::table::{Cell, Table, Verdict};
 pub use crm_health::forecast::{Effort, Kind, Need};

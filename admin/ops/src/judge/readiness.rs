@@ -9,7 +9,8 @@ use crm_api::Request;
 use crm_health::ClusterState;
 use crm_health::failover::Survey;
 
-use crate::{Cluster, ErrorKind, facts};
+use crate::state::facts;
+use crate::{Cluster, ErrorKind};
 
 pub use crm_health::readiness::{Effort, Node, NodeState, Report, Resource, State};
 pub use crm_readiness::Results;

@@ -9,8 +9,11 @@ use crm_fencer::Readiness;
 use crm_service::{Code, Problem};
 use serde::Serialize;
 
-use crate::faults::Report;
-use crate::{Cluster, audit, settings};
+use crate::Cluster;
+use crate::fence::audit;
+use crate::judge::faults::Report;
+use crate::shared::corosync_conf::CONF;
+use crate::state::ineffective_settings;
 
 /// Problems in the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, utoipa::ToSchema)]
@@ -76,10 +79,10 @@ impl Findings {
 
 /// The surroundings of the CIB of the cluster that this host belongs to. A remote node has no `corosync.conf`.
 pub fn on_this_host(cib: &Doc, fence_readiness: Vec<Readiness>) -> Surroundings {
-    let conf = audit::read_conf(Path::new(settings::CONF)).ok();
+    let conf = audit::read_conf(Path::new(CONF)).ok();
     Surroundings {
         host: Some(PathBuf::from("/")),
-        idle_settings: settings::without_effect_here(),
+        idle_settings: ineffective_settings::without_effect_here(),
         ..audit::surroundings(cib, conf.as_ref(), fence_readiness)
     }
 }

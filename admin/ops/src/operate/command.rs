@@ -15,13 +15,15 @@ use crm_api::{Info, Request};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::change::Changed;
-use crate::disruption::DisruptionPolicy;
-use crate::edit::NOTHING;
-use crate::resource::placement::{self, Scope};
-use crate::resource::{self, find, set_meta, set_target_role};
-use crate::transaction::{Transaction, version};
-use crate::{Cluster, ErrorKind, fence_preview, node, status};
+use crate::configure::resource::placement::{self, Scope};
+use crate::configure::resource::{self, find, set_meta, set_target_role};
+use crate::fence::fence_preview;
+use crate::shared::edit::NOTHING;
+use crate::state::{node, status};
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::preview::Changed;
+use crate::writing::transaction::{Transaction, version};
+use crate::{Cluster, ErrorKind};
 
 /// Timeout per fencing attempt, in milliseconds.
 const FENCE_MS: u64 = 50_000;
@@ -293,7 +295,7 @@ impl Command {
         let operation = self.operation(&cib, &cluster.info().ok()?).ok();
         let after =
             operation.and_then(|operation| crm_procedures::edit::after(&cib, &operation).ok());
-        let explanation = crate::explain::of(after.unwrap_or(cib), id, Some(node)).ok()?;
+        let explanation = crate::state::explain::of(after.unwrap_or(cib), id, Some(node)).ok()?;
         if explanation.nodes.iter().any(|asked| asked.chosen) {
             return None;
         }

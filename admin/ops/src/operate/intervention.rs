@@ -7,10 +7,11 @@ use crm_procedures::registry::{REBOOT, TAKEOVER, UPDATE};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::disruption::DisruptionPolicy;
-use crate::procedure::{self, Procedure, ProcedureState};
-use crate::transaction::Transaction;
-use crate::{Cluster, ErrorKind, reboot, update};
+use crate::operate::{reboot, update};
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::procedure::{self, Procedure, ProcedureState};
+use crate::writing::transaction::Transaction;
+use crate::{Cluster, ErrorKind};
 
 /// An operator's decision about a procedure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]

@@ -4,7 +4,7 @@ use anyhow::bail;
 use crm_api::{Request, Response};
 
 use crate::Cluster;
-use crate::facts;
+use crate::state::facts;
 
 /// A stop cannot be taken back, and in maintenance the cluster stops nothing that would end an objection. A daemon
 /// that cannot be asked still has to be able to stop.

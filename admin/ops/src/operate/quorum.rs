@@ -4,8 +4,8 @@ use admin_base::exit;
 use crm_api::Membership;
 
 use crate::Cluster;
-use crate::disruption::leaving_nodes;
-use crate::edit::refusal;
+use crate::shared::edit::refusal;
+use crate::writing::disruption::leaving_nodes;
 
 const CONSEQUENCE: &str = "Without quorum, resources are stopped or not recovered";
 

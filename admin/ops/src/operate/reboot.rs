@@ -18,8 +18,10 @@ use crm_scheduler::overview::NodeSort;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::edit::{self, no_such};
-use crate::{Cluster, ErrorKind, change, disruption, facts, node, now_ms};
+use crate::shared::edit::{self, no_such};
+use crate::state::{facts, node};
+use crate::writing::{disruption, preview};
+use crate::{Cluster, ErrorKind, now_ms};
 
 /// The default time limit of each phase, in seconds.
 pub const TIMEOUT_S: u32 = 1800;
@@ -110,7 +112,7 @@ pub fn plan(cluster: &mut Cluster, new: &New, force: bool) -> anyhow::Result<Pla
 
         let drained =
             edit::after(&facts.cib, &standby(&facts.cib, name, true)).map_err(edit::refused)?;
-        effects.extend(change::effects(&drained).iter().map(|line| format!("{name}: {line}")));
+        effects.extend(preview::effects(&drained).iter().map(|line| format!("{name}: {line}")));
     }
 
     let (first, pending) = nodes.split_first().context("the cluster has no node to reboot")?;
@@ -153,7 +155,7 @@ fn select(
     let cib: &Doc = &seen.facts.cib;
     let info = cluster.info()?;
     let ring = cluster.membership()?;
-    let view = crate::status::view_of(cib.clone());
+    let view = crate::state::status::view_of(cib.clone());
     let has_promoted =
         |name: &str| seen.instances.iter().any(|one| one.node == name && one.is_promoted);
 

@@ -16,10 +16,12 @@ use crm_scheduler::{PlanFlags, schedule_model};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use crate::change::{self, Changed};
-use crate::edit::{difference, no_such, refused};
-use crate::transaction::{Transaction, version};
-use crate::{Cluster, ErrorKind, model_of, object, resource, settle, status};
+use crate::configure::{object, resource};
+use crate::shared::edit::{difference, no_such, refused};
+use crate::state::{settle, status};
+use crate::writing::preview::{self, Changed};
+use crate::writing::transaction::{Transaction, version};
+use crate::{Cluster, ErrorKind, model_of};
 
 pub use crm_procedures::update::Policy;
 pub use crm_procedures::update::image::keep_digests;
@@ -116,7 +118,7 @@ pub fn with_words(cib: &Doc, id: &str, words: &[String]) -> anyhow::Result<Doc> 
              time; make the change without --rolling"
         )));
     }
-    let mut after = change::after(cib, &object::update(cib, element, words)?).map_err(refused)?;
+    let mut after = preview::after(cib, &object::update(cib, element, words)?).map_err(refused)?;
     cib_store::Version::of(cib).write(&mut after);
     Ok(after)
 }
@@ -169,19 +171,19 @@ pub fn plan(before: &Doc, after: &Doc, policy: &Policy) -> anyhow::Result<Planne
         stored::stage(before, after, policy.clone(), Date::now().epoch()).map_err(Error::msg)?;
     let Some((staged, mut record)) = staged else {
         ensure_no_restart(before, after)?;
-        let effects = change::effects(after);
+        let effects = preview::effects(after);
         return Ok(Planned { staged: after.clone(), id: None, effects, warnings: Vec::new() });
     };
     if let Some(conflict) =
         registry::conflict(workloads_list::ALL, before, Date::now().time(), &record.claims(), None)
     {
-        return Err(crate::disruption::refusal(&[conflict]));
+        return Err(crate::writing::disruption::refusal(&[conflict]));
     }
     ensure_no_restart(before, &staged)?;
     record.expect(&observe(&staged));
     // The part of the change that takes effect at once may have monitors to reschedule.
     let mut unchanged = before.clone();
-    crate::replace::copy_records(&mut unchanged, &staged);
+    crate::syntax::replace::copy_records(&mut unchanged, &staged);
     let (mut present, services) = (record.clone(), observe(&unchanged));
     present.expect(&services);
     let idle = present.targets.iter().find(|target| target.instances == 0);
@@ -191,7 +193,7 @@ pub fn plan(before: &Doc, after: &Doc, policy: &Policy) -> anyhow::Result<Planne
             "nothing was changed: {why}; resolve that first, or make the change without --rolling"
         )));
     }
-    let mut effects = change::effects(&staged);
+    let mut effects = preview::effects(&staged);
     effects.extend(steps(&record));
     let warnings = warnings(before, after, &record);
     Ok(Planned {
@@ -271,7 +273,7 @@ fn warnings(before: &Doc, after: &Doc, record: &Record) -> Vec<String> {
             }
         }
     }
-    if !change::differences(&rest[0], &rest[1]).is_empty() {
+    if !preview::differences(&rest[0], &rest[1]).is_empty() {
         let subject = record.subject();
         found.push(format!(
             "changes outside {subject} take effect at once, and are not rolled back"

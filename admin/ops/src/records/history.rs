@@ -6,8 +6,10 @@ use cib_xml::Doc;
 use crm_history::incident::{Event, HOST, Kind};
 use crm_history::{Absence, Action, Change, Entry, Transition};
 
-use crate::incident::{self, Incident, past_tense};
-use crate::{Cluster, ErrorKind, changes, status};
+use crate::records::incident::{self, Incident, past_tense};
+use crate::state::status;
+use crate::syntax::diff;
+use crate::{Cluster, ErrorKind};
 
 /// Tolerance for times from different nodes.
 const SKEW_MS: u64 = 2000;
@@ -56,7 +58,7 @@ impl Context {
 
     /// Whether a change only affects state that resource agents own.
     pub fn is_agent_state(&self, change: &Change) -> bool {
-        self.cib.as_ref().is_some_and(|cib| changes::is_agent_state(change, cib))
+        self.cib.as_ref().is_some_and(|cib| diff::is_agent_state(change, cib))
     }
 
     pub fn incident_of_transition(&self, id: &str) -> Option<&Incident> {
@@ -179,7 +181,7 @@ impl Context {
 
 /// Removes the steps of rolling updates and reboots. Their transitions show what happened.
 pub fn hide_progress(entries: &mut Vec<Entry>) {
-    entries.retain(|entry| !matches!(entry, Entry::Change(change) if changes::is_progress(change)));
+    entries.retain(|entry| !matches!(entry, Entry::Change(change) if diff::is_progress(change)));
 }
 
 /// The fences, failures and role changes of a transition, optionally only those of one resource.

@@ -12,6 +12,7 @@ mod report;
 mod services;
 #[cfg(test)]
 mod tests;
+mod total_outages;
 
 use std::collections::BTreeMap;
 
@@ -21,8 +22,9 @@ use crm_scheduler::overview::Overview;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::edit::no_such;
-use crate::{Cluster, status};
+use crate::Cluster;
+use crate::shared::edit::no_such;
+use crate::state::status;
 pub(crate) use cause::of_operation as cause_of;
 pub(crate) use report::past_tense;
 
@@ -288,7 +290,7 @@ pub(crate) fn of(events: &[Event], view: &Overview) -> Vec<Incident> {
         case.interruptions.retain(|one| !services.is_connection(&one.resource));
         onset::estimate(case, &services);
     }
-    services.add_total_outages(&mut cases);
+    total_outages::add_total_outages(&services, &mut cases);
 
     let (mut all, mut counts) = (Vec::new(), BTreeMap::new());
     for (ix, case) in cases.iter().enumerate() {

@@ -8,9 +8,11 @@ use crm_history::incident::{Event, Kind};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::edit::no_such;
-use crate::incident::{self, LogExcerpt};
-use crate::{Cluster, ErrorKind, resource, status};
+use crate::configure::resource;
+use crate::records::incident::{self, LogExcerpt};
+use crate::shared::edit::no_such;
+use crate::state::status;
+use crate::{Cluster, ErrorKind};
 
 /// The default number of lines.
 pub const LINES: u32 = 50;

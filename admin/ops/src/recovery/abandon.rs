@@ -18,8 +18,11 @@ use volume_workload::definition::drbd_id;
 use volume_workload::resources;
 
 use self::fence_devices::Changes;
-use crate::volume::{self, ProgressFn};
-use crate::{Cluster, ErrorKind, constraint, edit, facts};
+use crate::configure::constraint;
+use crate::shared::edit;
+use crate::state::facts;
+use crate::workloads::volume::{self, ProgressFn};
+use crate::{Cluster, ErrorKind};
 
 const POLL: Duration = Duration::from_millis(500);
 /// DRBD's fence handler reads the CIB every two seconds.

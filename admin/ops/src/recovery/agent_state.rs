@@ -9,8 +9,8 @@ use admin_base::agent_state::{Item, Key, Kind, attach_in_place, items, marks, ow
 use cib_model::{redaction, section};
 use cib_xml::{Doc, Node, NodeId};
 
-use crate::edit::free_id;
-use crate::expected_data;
+use crate::recovery::expected_data;
+use crate::shared::edit::free_id;
 
 /// Resets each agent-owned item in `wanted` to its value in `live`, or removes it if `live` lacks it. Returns
 /// one line per discarded change.
@@ -41,7 +41,7 @@ pub fn keep(live: &Doc, wanted: &mut Doc) -> Vec<String> {
 
     left_alone.extend(keep_volumes(live, wanted));
     left_alone.extend(keep_sites(live, wanted));
-    left_alone.extend(crate::application::keep_with_data(live, wanted));
+    left_alone.extend(crate::workloads::application::keep_with_data(live, wanted));
     left_alone
 }
 
@@ -50,7 +50,7 @@ fn keep_sites(live: &Doc, wanted: &mut Doc) -> Vec<String> {
     for (id, _) in database_workload::databases(live) {
         // The edit fails only on an invalid configuration, which is refused anyway.
         if let Some(edit) = database_workload::follow::keep_role(live, wanted, id)
-            && let Ok(mut kept) = crate::edit::after(wanted, &edit)
+            && let Ok(mut kept) = crate::shared::edit::after(wanted, &edit)
         {
             cib_store::Version::of(wanted).write(&mut kept);
             *wanted = kept;

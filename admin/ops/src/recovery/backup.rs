@@ -16,11 +16,13 @@ use crm_procedures::registry;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::edit::{pairs_of, refusal};
-use crate::expected_data::close_creation_orders;
-use crate::replace::{CLUSTER_MAINTAINED_OPTIONS, with_file};
-use crate::settings::CONF;
-use crate::{Cluster, ErrorKind, now_ms, resource};
+use crate::configure::resource;
+use crate::configure::secrets::secrets_in;
+use crate::recovery::expected_data::close_creation_orders;
+use crate::shared::corosync_conf::{CONF, running_conf};
+use crate::shared::edit::{pairs_of, refusal};
+use crate::syntax::replace::{CLUSTER_MAINTAINED_OPTIONS, with_file};
+use crate::{Cluster, ErrorKind, now_ms};
 
 const FORMAT: u64 = 1;
 
@@ -124,7 +126,7 @@ impl Backup {
     pub fn configuration(&self, live: &Doc, info: &Info, force: bool) -> anyhow::Result<Doc> {
         let mut saved = Doc::parse(&self.cib)?;
         if let Some(reason) = self.risk(&saved, live, info).filter(|_| !force) {
-            return Err(crate::disruption::refused(&reason));
+            return Err(crate::writing::disruption::refused(&reason));
         }
         // A new cluster has the latest schema, in which some old syntax is invalid.
         if let (Some(from), Some(to)) =
@@ -195,41 +197,6 @@ impl Backup {
     }
 }
 
-/// The running cluster's `corosync.conf`.
-///
-/// # Errors
-/// If the file in the default location is invalid, or describes another cluster.
-pub fn running_conf(info: &Info) -> anyhow::Result<(String, membership_conf::Config)> {
-    let text = common_fs::read(Path::new(CONF))?;
-    let config = membership_conf::parse_named(CONF, &text)?;
-    anyhow::ensure!(
-        config.totem.cluster_name == info.cluster,
-        "{CONF} describes the cluster '{}', not '{}': backups need a daemon that uses the default paths",
-        config.totem.cluster_name,
-        info.cluster
-    );
-    Ok((text, config))
-}
-
-/// The secrets to which a configuration refers.
-pub fn secrets_in(cib: &Doc) -> BTreeSet<Place> {
-    let resources = resource::resources(cib).into_iter().flat_map(Node::descendants);
-    let places = resources.flat_map(|element| {
-        let marked =
-            pairs_of(element, "instance_attributes").into_iter().filter(|(_, value)| value == MARK);
-        marked.filter_map(move |(name, _)| Place::new(element.attr("id")?, &name).ok())
-    });
-    places.collect()
-}
-
-/// The secrets that a configuration needs, or that a rollback of one of its applications would, and the witness's.
-pub fn secrets_with_revisions(cib: &Doc) -> BTreeSet<Place> {
-    let mut places = secrets_in(cib);
-    places.insert(Place::of_witness());
-    places.extend(crm_procedures::demands::secrets(workloads_list::ALL, cib));
-    places
-}
-
 /// Takes the revisions of applications from a backup. Those of other applications stay, because they tell which
 /// nodes have their data.
 fn adopt_applications(after: &mut Doc, saved: &Doc) {
@@ -285,7 +252,7 @@ mod tests {
     use super::*;
 
     /// Format 1, which every later release must read.
-    const SAVED: &str = include_str!("../tests/backup-1.json");
+    const SAVED: &str = include_str!("../../tests/backup-1.json");
     const LIVE: &str = "<cib validate-with='pacemaker-4.0' admin_epoch='0' epoch='1' num_updates='0'><configuration>\
         <crm_config/><nodes><node id='1' uname='a'/><node id='3' uname='added'/></nodes><resources/>\
         <constraints/><tags/></configuration><status/></cib>";
@@ -299,7 +266,7 @@ mod tests {
     #[test]
     fn an_old_schema_is_upgraded_and_the_node_list_is_kept() {
         let cib = restored("site", true).unwrap();
-        assert_eq!(crate::change::schema_problems(&cib), [""; 0]);
+        assert_eq!(crate::writing::preview::schema_problems(&cib), [""; 0]);
         assert_eq!(secrets_in(&cib), [Place::new("db", "password").unwrap()].into());
         let xml = cib.root().to_xml(Style::Compact);
         assert!(

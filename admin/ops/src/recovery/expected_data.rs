@@ -34,7 +34,7 @@ pub(crate) fn keep_databases_uncreated(live: &Doc, wanted: &mut Doc) {
 }
 
 /// One line for each database, volume and service that `wanted` adds, and that needs existing data. Call this before
-/// [`agent_state::keep`](crate::agent_state::keep), which discards what `wanted` knows about the databases.
+/// [`agent_state::keep`](crate::recovery::agent_state::keep), which discards what `wanted` knows about the databases.
 pub fn describe(live: &Doc, wanted: &Doc) -> Vec<String> {
     let is_added = |id: &str| edit::resource(live, id).is_none();
     let mut lines = Vec::new();
@@ -107,7 +107,8 @@ fn of_service(cib: &Doc, service: &application_workload::application::Service) -
 }
 
 fn is_on_storage(cib: &Doc, path: &str) -> bool {
-    let elements = crate::resource::resources(cib).into_iter().flat_map(cib_xml::Node::descendants);
+    let elements =
+        crate::configure::resource::resources(cib).into_iter().flat_map(cib_xml::Node::descendants);
     let mounts = elements.filter(|element| element.attr("type") == Some("Filesystem"));
     let mut directories = mounts.filter_map(|mount| cib_model::parameter(mount, "directory"));
     directories.any(|directory| std::path::Path::new(path).starts_with(directory))
@@ -120,9 +121,9 @@ mod tests {
     use crm_api::Info;
 
     use super::*;
-    use crate::agent_state;
-    use crate::backup::Backup;
-    use crate::replace::with_file;
+    use crate::recovery::agent_state;
+    use crate::recovery::backup::Backup;
+    use crate::syntax::replace::with_file;
 
     const RELEASES: [&str; 4] = ["0.2.0", "0.3.0", "0.4.0", "0.5.0"];
 
@@ -198,7 +199,7 @@ mod tests {
         assert_eq!(creation::close_recorded_order(&live, "pg"), None);
 
         close_creation_orders(&mut live, |_| true);
-        assert_eq!(crate::change::differences(&live, &apply(&live)), [""; 0]);
+        assert_eq!(crate::writing::preview::differences(&live, &apply(&live)), [""; 0]);
     }
 
     #[test]

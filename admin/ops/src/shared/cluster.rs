@@ -111,7 +111,7 @@ impl Cluster {
     }
 
     /// Writes to the CIB without any check. Operators' changes use a
-    /// [`Transaction`](crate::transaction::Transaction) instead.
+    /// [`Transaction`](crate::writing::transaction::Transaction) instead.
     ///
     /// # Errors
     /// As [`Cluster::ask`].

@@ -11,9 +11,9 @@ use crm_health::status::Status;
 use crm_scheduler::explain::{Explanation, explain};
 use crm_service::{Code, Problem, Severity};
 
-use crate::edit::no_such;
 use crate::model_of;
-use crate::status::primitives;
+use crate::shared::edit::no_such;
+use crate::state::status::primitives;
 
 /// Explains a resource's placement, or why it is or is not on `node`.
 ///

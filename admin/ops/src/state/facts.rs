@@ -8,8 +8,9 @@ use crm_api::{Request, Response};
 use crm_health::ClusterState;
 use crm_procedures::{fence_waits, reprobes};
 
-use crate::cluster::is_unavailable;
-use crate::{Cluster, now_ms, settings};
+use crate::shared::cluster::is_unavailable;
+use crate::state::ineffective_settings;
+use crate::{Cluster, now_ms};
 
 pub use crm_health::Facts;
 
@@ -103,8 +104,8 @@ pub(crate) fn with_cib(cluster: &mut Cluster, cib: Doc) -> anyhow::Result<Facts>
     facts.absences = if_available(cluster.absences())?.unwrap_or_default();
     facts.checks = cluster.failover_checks()?;
     facts.cib_problems = cluster.cib_problems()?.unwrap_or_default();
-    facts.idle_settings = settings::without_effect_here().len();
-    facts.is_on_corosync = crate::on_corosync::is_on_corosync();
+    facts.idle_settings = ineffective_settings::without_effect_here().len();
+    facts.is_on_corosync = crate::shared::on_corosync::is_on_corosync();
     facts.own_procedures = cluster.procedures()?.unwrap_or_default();
     Ok(facts)
 }
@@ -127,7 +128,7 @@ fn read_fence_waits(
     Ok(waits)
 }
 
-/// Reads only what [`serving`](crate::status::serving()) needs, because load balancers ask often.
+/// Reads only what [`serving`](crate::state::status::serving()) needs, because load balancers ask often.
 ///
 /// # Errors
 /// As [`Cluster::ask`].

@@ -3,8 +3,7 @@
 use cib_xml::Doc;
 use crm_settings::environment::Environment;
 
-/// The daemons' default configuration file.
-pub const CONF: &str = "/etc/corosync/corosync.conf";
+use crate::shared::corosync_conf::CONF;
 
 /// Settings that have no effect, each with the reason: in the CIB, and in this node's files.
 pub fn without_effect(cib: &Doc) -> Vec<String> {

@@ -10,8 +10,9 @@ use crm_api::Info;
 use crm_attributes::{Change, Update};
 use crm_scheduler::overview::{Overview, RscView};
 
-use crate::edit::{self, append, merge, pair, unknown, xml_id};
-use crate::{Cluster, status};
+use crate::Cluster;
+use crate::shared::edit::{self, append, merge, pair, unknown, xml_id};
+use crate::state::status;
 
 /// A node's id, as text. A remote node's id is its name.
 ///
@@ -154,7 +155,7 @@ mod tests {
     use membership_base::NodeId;
 
     use super::*;
-    use crate::change;
+    use crate::writing::preview;
 
     #[test]
     fn remaining_resources_are_listed_with_reason() {
@@ -214,7 +215,7 @@ mod tests {
         let info = Info { nodes: vec![(NodeId(1), "a".to_owned(), true)], ..Info::default() };
         let pairs = ["load=value++", "old=", "new=x"].map(str::to_owned);
         let updates = transient("a", &pairs).unwrap();
-        let after = change::after(&cib, &recorded(&cib, &info, "a", &updates).unwrap()).unwrap();
+        let after = preview::after(&cib, &recorded(&cib, &info, "a", &updates).unwrap()).unwrap();
         let state = RecordedNode::all(after.root()).next().unwrap();
         let values: Vec<_> = state.transient_values().collect();
         assert_eq!(values, [("load", "6"), ("new", "x")]);

@@ -4,7 +4,7 @@ use admin_base::dates::Date;
 use crm_procedures::{Progress, registry};
 
 use crate::Cluster;
-use crate::edit::no_such;
+use crate::shared::edit::no_such;
 
 pub use crm_health::procedure::{Procedure, ProcedureState};
 

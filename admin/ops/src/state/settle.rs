@@ -8,7 +8,7 @@ use crm_ipc::idle::{self, Waited};
 use crm_scheduler::explain::explain_plan;
 use crm_scheduler::overview::overview;
 
-use crate::status::view_of;
+use crate::state::status::view_of;
 use crate::{Cluster, ErrorKind, model_of};
 
 /// In-flight and pending actions, one per line.

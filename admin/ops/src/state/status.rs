@@ -3,7 +3,8 @@
 use cib_xml::Doc;
 use crm_scheduler::overview::{Overview, overview};
 
-use crate::{Cluster, facts, model_of};
+use crate::state::facts;
+use crate::{Cluster, model_of};
 
 pub use crm_health::ClusterState;
 pub use crm_health::serving::{Serving, serving};

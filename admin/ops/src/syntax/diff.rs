@@ -14,9 +14,9 @@ use crm_history::Change;
 use crm_procedures::update;
 
 use self::place::{Place, Step, steps};
-use crate::edit::KINDS;
-use crate::entry::fragment;
-use crate::text::for_shell;
+use crate::shared::edit::KINDS;
+use crate::syntax::entry::fragment;
+use crate::syntax::text::for_shell;
 
 /// The changes from one CIB to another, one per line.
 pub fn between(before: &Doc, after: &Doc) -> Vec<String> {
@@ -240,7 +240,7 @@ mod tests {
     use cib_xml::Style;
 
     use super::*;
-    use crate::text;
+    use crate::syntax::text;
 
     const EMPTY: &str = "<cib validate-with='pacemaker-3.9'><configuration><crm_config/><nodes>\
         <node id='1' uname='alpha'/></nodes><resources/><constraints/></configuration><status/></cib>";

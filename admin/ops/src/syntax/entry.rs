@@ -2,7 +2,7 @@
 //! monitor interval=2s`.
 //!
 //! An entry begins with its kind. A table (`shape.rs`) defines the rest of the grammar, for both parsing and
-//! printing. Verbs accept the same syntax, and [`crate::text`] consists of entries.
+//! printing. Verbs accept the same syntax, and [`crate::syntax::text`] consists of entries.
 
 mod build;
 pub(crate) mod fragment;
@@ -19,8 +19,8 @@ use admin_base::rules::hint;
 use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
 
-use crate::edit::KINDS;
-use crate::replace::CLUSTER_MAINTAINED_OPTIONS;
+use crate::shared::edit::KINDS;
+use crate::syntax::replace::CLUSTER_MAINTAINED_OPTIONS;
 
 pub(crate) use ids::{ids_in, with_ids};
 pub(crate) use merge::{add, remove, update};

@@ -128,8 +128,8 @@ mod tests {
     use cib_store::{Context, Requester};
 
     use super::*;
-    use crate::change::differences;
-    use crate::changes::between;
+    use crate::syntax::diff::between;
+    use crate::writing::preview::differences;
 
     const LIVE: &str = "<cib epoch=\"3\"><configuration><crm_config><cluster_property_set id=\"o\">\
         <nvpair id=\"o-dc\" name=\"dc-version\" value=\"1\"/><nvpair id=\"o-s\" \

@@ -1,6 +1,6 @@
 //! The whole configuration as human-editable text.
 //!
-//! The text consists of [entries](crate::entry). Each begins at the start of a line, and indented lines
+//! The text consists of [entries](crate::syntax::entry). Each begins at the start of a line, and indented lines
 //! continue it. Tokens use shell quoting. Elements that entries cannot express are written as XML, so nothing
 //! is lost; cluster-maintained options are omitted.
 
@@ -19,9 +19,9 @@ use unmatched::Unmatched;
 use utoipa::ToSchema;
 
 use crate::ErrorKind;
-use crate::edit::{KINDS, refusal};
-use crate::entry::{self, ids_in, with_ids, without_others};
-use crate::replace::{CLUSTER_MAINTAINED_OPTIONS, with_file};
+use crate::shared::edit::{KINDS, refusal};
+use crate::syntax::entry::{self, ids_in, with_ids, without_others};
+use crate::syntax::replace::{CLUSTER_MAINTAINED_OPTIONS, with_file};
 pub use common_text::for_shell;
 
 /// The sections, in the order in which they are shown.

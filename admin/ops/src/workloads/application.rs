@@ -37,11 +37,15 @@ pub use self::state::{
 pub use self::values::{
     Stored, is_payload_part, payload_name, put_into_cib, remove_unused, stored_secret,
 };
-use crate::change::Changed;
-use crate::disruption::DisruptionPolicy;
-use crate::procedure::{self, Follower};
-use crate::transaction::{Transaction, version};
-use crate::{Cluster, ErrorKind, edit, logs, now_ms, resource, status};
+use crate::configure::resource;
+use crate::records::logs;
+use crate::shared::edit;
+use crate::state::status;
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::preview::Changed;
+use crate::writing::procedure::{self, Follower};
+use crate::writing::transaction::{Transaction, version};
+use crate::{Cluster, ErrorKind, now_ms};
 
 /// What a Compose file means beside its resources and constraints.
 #[derive(Clone, Debug, Default)]
@@ -64,7 +68,7 @@ pub struct Source {
     /// The directories on shared storage. The agent does not create those, because a node may lack the storage.
     pub shared_directories: BTreeSet<String>,
     /// The replicated volumes. The definition is complete only if they exist.
-    pub volumes: Vec<crate::volume::New>,
+    pub volumes: Vec<crate::workloads::volume::New>,
     /// Set if the application keeps its data on one storage resource.
     pub relocation: Option<Relocation>,
 }
@@ -164,7 +168,7 @@ pub fn can_store_secrets(cluster: &mut Cluster) -> anyhow::Result<bool> {
     if !cluster.is_live() {
         return Ok(false);
     }
-    let conf = crate::backup::running_conf(&cluster.info()?);
+    let conf = crate::shared::corosync_conf::running_conf(&cluster.info()?);
     Ok(!conf.is_ok_and(|(_, config)| !config.totem.encrypted))
 }
 
@@ -400,7 +404,7 @@ fn with_evidence(
     }
 
     let text = format!("{reason}\n{}", evidence.join("\n"));
-    edit::refusal(crate::error::exit_status(&error).unwrap_or(crm_api::exit::ERROR), text)
+    edit::refusal(crate::shared::error::exit_status(&error).unwrap_or(crm_api::exit::ERROR), text)
 }
 
 /// Names the nodes that have been fenced since then, as happens if a container cannot be stopped.

@@ -12,6 +12,7 @@ mod parameters;
 mod pause;
 mod ready;
 mod reload;
+mod request;
 mod restore;
 mod settings;
 mod status;
@@ -32,22 +33,26 @@ use database_replication::{Record, Report, names};
 use database_workload::database::Database;
 use database_workload::{Postgresql, Refusals};
 
-use crate::edit::unknown;
-use crate::{Cluster, ErrorKind, facts, procedure, resource};
+use crate::configure::resource;
+use crate::shared::edit::unknown;
+use crate::state::facts;
+use crate::writing::procedure;
+use crate::{Cluster, ErrorKind};
 
-pub use create::{Created, New, create, delete};
+pub use create::{create, delete};
 pub use database_replication::Position;
 pub use database_replication::State as Activity;
 pub use database_workload::Selection;
 pub use follow::{Source, follow};
 pub use missing_data::Initialization;
 pub use operate::{
-    Promotion, check_switchover, plan_promotion, plan_promotion_at, promote, promote_as_planned,
-    rebuild, switchover, switchover_target, switchover_with_progress,
+    check_switchover, plan_promotion, plan_promotion_at, promote, promote_as_planned, rebuild,
+    switchover, switchover_target, switchover_with_progress,
 };
 pub use pause::{pause, resume};
 pub use ready::{wait_until_ready, wait_until_serving};
 pub use reload::{reload, settings_without_effect};
+pub use request::{Created, New};
 pub use restore::{KeptData, Restore, discard, discardable, kept_data};
 pub use settings::{restart, set, warnings_about};
 pub use status::{Archiver, Instance, Status, status};
@@ -225,4 +230,13 @@ fn wait(
         }
         std::thread::sleep(POLL.max(began.elapsed() / 20).min(Duration::from_secs(1)));
     }
+}
+
+/// A promotion that an operator has asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Promotion {
+    /// The node to promote.
+    pub node: String,
+    /// What may be lost; `None` for nothing.
+    pub loss: Option<String>,
 }

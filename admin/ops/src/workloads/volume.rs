@@ -20,9 +20,10 @@ pub use volume_workload::size;
 
 pub use self::create::{New, create, provide, recreate, shortfalls};
 pub use self::status::{Copy, Volume, all, list, show};
-use crate::disruption::DisruptionPolicy;
-use crate::procedure::{self, Follower};
-use crate::{Cluster, ErrorKind, random};
+use crate::shared::random;
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::procedure::{self, Follower};
+use crate::{Cluster, ErrorKind};
 
 /// Receives each step.
 pub type ProgressFn<'a> = &'a mut dyn FnMut(&str);
@@ -236,7 +237,7 @@ pub fn reclaim(
     let work = Work::new(Reclaim::new(name, random::number()?));
     let objections = procedure::objections(cluster, &work, DisruptionPolicy::NOW)?;
     if !objections.is_empty() {
-        return Err(crate::disruption::refusal(&objections));
+        return Err(crate::writing::disruption::refusal(&objections));
     }
 
     keep_secret(

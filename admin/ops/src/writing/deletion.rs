@@ -16,10 +16,12 @@ use crm_attributes::{Change, Update};
 use crm_scheduler::DELETING;
 use crm_scheduler::overview::{Overview, RscView};
 
-use crate::change::after;
-use crate::edit::KINDS;
-use crate::status::{primitives, view_of};
-use crate::{Cluster, ErrorKind, disruption, node};
+use crate::shared::edit::KINDS;
+use crate::state::node;
+use crate::state::status::{primitives, view_of};
+use crate::writing::disruption;
+use crate::writing::preview::after;
+use crate::{Cluster, ErrorKind};
 
 /// Timeout for the stops. The stop requests expire after it, even if the command is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
@@ -64,7 +66,7 @@ impl Stops {
         let updates = updates(&ids, &Change::Set(until.to_string()));
         let info = cluster.info()?;
         if let Ok(recorded) = node::recorded(before, &info, &info.name, &updates) {
-            let stopping = self::after(before, &recorded).map_err(crate::edit::refused)?;
+            let stopping = self::after(before, &recorded).map_err(crate::shared::edit::refused)?;
             disruption::ensure_none(cluster, before, &stopping)?;
         }
         // Without permission to write node attributes, delete directly, as cibadmin does.

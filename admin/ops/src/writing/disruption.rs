@@ -15,8 +15,9 @@ use crm_procedures::edit::if_same_status;
 use crm_procedures::guard::{self, Objection, Rule, listed};
 use crm_scheduler::disruption;
 
-use crate::change::after;
-use crate::{Cluster, ErrorKind, facts, node};
+use crate::state::{facts, node};
+use crate::writing::preview::after;
+use crate::{Cluster, ErrorKind};
 
 /// Interval between checks while a change waits for a hold or limit.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -278,7 +279,7 @@ pub fn ensure_all_may_leave(cluster: &mut Cluster, members: &[String]) -> anyhow
     let mut stopped = cib.clone();
     for name in members {
         let stop = node::recorded(&stopped, &info, name, &[node::shutdown(name)])?;
-        stopped = after(&stopped, &stop).map_err(crate::edit::refused)?;
+        stopped = after(&stopped, &stop).map_err(crate::shared::edit::refused)?;
     }
 
     let mut found = objections(cluster, &cib, &stopped)?;
@@ -332,7 +333,7 @@ fn read_leaving(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Result<Lea
 fn check_leaving(facts: &Facts, node: Option<&str>) -> anyhow::Result<Leaving> {
     let node = node.unwrap_or(&facts.info.name);
     let stop = node::recorded(&facts.cib, &facts.info, node, &[node::shutdown(node)])?;
-    let stopped = after(&facts.cib, &stop).map_err(crate::edit::refused)?;
+    let stopped = after(&facts.cib, &stop).map_err(crate::shared::edit::refused)?;
     let verdict = crm_health::guard::check_change(workloads_list::ALL, facts.clone(), &stopped);
     let mut objections = verdict.objections;
 
@@ -464,7 +465,7 @@ mod tests {
             refused.to_string().contains("0 instances of db would remain running"),
             "{refused}"
         );
-        assert_eq!(crate::error::exit_status(&refused), Some(admin_base::exit::UNSAFE));
+        assert_eq!(crate::shared::error::exit_status(&refused), Some(admin_base::exit::UNSAFE));
         standby(&text, "b").unwrap();
         standby(&text.replace("value=\"1\"", "value=\"0\""), "a").unwrap();
     }

@@ -9,8 +9,8 @@ use crm_scheduler::{PlanFlags, explain, schedule_model};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::changes::between;
-pub use crate::edit::after;
+pub use crate::shared::edit::after;
+use crate::syntax::diff::between;
 use crate::{Cluster, model_of};
 
 /// The predicted effects of a change.

@@ -12,9 +12,10 @@ use crm_procedures::kinds::{Restore, Work};
 use crm_procedures::step::{Cause, Failure};
 use crm_procedures::{Intent, Progress, State, engine, orders, registry};
 
-use crate::disruption::{self, DisruptionPolicy, Waiter, back_off};
-pub use crate::procedure_list::{Procedure, ProcedureState, list};
-use crate::{Cluster, ErrorKind, facts, procedure_list};
+pub use crate::state::procedure_list::{Procedure, ProcedureState, list};
+use crate::state::{facts, procedure_list};
+use crate::writing::disruption::{self, DisruptionPolicy, Waiter, back_off};
+use crate::{Cluster, ErrorKind};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Longer than any step takes, apart from the time limits that the user has given.

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::Role;
 use cib_xml::Doc;
 
-use crate::status::view_of;
-use crate::{change, text};
+use crate::state::status::view_of;
+use crate::syntax::text;
+use crate::writing::preview;
 
 /// One sentence for each entry of the configuration that was created, updated or deleted. Values are omitted,
 /// as they may be secrets.
@@ -20,7 +21,7 @@ pub fn entries(before: &Doc, after: &Doc) -> Vec<String> {
         })
         .chain(deleted.map(|name| format!("Deleted {name}.")))
         .collect();
-    if lines.is_empty() && !change::differences(before, after).is_empty() {
+    if lines.is_empty() && !preview::differences(before, after).is_empty() {
         lines.push("Updated the CIB.".to_owned());
     }
     lines

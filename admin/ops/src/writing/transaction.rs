@@ -10,10 +10,10 @@ use admin_base::rules::{Agents, Installed};
 use cib_store::{Operation, StoreError, Version};
 use cib_xml::Doc;
 
-use crate::change::{self, Changed, after};
-use crate::deletion::{self, Stops};
-use crate::disruption::{self, DisruptionPolicy, Waiter, back_off};
-use crate::edit::{self, refused};
+use crate::shared::edit::{self, refused};
+use crate::writing::deletion::{self, Stops};
+use crate::writing::disruption::{self, DisruptionPolicy, Waiter, back_off};
+use crate::writing::preview::{self, Changed, after};
 use crate::{Cluster, ErrorKind};
 
 /// Builds an edit from the current CIB. It is called again whenever the CIB has been read again.
@@ -220,7 +220,7 @@ impl Transaction {
                 prediction = self.predict(cib, &operation)?;
                 if prediction.effects.as_ref().is_some_and(|effects| !effects.is_empty()) {
                     let next = after(cib, &operation).map_err(refused)?;
-                    prediction.warnings.extend(change::doubtful_starts(cluster, &next)?);
+                    prediction.warnings.extend(preview::doubtful_starts(cluster, &next)?);
                 }
                 predicted_for = input;
             }
@@ -251,9 +251,9 @@ impl Transaction {
         let mut changed = Changed::default();
         if self.is_restricted {
             // A partial CIB may be invalid; the daemon validates the whole one.
-            changed.changes = change::differences(before, &after);
+            changed.changes = preview::differences(before, &after);
         } else {
-            let preview = change::preview(before, &after, self.agents)?;
+            let preview = preview::preview(before, &after, self.agents)?;
             changed.changes = preview.changes;
             changed.effects = Some(preview.effects);
             changed.warnings = preview.warnings;
@@ -312,7 +312,7 @@ mod tests {
         let done = after(&live, &operation).unwrap();
         assert!(done.xpath("//primitive").unwrap().is_empty());
         assert_eq!(Version::of(&done).config(), (0, 4));
-        assert_eq!(change::differences(&live, &done), ["- primitive a ocf:x:y"]);
+        assert_eq!(preview::differences(&live, &done), ["- primitive a ocf:x:y"]);
         for (name, value) in [("epoch", "4"), ("num_updates", "8")] {
             let mut later = live.clone();
             later.set_attr(live.root_id(), name, value);

@@ -1,7 +1,7 @@
 //! What `crm_mon --simple-status` takes from the health.
 
 use admin_ops::Cluster;
-use admin_ops::status::health::{Code, Problem, Severity};
+use admin_ops::state::status::health::{Code, Problem, Severity};
 use common_text::single_line;
 
 /// The output is one line for a monitoring system.
@@ -9,7 +9,7 @@ const LISTED_MAX: usize = 3;
 
 pub(super) fn of_running_cluster() -> Vec<String> {
     let client = admin_base::client::connect().ok();
-    match client.and_then(|client| admin_ops::status::of(&mut Cluster::over(client)).ok()) {
+    match client.and_then(|client| admin_ops::state::status::of(&mut Cluster::over(client)).ok()) {
         Some(status) => clauses(&status.health.problems),
         None => vec!["the health cannot be read".to_owned()],
     }
@@ -36,7 +36,7 @@ fn clauses(problems: &[Problem]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use admin_ops::status::health::Remedy;
+    use admin_ops::state::status::health::Remedy;
 
     use super::*;
 

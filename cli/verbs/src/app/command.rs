@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use admin_ops::ErrorKind;
-use admin_ops::application::{self, Command, Stream, Streams, Target};
+use admin_ops::workloads::application::{self, Command, Stream, Streams, Target};
 use clap::Args;
 use common_text::words::{Dialect, split};
 use nix::poll::{PollFd, PollFlags, poll};

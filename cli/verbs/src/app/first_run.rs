@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use admin_import::{Format, ImportState, OneOff, Purpose};
-use admin_ops::application::{self, Plan, Settings};
-use admin_ops::{ErrorKind, volume};
+use admin_ops::ErrorKind;
+use admin_ops::workloads::application::{self, Plan, Settings};
+use admin_ops::workloads::volume;
 use anyhow::Context;
 use clap::Args;
 use common_text::single_line;

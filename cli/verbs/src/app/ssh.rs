@@ -3,7 +3,7 @@
 use std::os::unix::process::CommandExt;
 use std::process::{Command as Process, Stdio};
 
-use admin_ops::application::{Command, Streams, Target};
+use admin_ops::workloads::application::{Command, Streams, Target};
 use anyhow::Context;
 use crm_api::Info;
 
@@ -14,7 +14,7 @@ const OPTIONS: [&str; 4] =
 /// The address or name under which root can log in to a member without a prompt, if that has a release with streams.
 pub(super) fn reach(info: &Info, node: &str) -> Option<String> {
     let (id, ..) = info.nodes.iter().find(|(_, name, _)| name == node)?;
-    let (_, config) = admin_ops::backup::running_conf(info).ok()?;
+    let (_, config) = admin_ops::shared::corosync_conf::running_conf(info).ok()?;
     let address = config.nodes.iter().find(|known| known.id == *id)?.addresses.values().next()?;
 
     let answers = |host: &&str| {

@@ -1,7 +1,7 @@
 //! `systole app list` and `systole app status`.
 
-use admin_ops::application::{self, Application, ServiceState};
 use admin_ops::time;
+use admin_ops::workloads::application::{self, Application, ServiceState};
 use common_text::single_line;
 
 use crate::session::Session;

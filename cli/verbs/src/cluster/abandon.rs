@@ -8,10 +8,12 @@ use std::time::{Duration, Instant};
 
 use admin_bootstrap::conf::{self, Witness};
 use admin_bootstrap::files;
-use admin_ops::edit::unknown;
-use admin_ops::settings::CONF;
-use admin_ops::status::ClusterState;
-use admin_ops::{ErrorKind, abandon, facts};
+use admin_ops::ErrorKind;
+use admin_ops::recovery::abandon;
+use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::shared::edit::unknown;
+use admin_ops::state::facts;
+use admin_ops::state::status::ClusterState;
 use anyhow::{Context, ensure};
 use common_text::command;
 use crm_api::{Membership, Request, Response};
@@ -212,7 +214,7 @@ fn fate_of_witness(ring: &Membership, configured_votes: u32) -> Witness {
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     session.ensure_live()?;
     ensure!(
-        !admin_ops::watchdog::is_on_corosync(),
+        !admin_ops::fence::watchdog::is_on_corosync(),
         "Corosync manages the node list here. Confirm each node with 'systole stonith confirm', remove them from \
          corosync.conf on the survivors, restart Corosync there, and run 'crm_node --force --remove' for each"
     );

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use admin_bootstrap::files::{key_of, read, write};
-use admin_ops::settings::CONF;
+use admin_ops::shared::corosync_conf::CONF;
 use anyhow::bail;
 use common_text::command;
 use crm_api::{Request, Response};

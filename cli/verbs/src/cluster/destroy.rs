@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use admin_bootstrap::host::{self, Host};
 use admin_bootstrap::{files, service};
-use admin_ops::edit::refusal;
-use admin_ops::settings::CONF;
+use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::shared::edit::refusal;
 use anyhow::{Context, ensure};
 use cib_xml::Doc;
 use clap::Args;
@@ -143,7 +143,9 @@ fn resources() -> anyhow::Result<Vec<String>> {
         Err(_) => return Ok(Vec::new()),
     };
 
-    let all = admin_ops::resource::resources(&cib).into_iter().flat_map(cib_xml::Node::children);
+    let all = admin_ops::configure::resource::resources(&cib)
+        .into_iter()
+        .flat_map(cib_xml::Node::children);
     let services = all.filter(|resource| resource.attr("class") != Some("stonith"));
     Ok(services.filter_map(|resource| resource.attr("id")).map(str::to_owned).collect())
 }

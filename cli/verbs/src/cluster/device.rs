@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use admin_base::qdevice;
 use admin_base::rules::hint;
 use admin_bootstrap::conf::{self, DEVICE, DeviceOption, HEURISTICS};
-use admin_ops::edit::{no_such, pair, refusal};
+use admin_ops::shared::edit::{no_such, pair, refusal};
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use crm_api::secret::Place;

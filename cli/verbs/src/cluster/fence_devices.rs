@@ -12,9 +12,10 @@ use admin_base::dates::Date;
 use admin_base::devices::TestFailure;
 use admin_base::input::read_file;
 use admin_base::rules::{Change, Surroundings, Topic, Unasked, Writer};
-use admin_ops::agents::named;
-use admin_ops::resource::find;
-use admin_ops::{change, edit};
+use admin_ops::configure::resource::find;
+use admin_ops::shared::agents::named;
+use admin_ops::shared::edit;
+use admin_ops::writing::preview;
 use anyhow::{Context, anyhow, ensure};
 use cib_model::fence_obstacle::Obstacle;
 use cib_model::{AgentMetadata, SUPPLIED_FENCE_PARAMETERS, is_secret_name};
@@ -157,7 +158,7 @@ impl Device {
 
     /// Whether the cluster has the device with these parameters.
     pub(super) fn is_in(&self, cib: &Doc) -> anyhow::Result<bool> {
-        let after = change::after(cib, &creation(slice::from_ref(self))?)?;
+        let after = preview::after(cib, &creation(slice::from_ref(self))?)?;
         let text = |cib: &Doc| find(cib, &self.id()).ok().map(|known| known.to_xml(Style::Compact));
         Ok(text(&after) == text(cib))
     }
@@ -170,7 +171,7 @@ impl Device {
     fn test(&self) -> Result<(), TestFailure> {
         let configured = || -> anyhow::Result<Configuration> {
             let empty = Doc::parse("<cib><configuration><resources/></configuration></cib>")?;
-            let cib = change::after(&empty, &creation(slice::from_ref(self))?)?;
+            let cib = preview::after(&empty, &creation(slice::from_ref(self))?)?;
             Ok(Configuration::from(cib_model::fencing(cib.root(), Date::now().time())))
         };
 
@@ -268,7 +269,7 @@ fn creation(devices: &[Device]) -> anyhow::Result<Operation> {
 
 /// Rejects devices that would give two nodes the same BMC or plug.
 pub(super) fn ensure_distinct(before: &Doc, devices: &[Device]) -> anyhow::Result<()> {
-    let after = &change::after(before, &creation(devices)?)?;
+    let after = &preview::after(before, &creation(devices)?)?;
     let surroundings = &Surroundings::default();
     let change = Change { before, after, writer: Writer::Native, agents: &Unasked, surroundings };
     match change.review_by(|rule| rule.topic == Topic::Fencing).refusal("\n") {
@@ -292,7 +293,7 @@ pub(super) fn test_all(session: &mut Session, devices: &[Device]) -> anyhow::Res
     }
 
     let before = session.cib()?;
-    session.check(&before, &change::after(&before, &creation(&known)?)?)?;
+    session.check(&before, &preview::after(&before, &creation(&known)?)?)?;
     let tested: Vec<Device> = devices
         .iter()
         .map(|device| device.resolved("", &[], false))
@@ -304,7 +305,7 @@ pub(super) fn test_all(session: &mut Session, devices: &[Device]) -> anyhow::Res
 /// Creates or updates the devices in one operation, without warning about devices that are still missing.
 pub(super) fn create(session: &mut Session, devices: &[Device]) -> anyhow::Result<()> {
     let (before, operation) = (session.cib()?, creation(devices)?);
-    session.check(&before, &change::after(&before, &operation)?)?;
+    session.check(&before, &preview::after(&before, &operation)?)?;
     session.change_quietly(operation)
 }
 
@@ -482,7 +483,7 @@ fn keep_shared(answers: &mut BTreeMap<String, String>) {
                 || Method::named(answer).is_some())
     });
     if !more.is_empty() {
-        answers.insert("more".to_owned(), admin_ops::text::for_shell(&more));
+        answers.insert("more".to_owned(), admin_ops::syntax::text::for_shell(&more));
     }
 }
 
@@ -587,7 +588,7 @@ mod tests {
             let text = format!("a fence_x ip=10.0.0.1 password={password}");
             let device: Device = text.parse().unwrap();
             assert!(!device.is_in(&cib).unwrap());
-            cib = change::after(&cib, &creation(slice::from_ref(&device)).unwrap()).unwrap();
+            cib = preview::after(&cib, &creation(slice::from_ref(&device)).unwrap()).unwrap();
             assert!(device.is_in(&cib).unwrap());
         }
         let pairs = cib.root().descendants().filter_map(|node| node.attr("value"));

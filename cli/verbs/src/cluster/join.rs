@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use admin_bootstrap::join::fetch_probed_grant;
 use admin_bootstrap::service::{REMOTE_UNIT, start_remote};
 use admin_bootstrap::{files, host, links};
-use admin_ops::settings::CONF;
+use admin_ops::shared::corosync_conf::CONF;
 use anyhow::{Context, ensure};
 use clap::Args;
 use membership_conf::{Node, parse_named};

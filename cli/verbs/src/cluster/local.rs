@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use admin_bootstrap::service::Action;
-use admin_ops::settings::CONF;
+use admin_ops::shared::corosync_conf::CONF;
 use clap::{Args, Subcommand};
 
 use super::conf;

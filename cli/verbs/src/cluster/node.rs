@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use admin_bootstrap::conf::{self, NewNode};
 use admin_bootstrap::{files, join};
-use admin_ops::node::shutdown;
-use admin_ops::settings::CONF;
-use admin_ops::status::view_of;
+use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::state::node::shutdown;
+use admin_ops::state::status::view_of;
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use crm_api::Request;
@@ -213,7 +213,7 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
     }
     remote::purge(session, name)?;
 
-    let state = admin_ops::facts::state(session)?;
+    let state = admin_ops::state::facts::state(session)?;
     let left = config.nodes.len() - 1;
     for service in state.services.iter().filter(|service| service.needed >= left.max(2)) {
         session.warn(&format!(

@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 use admin_bootstrap::invitation::Grant;
 use admin_bootstrap::service::REMOTE_UNIT;
 use admin_bootstrap::{files, join};
-use admin_ops::edit::{KINDS, each, pairs_of, unknown};
-use admin_ops::resource::{self, find, resources};
-use admin_ops::status::view_of;
-use admin_ops::{change, constraint, settle};
+use admin_ops::configure::constraint;
+use admin_ops::configure::resource::{self, find, resources};
+use admin_ops::shared::edit::{KINDS, each, pairs_of, unknown};
+use admin_ops::state::settle;
+use admin_ops::state::status::view_of;
+use admin_ops::writing::preview;
 use anyhow::{Context, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cib_model::RecordedNode;
@@ -87,7 +89,7 @@ pub(super) fn add(session: &mut Session, verb: &AddRemote) -> anyhow::Result<()>
     let plan = |cib: &Doc| resource::create(cib, &connection, resource::Place::Alone);
     let before = session.cib()?;
     // Validate now, so that errors are reported here and not on the joining node.
-    if let Ok(after) = change::after(&before, &plan(&before)?) {
+    if let Ok(after) = preview::after(&before, &plan(&before)?) {
         session.check(&before, &after)?;
     }
     let mut devices = devices_of(name, fence)?;

@@ -13,10 +13,10 @@ use admin_bootstrap::host::{self, Host};
 use admin_bootstrap::invitation::TokenUses;
 use admin_bootstrap::service::{Action, has_systemd};
 use admin_bootstrap::{files, join, links};
-use admin_ops::property::set_defaults;
-use admin_ops::settings::CONF;
-use admin_ops::status;
-use admin_ops::watchdog::quorum_obstacle;
+use admin_ops::configure::property::set_defaults;
+use admin_ops::fence::watchdog::quorum_obstacle;
+use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::state::status;
 use anyhow::{Context, bail, ensure};
 use cib_store::Operation;
 use cib_xml::Doc;
@@ -165,7 +165,7 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     }
     create_devices(&mut session, &devices, own)?;
 
-    let has_sbd = admin_ops::watchdog::options(&session.cib()?).sbd().is_some();
+    let has_sbd = admin_ops::fence::watchdog::options(&session.cib()?).sbd().is_some();
     if obstacle.is_none() && !has_sbd && !verb.no_watchdog {
         if witness.is_some() && !verb.watchdog {
             witness::try_watchdogs(&mut session)?;
@@ -476,7 +476,8 @@ fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow:
 /// Enables watchdogs if the flag or the operator asks for them. Only with the flag is a failed check an error.
 fn offer_watchdogs(session: &mut Session, is_requested: bool) -> anyhow::Result<()> {
     if !is_requested {
-        let is_enabled = admin_ops::watchdog::options(&session.cib()?).watchdog_timeout().is_some();
+        let is_enabled =
+            admin_ops::fence::watchdog::options(&session.cib()?).watchdog_timeout().is_some();
         let question = "\nA BMC cannot confirm a fence once it has lost power with its host. Watchdogs cover \
             that case: they\nreset a node that hangs, or that cannot stop its resources without quorum. Use \
             them as the fallback?";
@@ -577,16 +578,16 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
         return Ok(());
     }
     let cib = session.cib()?;
-    let last = admin_ops::drill::last(&cib, admin_ops::drill::EVERY_DAYS);
+    let last = admin_ops::fence::drill::last(&cib, admin_ops::fence::drill::EVERY_DAYS);
     let fences = Vec::from_iter(
         last.into_iter().filter(|last| last.overdue && last.node != own).map(|last| last.node),
     );
 
     let mut watchdogs = Vec::new();
-    if admin_ops::watchdog::are_relied_on(&cib) {
+    if admin_ops::fence::watchdog::are_relied_on(&cib) {
         watchdogs.extend(session.info()?.nodes.into_iter().map(|(_, name, _)| name));
         watchdogs.retain(|node| {
-            node != own && admin_ops::drill::has_watchdog_fired(&cib, node).is_none()
+            node != own && admin_ops::fence::drill::has_watchdog_fired(&cib, node).is_none()
         });
     }
 
@@ -605,10 +606,10 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
     }
 
     for node in &fences {
-        drill::confirmed(session, node, admin_ops::drill::DEFAULT_TIMEOUT)?;
+        drill::confirmed(session, node, admin_ops::fence::drill::DEFAULT_TIMEOUT)?;
     }
     for node in &watchdogs {
-        drill::of_watchdog(session, node, true, admin_ops::drill::DEFAULT_TIMEOUT)?;
+        drill::of_watchdog(session, node, true, admin_ops::fence::drill::DEFAULT_TIMEOUT)?;
     }
 
     outln!("To test this node, run on another node:");
@@ -623,7 +624,7 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use admin_ops::change::after;
+    use admin_ops::writing::preview::after;
     use cib_xml::Style;
 
     use super::*;

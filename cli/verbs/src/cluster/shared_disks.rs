@@ -3,7 +3,8 @@
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 
-use admin_ops::{edit, resource};
+use admin_ops::configure::resource;
+use admin_ops::shared::edit;
 
 use crate::session::Session;
 use crate::{reservations, stonith, watchdog};

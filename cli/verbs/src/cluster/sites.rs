@@ -61,7 +61,7 @@ pub(super) fn record(session: &mut Session, sites: &[Site]) -> anyhow::Result<()
 
 pub(super) fn place(session: &mut Session, node: &str, site: &str) -> anyhow::Result<()> {
     let operation =
-        admin_ops::node::set(&session.cib()?, &session.info()?, node, SITE_ATTRIBUTE, site)?;
+        admin_ops::state::node::set(&session.cib()?, &session.info()?, node, SITE_ATTRIBUTE, site)?;
     session.change_quietly(operation)
 }
 

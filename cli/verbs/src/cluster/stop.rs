@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use admin_bootstrap::files::local_node_name;
 use admin_bootstrap::service::is_unit_stopping;
-use admin_ops::disruption;
-use admin_ops::edit::refusal;
+use admin_ops::shared::edit::refusal;
+use admin_ops::writing::disruption;
 use cib_store::Requester;
 use crm_api::{Request, exit};
 use nix::sys::signal::kill;
@@ -46,7 +46,7 @@ pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::
     let daemon = Daemon::at(socket);
     // A timeout would break the connection, and the node must still be able to leave.
     if let Ok(mut other) = Session::connect(session.json) {
-        admin_ops::objections::ensure_none_outlast_the_stop(&mut other)?;
+        admin_ops::operate::objections::ensure_none_outlast_the_stop(&mut other)?;
     }
     let has_begun = if args.all {
         for name in stop_all(session)? {
@@ -91,12 +91,12 @@ fn stop_all(session: &mut Session) -> anyhow::Result<Vec<String>> {
         disruption::ensure_all_may_leave(session, &members)?;
     }
 
-    let view = admin_ops::status::view_of(session.cib()?);
+    let view = admin_ops::state::status::view_of(session.cib()?);
     let unmanaged = view.resources.iter().filter(|rsc| !rsc.managed && rsc.active);
     let unmanaged =
         BTreeSet::from_iter(unmanaged.filter(|rsc| rsc.parent.is_none()).map(|rsc| &*rsc.id));
 
-    let updates = members.iter().map(|name| admin_ops::node::shutdown(name)).collect();
+    let updates = members.iter().map(|name| admin_ops::state::node::shutdown(name)).collect();
     session.ask(Request::UpdateAttributes(updates))?;
     progress!(session.json, "Stopping all resources, and then {}.", members.join(", "));
     if !unmanaged.is_empty() {
@@ -178,7 +178,7 @@ fn wait_for_exit(session: &mut Session, args: &Args, daemon: &Daemon) -> anyhow:
 /// Resources may have to stop after those of a node that is lost.
 fn note_unfenced(session: &mut Session) {
     let Ok(cib) = session.cib() else { return };
-    let view = admin_ops::status::view_of(cib);
+    let view = admin_ops::state::status::view_of(cib);
     for node in view.nodes.iter().filter(|node| node.unclean) {
         let text = format!(
             "{} is lost, and the stop waits for its fence; see 'systole health'.",
@@ -226,7 +226,7 @@ pub(super) fn begin_to_leave(session: &Session, node: Option<&str>) -> anyhow::R
     }
     // Use a separate connection: a timeout breaks it, and the node must still be able to leave.
     let Ok(mut other) = Session::connect(session.json) else { return Ok(false) };
-    admin_ops::quorum::ensure_kept_without(&mut other, node)?;
+    admin_ops::operate::quorum::ensure_kept_without(&mut other, node)?;
 
     // The recorded shutdown would stop the node, even if the request that follows is refused.
     if session.must_not_preview().is_err() || !may_stop_nodes() {

@@ -13,7 +13,7 @@ use admin_bootstrap::host::{self, Host};
 use admin_bootstrap::invitation::TokenUses;
 use admin_bootstrap::service::has_systemd;
 use admin_bootstrap::{files, witness};
-use admin_ops::settings::CONF;
+use admin_ops::shared::corosync_conf::CONF;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use common_text::command;
@@ -90,7 +90,7 @@ pub(crate) fn join(json: bool) -> anyhow::Result<()> {
 
 /// The witness is useful without watchdogs, so their failure is a warning.
 pub(super) fn try_watchdogs(session: &mut Session) -> anyhow::Result<()> {
-    if admin_ops::watchdog::are_relied_on(&session.cib()?) {
+    if admin_ops::fence::watchdog::are_relied_on(&session.cib()?) {
         return Ok(());
     }
     match watchdog::enable(session, watchdog::AUTO) {

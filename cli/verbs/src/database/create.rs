@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use admin_base::rules::Installed;
-use admin_ops::database::{self, Created, New};
-use admin_ops::edit::pair;
+use admin_ops::shared::edit::pair;
+use admin_ops::workloads::database::{self, Created, New};
 use common_text::single_line;
 
 use super::{WaitOptions, read_password};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use admin_ops::database::{self, Position, Source};
-use admin_ops::status::health::sentence;
+use admin_ops::state::status::health::sentence;
+use admin_ops::workloads::database::{self, Position, Source};
 use common_text::single_line;
 
 use super::read_password;

@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use admin_ops::database::{self, Initialization, Restore};
+use admin_ops::workloads::database::{self, Initialization, Restore};
 use anyhow::{Context, ensure};
 use common_text::{command, single_line};
 

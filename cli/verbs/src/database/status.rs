@@ -1,7 +1,7 @@
 //! `systole database status`.
 
 use admin_base::dates::Date;
-use admin_ops::database::{self, Archiver, Instance, Status};
+use admin_ops::workloads::database::{self, Archiver, Instance, Status};
 use common_text::{command, single_line};
 
 use crate::print_json;

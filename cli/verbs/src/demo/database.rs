@@ -109,7 +109,8 @@ impl Demo {
         self.hosts.power_on(primary)?;
         self.wait(&format!("{primary} to stream"), |demo| {
             let Ok(client) = demo.client_of(survivor) else { return false };
-            let status = admin_ops::database::status(&mut admin_ops::Cluster::over(client), "pg");
+            let status =
+                admin_ops::workloads::database::status(&mut admin_ops::Cluster::over(client), "pg");
             status
                 .is_ok_and(|status| status.instances.iter().filter(|i| i.synchronous).count() == 2)
         })?;

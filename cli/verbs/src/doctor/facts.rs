@@ -11,7 +11,7 @@ use admin_base::agents::Agent;
 use admin_base::dates::Date;
 use admin_base::rules::{self, Finding, Input, Surroundings, Topic, Unasked};
 use admin_bootstrap::firewall::{Firewall, Role};
-use admin_ops::watchdog::is_on_corosync;
+use admin_ops::fence::watchdog::is_on_corosync;
 use cib_model::{Model, ResourceDef, WATCHDOG_AGENT};
 use cib_xml::Doc;
 use common_text::command;

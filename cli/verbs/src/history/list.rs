@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use admin_base::dates::Date;
-use admin_ops::changes::of_record;
-use admin_ops::history::{Context, effects, headline, is_among};
+use admin_ops::records::history::{Context, effects, headline, is_among};
+use admin_ops::syntax::diff::of_record;
 use admin_ops::time;
 use anyhow::{Context as _, bail};
 use cib_xml::Doc;
@@ -60,7 +60,7 @@ pub(super) fn run(
         let is_idle = matches!(entry, Entry::Transition(t) if effects(t, ids).is_empty());
         !is_outdated && (json || args.transitions || !is_idle) && args.matches_filter(entry, ids)
     })?;
-    admin_ops::history::hide_progress(&mut found);
+    admin_ops::records::history::hide_progress(&mut found);
     context.complete_outages(&mut found);
     if json {
         print_json(&found.iter().map(|entry| to_json(entry, context)).collect::<Vec<_>>());
@@ -189,7 +189,9 @@ pub(super) fn ending(transition: &Transition) -> String {
     };
     format!(
         "{how} {}",
-        admin_ops::incident::duration(transition.ended_ms.saturating_sub(transition.at_ms))
+        admin_ops::records::incident::duration(
+            transition.ended_ms.saturating_sub(transition.at_ms)
+        )
     )
 }
 

@@ -68,7 +68,7 @@ fn local_name() -> Option<String> {
 /// The live CIB with all changes since `id` reverted.
 fn reverted_to(record: &Record, id: &str) -> anyhow::Result<Doc> {
     let mut doc = Session::connect(false)?.cib()?;
-    let now = admin_ops::transaction::version(&doc);
+    let now = admin_ops::writing::transaction::version(&doc);
     let changes = since(record, id, &now)?;
     let mut at = now;
     for change in changes {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use admin_base::dates::Date;
-use admin_ops::history::Context;
+use admin_ops::records::history::Context;
 use anyhow::bail;
 use cib_model::{Model, Time};
 use cib_xml::Doc;

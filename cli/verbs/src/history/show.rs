@@ -1,7 +1,7 @@
 //! `systole history show`: one entry in detail.
 
-use admin_ops::changes::of_record;
-use admin_ops::history::Context;
+use admin_ops::records::history::Context;
+use admin_ops::syntax::diff::of_record;
 use admin_ops::time;
 use crm_history::{Action, Change, Entry, Transition};
 use serde_json::{Value, json};

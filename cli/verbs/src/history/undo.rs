@@ -1,6 +1,6 @@
 //! `systole history undo`: reverts one change.
 
-use admin_ops::undo::undone;
+use admin_ops::recovery::undo::undone;
 use anyhow::{Context, bail};
 use crm_history::Entry;
 

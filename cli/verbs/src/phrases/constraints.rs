@@ -1,7 +1,7 @@
 //! The forms of `pcs constraint` that create a constraint.
 
-use admin_ops::resource::words::infinity;
-use admin_ops::text::for_shell;
+use admin_ops::configure::resource::words::infinity;
+use admin_ops::syntax::text::for_shell;
 use cib_model::Role;
 use common_text::command;
 

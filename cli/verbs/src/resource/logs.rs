@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin_ops::logs::{self, Line, Logs};
+use admin_ops::records::logs::{self, Line, Logs};
 use admin_ops::time;
 use crm_api::LogSelection;
 

@@ -1,8 +1,8 @@
 //! Resource listings.
 
-use admin_ops::entry::agent;
-use admin_ops::relations;
-use admin_ops::resource::{KINDS, resources};
+use admin_ops::configure::relations;
+use admin_ops::configure::resource::{KINDS, resources};
+use admin_ops::syntax::entry::agent;
 use serde::Serialize;
 
 use crate::session::Session;

@@ -1,8 +1,10 @@
 //! Requests from the terminal UI to the cluster.
 
-use admin_ops::change::Changed;
-use admin_ops::command::Command;
-use admin_ops::{Cluster, incident, logs, procedure, time};
+use admin_ops::operate::command::Command;
+use admin_ops::records::{incident, logs};
+use admin_ops::writing::preview::Changed;
+use admin_ops::writing::procedure;
+use admin_ops::{Cluster, time};
 
 use crate::explain;
 

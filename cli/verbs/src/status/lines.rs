@@ -1,8 +1,8 @@
 //! The status as lines of text, each tagged with its subject.
 
 use admin_ops::approximate_duration;
-use admin_ops::status::health::Headline;
-use admin_ops::status::{FenceState, Node, NodeFlag, Note, Resource, Status, Witness};
+use admin_ops::state::status::health::Headline;
+use admin_ops::state::status::{FenceState, Node, NodeFlag, Note, Resource, Status, Witness};
 use crm_fencer::Ready;
 
 /// Two rows of a narrow terminal.

@@ -1,8 +1,8 @@
 //! Screen state and key handling, independent of the terminal, the cluster and the clock.
 
-use admin_ops::command::{Command, NodeAction, ResourceAction};
-use admin_ops::resource::placement::Scope;
-use admin_ops::status::{Node, Resource, Status};
+use admin_ops::configure::resource::placement::Scope;
+use admin_ops::operate::command::{Command, NodeAction, ResourceAction};
+use admin_ops::state::status::{Node, Resource, Status};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::layout::Size;
 

@@ -5,7 +5,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use admin_base::{cib, client};
-use admin_ops::status::{self, Status};
+use admin_ops::state::status::{self, Status};
 use admin_ops::{Cluster, now_ms, time};
 use anyhow::{Context, bail};
 use crm_api::{EventKind, Request, Response};

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use admin_base::cib::FileCib;
 use admin_ops::Cluster;
-use admin_ops::command::{Command, NodeAction};
-use admin_ops::status;
+use admin_ops::operate::command::{Command, NodeAction};
+use admin_ops::state::status;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::Buffer;

@@ -3,9 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use admin_ops::audit::read_conf;
-use admin_ops::settings::CONF;
-use admin_ops::{ErrorKind, edit, property, resource, watchdog};
+use admin_ops::ErrorKind;
+use admin_ops::configure::{property, resource};
+use admin_ops::fence::audit::read_conf;
+use admin_ops::fence::watchdog;
+use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::shared::edit;
 use anyhow::{Context, bail, ensure};
 use cib_store::Operation;
 use cib_xml::Doc;

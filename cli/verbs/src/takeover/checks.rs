@@ -5,7 +5,7 @@ mod back;
 mod tests;
 
 use admin_base::rules::{Input, Surroundings, Topic, Unasked};
-use admin_ops::audit::Severity::{self, Error, Warning};
+use admin_ops::fence::audit::Severity::{self, Error, Warning};
 use cib_model::NoQuorumPolicy;
 use cib_xml::{Doc, Node};
 use common_text::command;

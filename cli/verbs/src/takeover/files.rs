@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use admin_base::dates::Date;
-use admin_ops::settings::CONF;
+use admin_ops::shared::corosync_conf::CONF;
 use anyhow::Context;
 use common_fs::durable::{self, Access};
 use membership_conf::Config;

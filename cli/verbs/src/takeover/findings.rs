@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use admin_ops::audit::Severity;
+use admin_ops::fence::audit::Severity;
 use common_text::single_line;
 use serde::{Deserialize, Serialize};
 

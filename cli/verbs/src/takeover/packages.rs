@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use admin_ops::edit::refusal;
+use admin_ops::shared::edit::refusal;
 use anyhow::{Context, bail, ensure};
 use crm_api::exit;
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use admin_ops::edit::refusal;
+use admin_ops::shared::edit::refusal;
 use anyhow::{Context, ensure};
 use crm_api::exit;
 use crm_procedures::takeover::record::Record;

@@ -1,6 +1,6 @@
 //! The agents on this node.
 
-use admin_ops::agents;
+use admin_ops::shared::agents;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! Applications from Compose files. They are deployed with the command line, which reads their files.
 
-use admin_ops::application::{self, Application};
+use admin_ops::workloads::application::{self, Application};
 use axum::extract::Path;
 use serde::Deserialize;
 use utoipa::ToSchema;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use admin_ops::change::Changed;
-use admin_ops::node;
-use admin_ops::transaction::version;
+use admin_ops::state::node;
+use admin_ops::writing::preview::Changed;
+use admin_ops::writing::transaction::version;
 use axum::extract::Path;
 use crm_api::Request;
 
@@ -28,7 +28,7 @@ pub(crate) async fn list(
 ) -> Reply<BTreeMap<String, String>> {
     let all = caller.reply(move |cluster| {
         node::id(&cluster.cib()?, &cluster.info()?, &name)?;
-        Ok(admin_ops::edit::redacted(node::transient_attributes(cluster, &name)?))
+        Ok(admin_ops::shared::edit::redacted(node::transient_attributes(cluster, &name)?))
     });
     all.await
 }

@@ -1,6 +1,6 @@
 //! Backup and restore, without keys and secrets: the server has no access to them.
 
-use admin_ops::backup::Backup;
+use admin_ops::recovery::backup::Backup;
 use axum::body::Bytes;
 use axum::http::header;
 use axum::response::IntoResponse;

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use admin_ops::changes::of_record;
-use admin_ops::transaction::{read_with_version, version};
-use admin_ops::{property, replace};
+use admin_ops::configure::property;
+use admin_ops::syntax::diff::of_record;
+use admin_ops::syntax::replace;
+use admin_ops::writing::transaction::{read_with_version, version};
 use axum::body::Bytes;
 use axum::extract::Path;
 use axum::http::{HeaderName, HeaderValue, header};
@@ -50,7 +51,7 @@ pub(crate) async fn replace(
         .restore(resets_agent_state, move |_, cib| {
             let mut after =
                 replace::with_file(cib, &Doc::parse(&common_text::decode(body.to_vec())?)?)?;
-            admin_ops::update::keep_digests(cib, &mut after);
+            admin_ops::operate::update::keep_digests(cib, &mut after);
             Ok(after)
         })
         .await
@@ -61,7 +62,9 @@ pub(crate) async fn replace(
     (status = 200, description = "Names and values", body = BTreeMap<String, String>),
 ))]
 pub(crate) async fn properties(caller: Caller) -> Reply<BTreeMap<String, String>> {
-    caller.reply(|cluster| Ok(admin_ops::edit::redacted(property::list(&cluster.cib()?)))).await
+    caller
+        .reply(|cluster| Ok(admin_ops::shared::edit::redacted(property::list(&cluster.cib()?))))
+        .await
 }
 
 /// Set cluster options. `null` resets an option to its default.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use admin_ops::constraint::{self, NewConstraint};
-use admin_ops::edit;
+use admin_ops::configure::constraint::{self, NewConstraint};
+use admin_ops::shared::edit;
 use axum::extract::Path;
 use cib_store::Operation;
 use cib_xml::{Doc, Style};

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use admin_ops::database::{ProgressFn, Restore, Selection, Status};
-use admin_ops::disruption::DisruptionPolicy;
-use admin_ops::transaction::Transaction;
-use admin_ops::{Cluster, ErrorKind, database};
+use admin_ops::workloads::database::{self, ProgressFn, Restore, Selection, Status};
+use admin_ops::writing::disruption::DisruptionPolicy;
+use admin_ops::writing::transaction::Transaction;
+use admin_ops::{Cluster, ErrorKind};
 use axum::extract::Path;
 use crm_api::secret::Secret;
 use serde::{Deserialize, Serialize};
@@ -139,8 +139,9 @@ pub(crate) struct NoParams {}
 
 /// A user who may read no resource must not be told that there is no database.
 async fn ensure_sees_resources(caller: &Caller) -> Result<(), Problem> {
-    let look =
-        |cluster: &mut Cluster| Ok(admin_ops::resource::resources(&cluster.cib()?).is_some());
+    let look = |cluster: &mut Cluster| {
+        Ok(admin_ops::configure::resource::resources(&cluster.cib()?).is_some())
+    };
     let axum::Json(sees_resources) = caller.reply(look).await?;
     if sees_resources { Ok(()) } else { caller.ensure_full_access().await }
 }

@@ -2,9 +2,9 @@
 //! alerts, permissions, bundles, templates, defaults, fencing levels, sets and rules.
 
 // The schema macros reserve the name `Object`.
-use admin_ops::edit::without_secrets;
-use admin_ops::text::Object as Entry;
-use admin_ops::{addition, edit, object, text};
+use admin_ops::configure::{addition, object};
+use admin_ops::shared::edit::{self, without_secrets};
+use admin_ops::syntax::text::{self, Object as Entry};
 use anyhow::Context;
 use axum::extract::Path;
 use cib_store::Operation;
@@ -129,7 +129,7 @@ pub(crate) async fn delete(
 
 #[cfg(test)]
 mod tests {
-    use admin_ops::change::after;
+    use admin_ops::writing::preview::after;
     use cib_model::HIDDEN;
 
     use super::*;

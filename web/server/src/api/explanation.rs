@@ -1,6 +1,6 @@
 //! Explanations of a resource's placement.
 
-use admin_ops::explain;
+use admin_ops::state::explain;
 use axum::extract::Path;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

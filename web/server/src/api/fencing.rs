@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use admin_ops::change::Changed;
-use admin_ops::command::{Command, NodeAction};
-use admin_ops::settings::CONF;
-use admin_ops::{Cluster, audit, drill};
+use admin_ops::Cluster;
+use admin_ops::fence::{audit, drill};
+use admin_ops::operate::command::{Command, NodeAction};
+use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::writing::preview::Changed;
 use axum::extract::State;
 use cib_store::Operation;
 use cib_xml::Doc;

@@ -1,6 +1,6 @@
 //! The forecast, as `systole check --json` prints it.
 
-use admin_ops::forecast::{self, Effort, Table};
+use admin_ops::judge::forecast::{self, Effort, Table};
 
 use crate::caller::{Caller, Reply};
 use crate::problem::Problem;

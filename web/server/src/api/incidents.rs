@@ -1,6 +1,6 @@
 //! Incidents: failures with their causes and the recovery.
 
-use admin_ops::incident::{self, Incident};
+use admin_ops::records::incident::{self, Incident};
 use axum::extract::Path;
 
 use crate::caller::{Caller, Reply};

@@ -1,6 +1,6 @@
 //! The logs of a resource.
 
-use admin_ops::logs::{self, Logs};
+use admin_ops::records::logs::{self, Logs};
 use axum::extract::Path;
 use serde::Deserialize;
 use utoipa::IntoParams;

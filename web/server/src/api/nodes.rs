@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use admin_ops::command::{Command, NodeAction};
-use admin_ops::outage::Outage;
-use admin_ops::outage::schema::Absence;
-use admin_ops::{fencing, node, outage, status};
+use admin_ops::operate::command::{Command, NodeAction};
+use admin_ops::records::fence_history;
+use admin_ops::records::outage::schema::Absence;
+use admin_ops::records::outage::{self, Outage};
+use admin_ops::state::{node, status};
 use axum::extract::Path;
 use cib_store::Operation;
 use crm_api::{LinkHealth, PeerHealth};
@@ -129,7 +130,7 @@ pub(crate) struct Fencing {
     /// The ids of all devices.
     pub(crate) devices: Vec<String>,
     /// Past and pending fencing operations, oldest first.
-    pub(crate) history: Vec<fencing::Entry>,
+    pub(crate) history: Vec<fence_history::Entry>,
     /// Whether each node can be fenced by the others; empty if that is not verified.
     #[schema(value_type = Vec<Readiness>)]
     pub(crate) readiness: Vec<crm_fencer::Readiness>,
@@ -166,7 +167,7 @@ pub(crate) struct Trouble {
 pub(crate) async fn fencing(caller: Caller) -> Reply<Fencing> {
     let all = caller.reply(|cluster| {
         let devices = cluster.fence_devices(None)?;
-        let history = fencing::history(cluster)?;
+        let history = fence_history::history(cluster)?;
         Ok(Fencing { devices, history, readiness: cluster.readiness()? })
     });
     all.await

@@ -1,6 +1,6 @@
 //! The responses that all changes share, for the API description.
 
-use admin_ops::change::Changed;
+use admin_ops::writing::preview::Changed;
 use utoipa::IntoResponses;
 
 use crate::problem::Problem;

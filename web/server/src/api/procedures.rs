@@ -1,8 +1,8 @@
 //! Planned work of any kind. Each kind begins at its own route.
 
-use admin_ops::disruption::DisruptionPolicy;
-use admin_ops::intervention::{self, Action};
-use admin_ops::procedure::{self, Procedure};
+use admin_ops::operate::intervention::{self, Action};
+use admin_ops::writing::disruption::DisruptionPolicy;
+use admin_ops::writing::procedure::{self, Procedure};
 use axum::extract::Path;
 use serde::Deserialize;
 use utoipa::ToSchema;

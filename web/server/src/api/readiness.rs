@@ -1,6 +1,6 @@
 //! Failover readiness, as `systole readiness --json` prints it.
 
-use admin_ops::readiness::{self, Effort, Report};
+use admin_ops::judge::readiness::{self, Effort, Report};
 
 use crate::caller::{Caller, Reply};
 use crate::problem::Problem;

@@ -1,6 +1,6 @@
 //! Rolling reboots. A command for the nodes needs root, so only the command line offers one.
 
-use admin_ops::reboot::{self, New, Plan, Progress};
+use admin_ops::operate::reboot::{self, New, Plan, Progress};
 use serde::Deserialize;
 
 use super::input::{Body, Params, WriteOptions};

@@ -1,7 +1,7 @@
 //! Resource relations and fail counts.
 
-use admin_ops::relations::{self, FailCount, Relations};
-use admin_ops::status::view_of;
+use admin_ops::configure::relations::{self, FailCount, Relations};
+use admin_ops::state::status::view_of;
 use axum::extract::Path;
 
 use crate::caller::{Caller, Reply};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use admin_ops::command::{Command, ResourceAction};
-use admin_ops::edit::{self, shown_pairs_of};
-use admin_ops::entry;
-use admin_ops::resource::{self, KINDS, Place, find};
+use admin_ops::configure::resource::{self, KINDS, Place, find};
+use admin_ops::operate::command::{Command, ResourceAction};
+use admin_ops::shared::edit::{self, shown_pairs_of};
+use admin_ops::syntax::entry;
 use axum::extract::Path;
 use cib_xml::Node;
 use serde::{Deserialize, Serialize};

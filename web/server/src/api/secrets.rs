@@ -1,7 +1,7 @@
 //! Parameters whose values are stored outside the configuration. The API never returns the values.
 
-use admin_ops::edit::pairs_of;
-use admin_ops::resource;
+use admin_ops::configure::resource;
+use admin_ops::shared::edit::pairs_of;
 use cib_xml::Doc;
 use crm_api::secret::MARK;
 use serde::{Deserialize, Serialize};
@@ -40,7 +40,7 @@ pub(crate) async fn list(caller: Caller) -> Reply<Vec<Named>> {
 
 #[cfg(test)]
 mod tests {
-    use admin_ops::change::after;
+    use admin_ops::writing::preview::after;
 
     use super::*;
     use crate::recorded;

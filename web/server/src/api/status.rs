@@ -1,7 +1,7 @@
 //! The state of the cluster, as `systole status --json` prints it.
 
-use admin_ops::status::health::Health;
-use admin_ops::status::{self, Status};
+use admin_ops::state::status::health::Health;
+use admin_ops::state::status::{self, Status};
 
 use crate::caller::{Caller, Reply};
 use crate::problem::Problem;

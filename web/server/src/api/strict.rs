@@ -68,7 +68,7 @@ fn invalid(text: String) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use admin_ops::command::{NodeAction, ResourceAction};
+    use admin_ops::operate::command::{NodeAction, ResourceAction};
     use serde_json::json;
 
     use super::*;

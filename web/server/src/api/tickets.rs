@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use admin_base::tickets::{self, Action, DeleteError};
-use admin_ops::edit::no_such;
+use admin_ops::shared::edit::no_such;
 use anyhow::{anyhow, ensure};
 use axum::extract::Path;
 use cib_store::Operation;
@@ -70,7 +70,7 @@ fn plan(cib: &Doc, id: &str, order: &Order) -> anyhow::Result<Operation> {
         Order::Standby => Action::Standby,
         Order::Activate => Action::Activate,
     };
-    admin_ops::ticket::change(cib, id, action)
+    admin_ops::configure::ticket::change(cib, id, action)
 }
 
 /// All tickets.
@@ -110,7 +110,7 @@ pub(crate) async fn delete(writer: Writer, Path(id): Path<String>, _: NoBody) ->
 
 #[cfg(test)]
 mod tests {
-    use admin_ops::change::after;
+    use admin_ops::writing::preview::after;
 
     use super::*;
     use crate::recorded;

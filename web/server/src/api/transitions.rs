@@ -1,6 +1,6 @@
 //! Transitions: the cluster's reactions to changes and failures.
 
-use admin_ops::edit::no_such;
+use admin_ops::shared::edit::no_such;
 use axum::extract::Path;
 use crm_history::{Action, Entry};
 use serde::{Deserialize, Serialize};

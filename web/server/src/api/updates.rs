@@ -1,8 +1,10 @@
 //! Rolling updates.
 
-use admin_ops::edit::no_such;
-use admin_ops::update::{self, Action, Progress, Settings};
-use admin_ops::{ErrorKind, agent_state, replace, text};
+use admin_ops::ErrorKind;
+use admin_ops::operate::update::{self, Action, Progress, Settings};
+use admin_ops::recovery::agent_state;
+use admin_ops::shared::edit::no_such;
+use admin_ops::syntax::{replace, text};
 use axum::extract::Path;
 use cib_xml::Doc;
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! Configuration checks and failure simulation.
 
-use admin_ops::faults;
-use admin_ops::verify::Findings;
+use admin_ops::judge::faults;
+use admin_ops::judge::verify::Findings;
 use axum::http::StatusCode;
 use serde::Deserialize;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -65,7 +65,7 @@ pub(crate) async fn verify(
 
 #[cfg(test)]
 mod tests {
-    use admin_ops::faults::{Finding, Outcome, Report};
+    use admin_ops::judge::faults::{Finding, Outcome, Report};
 
     use super::*;
 

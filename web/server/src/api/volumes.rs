@@ -1,6 +1,6 @@
 //! Replicated volumes. They are created and changed with the command line.
 
-use admin_ops::volume::{self, Volume};
+use admin_ops::workloads::volume::{self, Volume};
 use axum::extract::Path;
 
 use crate::caller::{Caller, Reply};

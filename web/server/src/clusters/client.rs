@@ -1,6 +1,6 @@
 //! Requests to the web servers of another cluster.
 
-use admin_ops::status::Status;
+use admin_ops::state::status::Status;
 use anyhow::Context;
 use ureq::{Agent, Error};
 

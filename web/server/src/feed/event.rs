@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_ops::status::view_of;
+use admin_ops::state::status::view_of;
 use cib_model::ResourceKind;
 use cib_xml::Doc;
 use crm_api::{CibChanges, ElementChange, EventKind};

@@ -1,7 +1,7 @@
 //! The cluster's problems, the lag of standbys, and the copies of volumes.
 
-use admin_ops::status::ClusterState;
-use admin_ops::status::health::{Health, Problem};
+use admin_ops::state::status::ClusterState;
+use admin_ops::state::status::health::{Health, Problem};
 use prometheus_client::registry::Registry;
 
 use super::{Labels, many, one};
@@ -31,7 +31,7 @@ fn register_volumes(to: &mut Registry, cluster: &ClusterState) {
     let mut counts = Vec::new();
 
     let mut free = Vec::new();
-    for volume in admin_ops::volume::all(cluster) {
+    for volume in admin_ops::workloads::volume::all(cluster) {
         let name = ("volume", volume.name.clone());
         let current = volume.copies.iter().filter(|copy| copy.state == "current");
         counts.push((vec![name.clone()], current.count() as f64));
@@ -76,7 +76,7 @@ fn series(problem: &Problem) -> Vec<Labels> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use admin_ops::status::health::Code;
+    use admin_ops::state::status::health::Code;
 
     /// The codes that follow these label matchers in the shipped rules.
     fn codes(matchers: &[&str]) -> BTreeSet<&'static str> {

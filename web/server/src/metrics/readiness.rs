@@ -1,6 +1,6 @@
 //! Failover readiness metrics.
 
-use admin_ops::readiness::{NodeState, Report, State};
+use admin_ops::judge::readiness::{NodeState, Report, State};
 use prometheus_client::registry::Registry;
 
 use super::many;

@@ -3,9 +3,9 @@
 //! Both steps use the same URL: `GET` shows the effects, and its form submits the configuration version they
 //! were predicted for. If the version has changed, the preview is shown again.
 
-use admin_ops::change::Changed;
-use admin_ops::command::{Command, NodeAction, ResourceAction};
-use admin_ops::constraint::{self, NewConstraint};
+use admin_ops::configure::constraint::{self, NewConstraint};
+use admin_ops::operate::command::{Command, NodeAction, ResourceAction};
+use admin_ops::writing::preview::Changed;
 use askama::Template;
 use axum::extract::{Form, FromRequest, Path, Request, State as Shared};
 use axum::http::StatusCode;
@@ -194,8 +194,10 @@ pub(super) async fn delete(
     let note = "The constraints on the resource are deleted with it.";
     let description = Description { title: format!("Delete {id}"), note, back, acts: false };
     let frame = Frame::new(&app, &user, "overview");
-    let answer =
-        step.writer(&app, user).change(move |_, cib| admin_ops::resource::delete(cib, &id)).await;
+    let answer = step
+        .writer(&app, user)
+        .change(move |_, cib| admin_ops::configure::resource::delete(cib, &id))
+        .await;
     step.respond(frame, description, answer)
 }
 

@@ -1,9 +1,9 @@
 //! The pages of applications: their list, one application with its services and revisions, and its rollback.
 
-use admin_ops::application::{self, Application, Replica, ServiceState};
-use admin_ops::change::Changed;
-use admin_ops::logs::Logs;
-use admin_ops::procedure::ProcedureState;
+use admin_ops::records::logs::Logs;
+use admin_ops::workloads::application::{self, Application, Replica, ServiceState};
+use admin_ops::writing::preview::Changed;
+use admin_ops::writing::procedure::ProcedureState;
 use askama::Template;
 use axum::extract::{Form, Path, Query, State as Shared};
 use axum::http::StatusCode;

@@ -1,7 +1,7 @@
 //! Downloads a backup, and restores one after a preview.
 
-use admin_ops::backup::Backup;
-use admin_ops::change::Changed;
+use admin_ops::recovery::backup::Backup;
+use admin_ops::writing::preview::Changed;
 use askama::Template;
 use axum::extract::{Form, State};
 use axum::response::{IntoResponse, Redirect, Response};

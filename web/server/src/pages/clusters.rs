@@ -1,8 +1,8 @@
 //! Overview of all known clusters, one per row.
 
 use admin_base::dates::Date;
-use admin_ops::status::health::{Health, list};
-use admin_ops::status::{self, NodeFlag, Status};
+use admin_ops::state::status::health::{Health, list};
+use admin_ops::state::status::{self, NodeFlag, Status};
 use askama::Template;
 use axum::extract::State as Shared;
 

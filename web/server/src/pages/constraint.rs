@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin_ops::constraint::resources;
+use admin_ops::configure::constraint::resources;
 use cib_model::Role;
 use cib_xml::{Doc, Node};
 

@@ -1,10 +1,10 @@
 //! The replication state of a database, and its switchover.
 
 use admin_ops::Cluster;
-use admin_ops::database::{self, Activity, Instance, Status};
-use admin_ops::disruption::DisruptionPolicy;
-use admin_ops::error::full_text;
-use admin_ops::status::health::{Problem, sentence};
+use admin_ops::shared::error::full_text;
+use admin_ops::state::status::health::{Problem, sentence};
+use admin_ops::workloads::database::{self, Activity, Instance, Status};
+use admin_ops::writing::disruption::DisruptionPolicy;
 use askama::Template;
 use axum::extract::{Form, Path, State as Shared};
 use axum::response::Redirect;

@@ -1,7 +1,7 @@
 //! The transition page: its actions on a timeline, and the log messages from that time.
 
-use admin_ops::history::{Context, headline};
-use admin_ops::incident::Incident;
+use admin_ops::records::history::{Context, headline};
+use admin_ops::records::incident::Incident;
 use admin_ops::time;
 use askama::Template;
 use axum::extract::{Path, State as Shared};

@@ -1,7 +1,7 @@
 //! The forecast's table, which the overview and the readiness page show.
 
 use admin_ops::Cluster;
-use admin_ops::forecast::{self, Cell, Effort, Table, Verdict};
+use admin_ops::judge::forecast::{self, Cell, Effort, Table, Verdict};
 
 use super::severity::Severity;
 

@@ -9,8 +9,8 @@ mod fields;
 #[cfg(test)]
 mod tests;
 
-use admin_ops::agents;
-use admin_ops::change::Changed;
+use admin_ops::shared::agents;
+use admin_ops::writing::preview::Changed;
 use askama::Template;
 use axum::extract::{Form, Path, Query, State as Shared};
 use axum::http::StatusCode;

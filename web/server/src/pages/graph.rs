@@ -4,7 +4,8 @@ mod layout;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_ops::{model_of, resource};
+use admin_ops::configure::resource;
+use admin_ops::model_of;
 use askama::Template;
 use axum::extract::{Query, State as Shared};
 use cib_model::{Colocation, Constraint, ResourceSet, Str};

@@ -1,7 +1,7 @@
 //! Colours and words for the health of a cluster and its resources.
 
-use admin_ops::status::health::{Health, State};
-use admin_ops::status::{Instances, Note, Resource};
+use admin_ops::state::status::health::{Health, State};
+use admin_ops::state::status::{Instances, Note, Resource};
 
 use super::severity::Severity;
 

@@ -1,8 +1,10 @@
 //! The history page: incidents first, then the other configuration changes, transitions and fencing.
 
-use admin_ops::history::{self, Context};
-use admin_ops::incident::{Incident, State};
-use admin_ops::{changes, fencing, time};
+use admin_ops::records::fence_history;
+use admin_ops::records::history::{self, Context};
+use admin_ops::records::incident::{Incident, State};
+use admin_ops::syntax::diff;
+use admin_ops::time;
 use askama::Template;
 use axum::extract::{Query, State as Shared};
 use axum::http::StatusCode;
@@ -81,13 +83,13 @@ pub(super) async fn show(
 ) -> PageResult {
     let read = app.daemon.run(&user.name, |cluster| {
         let Some(entries) = record::newest(cluster, SHOWN)? else { return Ok(None) };
-        Ok(Some((entries, fencing::history(cluster)?, Context::of(cluster)?)))
+        Ok(Some((entries, fence_history::history(cluster)?, Context::of(cluster)?)))
     });
     let Some((mut entries, mut fences, context)) = read.await? else {
         let text = "the history cannot be filtered by ACLs, so only unrestricted users can view it";
         return Err(Problem::new(StatusCode::FORBIDDEN, text).into());
     };
-    admin_ops::history::hide_progress(&mut entries);
+    admin_ops::records::history::hide_progress(&mut entries);
     context.complete_outages(&mut entries);
     let all = context.incidents.iter().rev().enumerate();
     let shown = all.filter(|(ix, it)| extent.all || *ix < INCIDENTS || it.state != State::Resolved);
@@ -145,7 +147,7 @@ fn from_record(entry: Entry, context: &Context) -> Option<Event> {
 }
 
 fn change_event(past: Change, context: &Context) -> Event {
-    let lines = changes::of_record(&past, context.cib.as_ref());
+    let lines = diff::of_record(&past, context.cib.as_ref());
     let is_state = context.is_agent_state(&past);
     let title = match &*past.user {
         _ if is_state => "Resource agent state changed".to_owned(),
@@ -180,7 +182,7 @@ fn transition_event(transition: &Transition, context: &Context) -> Event {
     }
 }
 
-fn fence(entry: fencing::Entry) -> Event {
+fn fence(entry: fence_history::Entry) -> Event {
     let (tone, end) = match entry.state.as_str() {
         "done" => (Severity::Warning, "was fenced"),
         "failed" => (Severity::Bad, "could not be fenced"),

@@ -1,7 +1,7 @@
 //! The page of an incident.
 
-use admin_ops::history::{effects, headline};
-use admin_ops::incident::{self, Incident, duration};
+use admin_ops::records::history::{effects, headline};
+use admin_ops::records::incident::{self, Incident, duration};
 use askama::Template;
 use axum::extract::{Path, State as Shared};
 use crm_history::Entry;

@@ -1,6 +1,6 @@
 //! The log page of a resource. It does not update itself, because each request involves all nodes.
 
-use admin_ops::logs::{self, Logs};
+use admin_ops::records::logs::{self, Logs};
 use askama::Template;
 use axum::extract::{Path, Query, State as Shared};
 use serde::Deserialize;

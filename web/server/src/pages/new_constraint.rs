@@ -1,7 +1,7 @@
 //! The forms for a new constraint. [`super::action`] previews and creates it.
 
-use admin_ops::constraint::NewConstraint;
-use admin_ops::edit::KINDS;
+use admin_ops::configure::constraint::NewConstraint;
+use admin_ops::shared::edit::KINDS;
 use askama::Template;
 use axum::extract::State as Shared;
 use cib_xml::{Doc, Node};

@@ -1,6 +1,6 @@
 //! The node page: state, resources, connectivity and fence readiness.
 
-use admin_ops::status::role;
+use admin_ops::state::status::role;
 use askama::Template;
 use axum::extract::{Path, Query, State as Shared};
 use axum::http::StatusCode;

@@ -3,8 +3,8 @@
 mod nodes;
 mod rows;
 
-use admin_ops::status::Witness;
-use admin_ops::status::health::{Code, Command, Group, Problem, grouped};
+use admin_ops::state::status::Witness;
+use admin_ops::state::status::health::{Code, Command, Group, Problem, grouped};
 use askama::Template;
 use axum::extract::{Query, State as Shared};
 
@@ -29,11 +29,11 @@ struct Page {
     verdict: String,
     matters: Vec<Matter>,
     quorum: String,
-    forecast: Option<admin_ops::forecast::Table>,
+    forecast: Option<admin_ops::judge::forecast::Table>,
     nodes: Vec<nodes::Card>,
     witness: Option<(Severity, Witness)>,
     databases: Vec<databases::Panel>,
-    volumes: Vec<admin_ops::volume::Volume>,
+    volumes: Vec<admin_ops::workloads::volume::Volume>,
     services: Vec<rows::Row>,
     devices: Vec<rows::Row>,
     at: String,

@@ -1,10 +1,10 @@
 //! The page for planned work: all procedures, with the details of the rolling reboot and the rolling update.
 
-use admin_ops::disruption::DisruptionPolicy;
-use admin_ops::intervention::{self, Action};
-use admin_ops::procedure::{self, Procedure};
-use admin_ops::reboot;
-use admin_ops::update::{self, Phase};
+use admin_ops::operate::intervention::{self, Action};
+use admin_ops::operate::reboot;
+use admin_ops::operate::update::{self, Phase};
+use admin_ops::writing::disruption::DisruptionPolicy;
+use admin_ops::writing::procedure::{self, Procedure};
 use askama::Template;
 use axum::extract::{Form, State};
 use axum::response::Redirect;

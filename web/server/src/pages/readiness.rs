@@ -1,7 +1,7 @@
 //! The readiness page: whether each resource could fail over, and the failure simulation.
 
-use admin_ops::faults;
-use admin_ops::readiness::{self, Effort, Report, State};
+use admin_ops::judge::faults;
+use admin_ops::judge::readiness::{self, Effort, Report, State};
 use askama::Template;
 use axum::extract::State as Shared;
 use axum::response::Redirect;
@@ -18,7 +18,7 @@ struct Page {
     frame: Frame,
     tone: Severity,
     report: Report,
-    forecast: Option<admin_ops::forecast::Table>,
+    forecast: Option<admin_ops::judge::forecast::Table>,
     /// The severity of each resource.
     tones: Vec<Severity>,
     at: String,

@@ -1,6 +1,6 @@
 //! Previews, begins, resumes and cancels a rolling reboot.
 
-use admin_ops::reboot::{self, New, Plan};
+use admin_ops::operate::reboot::{self, New, Plan};
 use askama::Template;
 use axum::extract::{Form, State};
 use axum::response::Redirect;

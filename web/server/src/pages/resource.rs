@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use admin_ops::application::{self, ServiceState};
-use admin_ops::edit::{KINDS, shown_pairs_of};
-use admin_ops::resource::{self, find};
-use admin_ops::{entry, explain};
+use admin_ops::configure::resource::{self, find};
+use admin_ops::shared::edit::{KINDS, shown_pairs_of};
+use admin_ops::state::explain;
+use admin_ops::syntax::entry;
+use admin_ops::workloads::application::{self, ServiceState};
 use askama::Template;
 use axum::extract::{Path, Query, State as Shared};
 use cib_model::{INFINITY, Model, ResourceDef, exit_status_text, timeout_ms};
@@ -104,7 +105,7 @@ pub(super) async fn show(
         Ok((state, record, why, containers, databases))
     });
     let (state, record, why, containers, databases) = read.await?;
-    let update = admin_ops::update::latest(&state.cib)
+    let update = admin_ops::operate::update::latest(&state.cib)
         .filter(|update| !update.has_ended() && update.resources.contains(&id));
     let element = find(&state.cib, &id).ok();
     let kind = element.map_or("resource", |element| element.name());
@@ -334,7 +335,7 @@ mod tests {
                 "<cib><configuration><resources><primitive id='web' class='ocf' provider='t' type='x'>\
                  <operations>{op}</operations></primitive></resources></configuration></cib>"
             );
-            let view = admin_ops::status::view_of(Doc::parse(&text).unwrap());
+            let view = admin_ops::state::status::view_of(Doc::parse(&text).unwrap());
             recovery(&record, &view.resources[0].def)
         };
         let text = told("30s").unwrap().replace('\u{a0}', " ");

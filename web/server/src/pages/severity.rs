@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use admin_ops::status::{NodeFlag, NodeState, health};
+use admin_ops::state::status::{NodeFlag, NodeState, health};
 
 /// Status severity, worst last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use admin_ops::Cluster;
-use admin_ops::status::{self, ClusterState, Resource, Status};
-use admin_ops::volume::{self, Volume};
+use admin_ops::state::status::{self, ClusterState, Resource, Status};
+use admin_ops::workloads::volume::{self, Volume};
 use cib_model::{Model, parse_op_key};
 use cib_xml::Doc;
 use crm_api::Membership;
@@ -30,7 +30,7 @@ impl State {
     /// # Errors
     /// If the daemon is unreachable or rejects the request.
     pub(super) fn read(cluster: &mut Cluster) -> anyhow::Result<State> {
-        let facts = admin_ops::facts::state(cluster)?;
+        let facts = admin_ops::state::facts::state(cluster)?;
         let status = Status::of(&facts);
         let volumes = volume::all(&facts);
         let ClusterState { facts, view, model, .. } = facts;

@@ -1,7 +1,7 @@
 //! The pages that begin, resume and abort a rolling update.
 
-use admin_ops::change::Changed;
-use admin_ops::update::{self, Settings};
+use admin_ops::operate::update::{self, Settings};
+use admin_ops::writing::preview::Changed;
 use askama::Template;
 use axum::extract::{Form, Path, State as Shared};
 use axum::http::StatusCode;

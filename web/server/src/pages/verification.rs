@@ -1,7 +1,7 @@
 //! The findings of all rules for the configuration.
 
-use admin_ops::status::health::Problem;
-use admin_ops::verify::Findings;
+use admin_ops::judge::verify::Findings;
+use admin_ops::state::status::health::Problem;
 use askama::Template;
 use axum::extract::State;
 

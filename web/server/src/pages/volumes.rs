@@ -1,6 +1,6 @@
 //! The table of replicated volumes.
 
-use admin_ops::volume::{Copy, Volume, size};
+use admin_ops::workloads::volume::{Copy, Volume, size};
 
 use super::severity::Severity;
 

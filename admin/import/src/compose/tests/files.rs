@@ -1,6 +1,6 @@
 //! Projects with several files, and what is reported about the contents of a file.
 
-use admin_ops::application::{Plan, Settings};
+use admin_ops::workloads::application::{Plan, Settings};
 
 use super::*;
 
@@ -122,7 +122,11 @@ fn a_volume_keeps_its_name_unless_that_would_leave_data_behind() {
     assert_eq!(named.words("a", "options"), ["--volume=aio:/v"]);
     assert_eq!(named.service("a").nodes(), ["alpha"]);
     let renamed = directory.deploy_onto(&named.cib, &with("{name: other}")).unwrap();
-    let left = admin_ops::application::data_left_behind(&named.cib, &renamed.cib, &renamed.source);
+    let left = admin_ops::workloads::application::data_left_behind(
+        &named.cib,
+        &renamed.cib,
+        &renamed.source,
+    );
     assert!(left.concat().contains("in aio, but shop-a would use other"), "{left:?}");
 
     // This is what `docker compose config` writes.

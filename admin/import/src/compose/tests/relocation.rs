@@ -70,7 +70,7 @@ fn all_data_moves_and_what_belongs_to_the_host_stays() {
 fn a_size_asks_for_one_volume_on_the_node_with_the_data() {
     let shop = directory("20G").deploy(FILE).unwrap();
     assert_eq!(
-        admin_ops::volume::shortfalls(&shop.cib, &shop.source.volumes),
+        admin_ops::workloads::volume::shortfalls(&shop.cib, &shop.source.volumes),
         ["create the volume shop_replicated with 20G, at /srv/shop_replicated"]
     );
     assert_eq!(shop.source.volumes[0].first.as_deref(), Some("alpha"));

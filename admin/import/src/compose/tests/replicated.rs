@@ -1,4 +1,4 @@
-use admin_ops::volume::{Backing, shortfalls};
+use admin_ops::workloads::volume::{Backing, shortfalls};
 
 use super::*;
 
@@ -74,7 +74,7 @@ fn existing_data_is_moved_and_its_services_are_then_free_to_fail_over() {
     );
 
     let left_behind = |asked: &Deployed| {
-        admin_ops::application::data_left_behind(&pinned.cib, &asked.cib, &asked.source)
+        admin_ops::workloads::application::data_left_behind(&pinned.cib, &asked.cib, &asked.source)
     };
     assert_eq!(left_behind(&asked), [""; 0]);
     let elsewhere = FILE.replace("replicated: 1G", "replicated: 1G, path: /srv/other");
@@ -84,7 +84,7 @@ fn existing_data_is_moved_and_its_services_are_then_free_to_fail_over() {
     let moved = directory.deploy_onto(&before, FILE).unwrap();
     assert_eq!(shortfalls(&before, &moved.source.volumes), ["grow the volume shop_files to 2G"]);
     assert_eq!(
-        admin_ops::application::data_left_behind(&before, &moved.cib, &moved.source),
+        admin_ops::workloads::application::data_left_behind(&before, &moved.cib, &moved.source),
         [""; 0]
     );
     for (service, volume) in [("db", "shop_db"), ("web", "shop_files")] {

@@ -7,8 +7,8 @@ use cib_xml::{Doc, Node, NodeId};
 use crm_procedures::references;
 
 use super::find;
-use crate::edit::{KINDS, change};
-use crate::entry::monitors;
+use crate::shared::edit::{KINDS, change};
+use crate::syntax::entry::monitors;
 
 /// Builds the operation that removes primitives (default: all) from a group. An empty group is deleted with
 /// its constraints, and the primitives take its place in tags.

@@ -13,8 +13,9 @@ use crm_scheduler::disruption::{HOLD, HOLD_MAX_S, Hold, holds, places, too_late}
 use crm_scheduler::overview::{NodeView, Overview, RscView};
 
 use super::find;
-use crate::edit::no_such;
-use crate::{Cluster, model_of, status};
+use crate::shared::edit::no_such;
+use crate::state::status;
+use crate::{Cluster, model_of};
 
 /// Timeout for the node attributes to reach the CIB, where planned changes check them.
 const CIB_UPDATE_TIMEOUT: Duration = Duration::from_secs(10);

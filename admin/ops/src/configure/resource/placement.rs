@@ -12,9 +12,9 @@ use crm_scheduler::overview::Overview;
 
 use super::find;
 use crate::ErrorKind;
-use crate::edit::change;
-use crate::node;
-use crate::status::primitives;
+use crate::shared::edit::change;
+use crate::state::node;
+use crate::state::status::primitives;
 
 /// Limits the effect of a move or ban.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use crm_procedures::kinds::{Restart, Work};
 
 use super::find;
 use crate::Cluster;
-use crate::disruption::DisruptionPolicy;
-use crate::procedure::{self, Follower};
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::procedure::{self, Follower};
 
 /// Stops a resource and starts it again. The stop times out after `timeout`. If the resource is starting by then,
 /// this returns without waiting for the rest.

@@ -1,6 +1,6 @@
 //! Interprets the words of a command that creates or changes a resource.
 //!
-//! An [entry](crate::entry) is taken literally, so that a configuration survives being printed and read. A
+//! An [entry](crate::syntax::entry) is taken literally, so that a configuration survives being printed and read. A
 //! command is not: where a word can have only one meaning, it is rewritten here to the form that has that
 //! effect. Everything else is left for the checks.
 

@@ -14,10 +14,11 @@ use crm_scheduler::overview::{NodeSort, Overview};
 use super::fault::Fault;
 use super::recovery::{self, Recovery};
 use super::{Consequence, Outcome, consequences, listed};
-use crate::edit::{refusal, refused};
-use crate::facts::Facts;
-use crate::status::view_of;
-use crate::{change, node};
+use crate::shared::edit::{refusal, refused};
+use crate::state::facts::Facts;
+use crate::state::node;
+use crate::state::status::view_of;
+use crate::writing::preview;
 
 /// A cluster after its pending actions.
 pub(super) struct Idle {
@@ -152,7 +153,7 @@ impl<'a> Baseline<'a> {
             }
             Fault::Standby(node) => {
                 let operation = node::set(cib, &self.idle.state.info, node, "standby", "on")?;
-                run(&Arc::new(change::after(cib, &operation).map_err(refused)?), &[], failures)
+                run(&Arc::new(preview::after(cib, &operation).map_err(refused)?), &[], failures)
             }
             Fault::Failure { monitor: Some((resource, interval_ms)), node, .. } => {
                 let interval_ms = *interval_ms;

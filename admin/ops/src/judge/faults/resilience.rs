@@ -9,7 +9,7 @@ use super::baseline::{Baseline, Idle};
 use super::fault::{self, Fault};
 use super::{Finding, Outcome, partitions};
 use crate::Cluster;
-use crate::facts::{self, Facts};
+use crate::state::facts::{self, Facts};
 
 /// The limit on the product of simulations, primitives and nodes, which keeps a preview fast.
 const EFFORT_MAX: usize = 20_000;

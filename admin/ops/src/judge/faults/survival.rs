@@ -10,7 +10,7 @@ use crm_readiness::Verdict;
 
 use super::baseline::Idle;
 use crate::Cluster;
-use crate::facts::{self, Facts};
+use crate::state::facts::{self, Facts};
 
 /// Says whether the services with these ids would survive the loss of any one node with the configuration `after`.
 /// A failure of the simulation is a line too, because it must not prevent the deployment.

@@ -5,8 +5,8 @@ use crm_api::Info;
 use membership_base::NodeId;
 
 use super::*;
-use crate::facts::Facts;
-use crate::readiness::tests::{APP, checked, cluster, with};
+use crate::judge::readiness::tests::{APP, checked, cluster, with};
+use crate::state::facts::Facts;
 
 fn facts(cib: &Doc, missing: &[&str]) -> Facts {
     let results = checked(cib, missing);

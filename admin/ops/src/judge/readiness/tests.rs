@@ -58,7 +58,8 @@ pub(crate) fn cluster(nodes: usize, entries: &str) -> Doc {
 }
 
 pub(crate) fn with(cib: &Doc, entries: &str) -> Doc {
-    crate::text::parse(cib, &format!("{}\n{entries}\n", crate::text::print(cib))).unwrap()
+    crate::syntax::text::parse(cib, &format!("{}\n{entries}\n", crate::syntax::text::print(cib)))
+        .unwrap()
 }
 
 /// The results if each `NODE:TEXT` fails the checks on that node that mention the text.

@@ -12,10 +12,11 @@ use crm_procedures::reboot::{Observation, Phase, Reboot, Step, record};
 use crm_procedures::{Facts, registry};
 
 use super::{SUCCEEDED, command_place, discard_command, read};
-use crate::disruption::DisruptionPolicy;
-use crate::error::full_text;
-use crate::transaction::Transaction;
-use crate::{Cluster, facts};
+use crate::Cluster;
+use crate::shared::error::full_text;
+use crate::state::facts;
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::transaction::Transaction;
 
 const POLL: Duration = Duration::from_secs(1);
 /// The worker exits after this many consecutive errors. A running daemon starts another one.

@@ -11,7 +11,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::observe;
-use crate::transaction::version;
+use crate::writing::transaction::version;
 use crate::{Cluster, ErrorKind};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

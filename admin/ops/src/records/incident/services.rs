@@ -8,8 +8,7 @@ use cib_model::{Attrs, ResourceKind, RuleInput, base_name, parse_ms};
 use crm_history::incident::{Event, Kind, Operation, SERVE};
 use crm_scheduler::overview::{Overview, RscView};
 
-use super::cases::Case;
-use super::{Interruption, Role};
+use super::Interruption;
 
 /// The defaults of the built-in agents' parameters `health_timeout` and `response_timeout`.
 const HEALTH_TIMEOUT_MS: u64 = 5_000;
@@ -18,9 +17,9 @@ const RESPONSE_TIMEOUT_MS: u64 = 15_000;
 const UNREACHABLE_MS: u64 = 1_500;
 
 /// A clone or bundle that is available while any of its instances is.
-struct Replicated<'a> {
-    id: &'a str,
-    instances: usize,
+pub(super) struct Replicated<'a> {
+    pub(super) id: &'a str,
+    pub(super) instances: usize,
 }
 
 pub(super) struct Services<'a> {
@@ -64,6 +63,11 @@ impl<'a> Services<'a> {
             }
         }
         Services { primitives, replica_parts, replicated }
+    }
+
+    /// The clone or bundle that a resource is an instance of.
+    pub(super) fn replicated(&self, resource: &str) -> Option<&Replicated<'a>> {
+        self.replicated.get(base_name(resource))
     }
 
     pub(super) fn is_replica(&self, resource: &str) -> bool {
@@ -119,44 +123,8 @@ impl<'a> Services<'a> {
         op.interval_ms.saturating_add(tolerated_ms)
     }
 
-    /// Adds an interruption of a clone or bundle to each case in which its last instance went down.
-    pub(super) fn add_total_outages(&self, cases: &mut [Case<'_>]) {
-        let mut by_service: BTreeMap<(&str, usize), Vec<(usize, Interruption)>> = BTreeMap::new();
-        for (ix, case) in cases.iter().enumerate() {
-            for one in case.interruptions.iter().filter(|one| one.role == Role::Instance) {
-                if let Some(service) = self.replicated.get(base_name(&one.resource)) {
-                    by_service
-                        .entry((service.id, service.instances))
-                        .or_default()
-                        .push((ix, one.clone()));
-                }
-            }
-        }
-
-        for ((id, instances), mut all) in by_service {
-            all.sort_by_key(|(_, one)| one.since_ms);
-            let mut down: BTreeMap<(&str, Option<&str>), &Interruption> = BTreeMap::new();
-            for (ix, last) in &all {
-                down.retain(|_, one| one.end_ms().is_none_or(|end_ms| end_ms > last.since_ms));
-                let is_new = down.insert(self.instance_of(last), last).is_none();
-                if is_new && down.len() == instances {
-                    let first_back =
-                        down.values().min_by_key(|one| one.end_ms().unwrap_or(u64::MAX));
-                    let first_back = first_back.copied().unwrap_or(last);
-                    cases[*ix].interruptions.push(Interruption {
-                        resource: id.to_owned(),
-                        role: Role::Started,
-                        to: first_back.to.clone(),
-                        downtime_ms: first_back.end_ms().map(|end_ms| end_ms - last.since_ms),
-                        ..last.clone()
-                    });
-                }
-            }
-        }
-    }
-
     /// Only their nodes tell the instances of an anonymous clone apart.
-    fn instance_of<'b>(&self, one: &'b Interruption) -> (&'b str, Option<&'b str>) {
+    pub(super) fn instance_of<'b>(&self, one: &'b Interruption) -> (&'b str, Option<&'b str>) {
         if self.is_replica(&one.resource) || one.resource != base_name(&one.resource) {
             (&one.resource, None)
         } else {

@@ -96,7 +96,7 @@ impl<'a> Changes<'a> {
 
 /// The device, or the clone or group that has nothing else.
 fn with_empty_parents(mut resource: Node<'_>) -> NodeId {
-    let is_resource = |node: &Node<'_>| crate::edit::KINDS.contains(&node.name());
+    let is_resource = |node: &Node<'_>| crate::shared::edit::KINDS.contains(&node.name());
     while let Some(parent) = resource.parent().filter(is_resource)
         && parent.children().filter(is_resource).count() == 1
     {

@@ -2,7 +2,7 @@
 
 use cib_xml::Doc;
 
-use crate::entry::{self, fragment};
+use crate::syntax::entry::{self, fragment};
 
 /// An element's name and id.
 pub(super) type Step<'a> = (&'a str, Option<&'a str>);

@@ -6,7 +6,7 @@ use cib_xml::{Doc, NodeId};
 
 use super::shape::{List, Pairs, Positional, Syntax};
 use super::{monitors, rule};
-use crate::agents;
+use crate::shared::agents;
 
 /// An element under construction.
 struct OpenElement {

@@ -4,7 +4,7 @@ use cib_xml::Node;
 
 use super::shape::{self, Pairs, Syntax};
 use super::show;
-use crate::edit::KINDS;
+use crate::shared::edit::KINDS;
 
 /// The tokens of an entry; `None` if the element is not one.
 pub(crate) fn of_entry(section: &str, element: Node<'_>) -> Option<Vec<String>> {

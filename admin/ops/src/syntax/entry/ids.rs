@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use cib_xml::{Doc, Node, NodeId};
 
-use crate::edit::xml_id;
+use crate::shared::edit::xml_id;
 
 /// Elements that occur once in their parent and have no id.
 pub(super) const CONTAINERS: [&str; 10] = [

@@ -6,7 +6,7 @@ use cib_xml::{Doc, Node, NodeId};
 
 use super::ids::{CONTAINERS, complete};
 use super::{monitors, rule};
-use crate::edit::no_such;
+use crate::shared::edit::no_such;
 
 /// Blocks of name-value pairs.
 const BLOCKS: [&str; 3] = ["instance_attributes", "meta_attributes", "utilization"];

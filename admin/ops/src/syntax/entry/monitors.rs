@@ -5,7 +5,7 @@
 use cib_model::{Role, is_true, parse_interval_ms};
 use cib_xml::{Doc, Node, NodeId};
 
-use crate::edit::{KINDS, pairs_of};
+use crate::shared::edit::{KINDS, pairs_of};
 
 /// Notices a failure soon, at little cost; most agents recommend it.
 const INTERVAL_MS: u32 = 10_000;

@@ -19,9 +19,10 @@ use resource_agents_agents::container_spec::{
 use super::handover::Handover;
 use super::plan::{container_params, eligible_nodes};
 use super::select;
-use crate::disruption::DisruptionPolicy;
-use crate::procedure::{self, Follower};
-use crate::{Cluster, ErrorKind, now_ms, procedure_list, status};
+use crate::state::{procedure_list, status};
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::procedure::{self, Follower};
+use crate::{Cluster, ErrorKind, now_ms};
 
 /// How often the output is fetched. A reader hardly notices this delay, and a shorter one would load the cluster: each
 /// query goes to every member, for as long as the command runs.

@@ -15,8 +15,11 @@ use crm_procedures::update::image::{Image, without_digest};
 use crm_scheduler::overview::{NodeSort, Overview};
 
 use super::{Source, find, preview, stored_secret};
-use crate::edit::no_such;
-use crate::{Cluster, ErrorKind, faults, status, update};
+use crate::judge::faults;
+use crate::operate::update;
+use crate::shared::edit::no_such;
+use crate::state::status;
+use crate::{Cluster, ErrorKind};
 
 /// The operator's settings for a deployment.
 #[derive(Clone, Debug, Default)]

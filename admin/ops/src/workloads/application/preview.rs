@@ -281,7 +281,7 @@ pub(super) fn data_left_behind(
 
     let mut history = History::read(cib, &source.name);
     history.remember(previous);
-    history.data.retain(|path, _| !crate::volume::holds(cib, path));
+    history.data.retain(|path, _| !crate::workloads::volume::holds(cib, path));
     // This data is about to be copied onto a volume.
     for directory in source.volumes.iter().filter_map(|new| new.directory.as_ref()) {
         history.data.retain(|path, _| !std::path::Path::new(path).starts_with(directory));

@@ -8,7 +8,9 @@ use cib_xml::{Doc, Node, path_of};
 use crm_procedures::edit;
 
 use super::state::{RESTARTING, ServiceState, show};
-use crate::{Cluster, resource, settle};
+use crate::Cluster;
+use crate::configure::resource;
+use crate::state::settle;
 
 /// How long a service may take to come back. This is the default start timeout of a container.
 const PATIENCE: Duration = Duration::from_secs(90);

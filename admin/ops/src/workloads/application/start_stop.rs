@@ -6,8 +6,11 @@ use cib_model::Role;
 use common_text::command;
 
 use super::{nodes_running, revive, select_without_jobs};
-use crate::transaction::Transaction;
-use crate::{Cluster, edit, resource, settle};
+use crate::Cluster;
+use crate::configure::resource;
+use crate::shared::edit;
+use crate::state::settle;
+use crate::writing::transaction::Transaction;
 
 /// Stops the services of an application, or the named ones, and returns their ids. They stay configured.
 ///

@@ -14,8 +14,9 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{find, names, short_name};
-use crate::procedure::Procedure;
-use crate::{Cluster, status};
+use crate::Cluster;
+use crate::state::status;
+use crate::writing::procedure::Procedure;
 
 /// The state of a replica that has failed, and waits for its next start.
 pub(super) const RESTARTING: &str = "restarting";
@@ -115,7 +116,7 @@ pub struct Revision {
 pub fn list(cluster: &mut Cluster) -> anyhow::Result<Vec<Application>> {
     let cib = cluster.cib()?;
     let view = status::view_of(cib.clone());
-    let procedures = crate::procedure_list::all(cluster)?;
+    let procedures = crate::state::procedure_list::all(cluster)?;
     Ok(names(&cib).iter().map(|name| describe(&cib, &view, &procedures, name)).collect())
 }
 
@@ -126,7 +127,7 @@ pub fn list(cluster: &mut Cluster) -> anyhow::Result<Vec<Application>> {
 pub fn show(cluster: &mut Cluster, name: &str) -> anyhow::Result<Application> {
     let cib = cluster.cib()?;
     find(&cib, name)?;
-    let procedures = crate::procedure_list::all(cluster)?;
+    let procedures = crate::state::procedure_list::all(cluster)?;
     Ok(describe(&cib, &status::view_of(cib.clone()), &procedures, name))
 }
 

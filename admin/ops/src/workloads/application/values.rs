@@ -10,7 +10,7 @@ use crm_api::Request;
 use crm_api::secret::{Change, Place, Secret};
 
 use super::Source;
-use crate::backup::secrets_with_revisions;
+use crate::configure::secrets::secrets_with_revisions;
 use crate::{Cluster, now_ms};
 
 /// A payload's name is this prefix, the time at which it was made, and a number that tells commands apart.

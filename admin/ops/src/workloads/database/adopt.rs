@@ -9,7 +9,8 @@ use database_replication::{Survey, list};
 use super::check::Surveys;
 use super::parameters::{default, get};
 use super::{parameter, primitives};
-use crate::{ErrorKind, resource};
+use crate::ErrorKind;
+use crate::configure::resource;
 
 /// Parameters of `pgsql` and PAF, and the ones of the built-in agent that mean the same.
 const PARAMETER_MAP: [(&str, &str); 7] = [

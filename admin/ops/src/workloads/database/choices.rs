@@ -6,11 +6,11 @@ use database_replication::{Durability, Members, Survey};
 
 use super::adopt;
 use super::check::{self, Surveys};
-use super::create::{Created, New, PORT};
 use super::parameters::{self, default, get};
+use super::request::{Created, New, PORT};
 use crate::Cluster;
-use crate::edit::unknown;
-use crate::status::view_of;
+use crate::shared::edit::unknown;
+use crate::state::status::view_of;
 
 /// The nodes of a new database.
 struct Nodes {

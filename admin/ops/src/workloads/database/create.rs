@@ -13,14 +13,18 @@ use database_workload::{Adoption, follow};
 
 use super::adopt::AdoptedResource;
 use super::parameters::{self, default, get};
+use super::request::{Created, New};
 use super::{AGENT, ProgressFn, Snapshot, check, choices, find, parameter, primitives};
-use crate::disruption::DisruptionPolicy;
-use crate::edit::{self, difference, xml_id};
-use crate::procedure::{self, Follower};
-use crate::transaction::Transaction;
-use crate::{Cluster, ErrorKind, change, resource, settle, text};
+use crate::configure::resource;
+use crate::shared::edit::{self, difference, xml_id};
+use crate::state::settle;
+use crate::syntax::text;
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::preview;
+use crate::writing::procedure::{self, Follower};
+use crate::writing::transaction::Transaction;
+use crate::{Cluster, ErrorKind};
 
-pub(super) const PORT: u16 = 5432;
 /// Clients in the nodes' own networks may log in with a password, unless other lines are given.
 const HBA: &str = "host all all samenet scram-sha-256";
 /// How long a deleted database may take to stop.
@@ -28,54 +32,6 @@ const STOP_TIME: Duration = Duration::from_secs(600);
 const OPERATIONS: &str = "op start timeout=60s op stop timeout=120s op promote timeout=300s op demote timeout=120s \
                           op reload-agent timeout=60s op monitor interval=2s role=Promoted timeout=30s \
                           op monitor interval=5s role=Unpromoted timeout=30s meta failure-timeout=120s";
-
-/// A database to create.
-#[derive(Clone, Debug, Default)]
-pub struct New {
-    /// Its name.
-    pub id: String,
-    /// The address of the primary.
-    pub address: Option<String>,
-    /// The address of a standby.
-    pub read_address: Option<String>,
-    /// Its nodes. If there are none, it runs on all, including those that are added later.
-    pub nodes: Vec<String>,
-    /// Lines for `pg_hba.conf`.
-    pub hba: Vec<String>,
-    /// The data directory of a server to take over.
-    pub adopt: Option<String>,
-    /// Adopt the server although that empties its unlogged tables.
-    pub empties_unlogged_tables: bool,
-    /// A shell command that fills `$PGDATA` from a backup.
-    pub restore: Option<String>,
-    /// The outside primary to follow, as libpq keywords.
-    pub follow: Option<String>,
-    /// The password for that primary.
-    pub follow_password: Option<Secret>,
-    /// Further parameters of the agent.
-    pub params: Vec<(String, String)>,
-    /// Do without fencing, and stop an adopted server despite holds and limits.
-    pub force: bool,
-    /// Only check, and change nothing.
-    pub is_dry_run: bool,
-}
-
-/// The choices that were made for a new database.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Created {
-    /// Its port.
-    pub port: u16,
-    /// The major version of PostgreSQL.
-    pub version: u32,
-    /// Its first primary.
-    pub primary: String,
-    /// Its nodes.
-    pub nodes: Vec<String>,
-    /// What an adoption changes about the servers.
-    pub changes: Vec<String>,
-    /// Things that the user should know.
-    pub warnings: Vec<String>,
-}
 
 pub(super) fn address_id(id: &str) -> String {
     names::address(id)
@@ -126,7 +82,7 @@ pub fn create(
     if get(&params, "password").is_none() {
         secrets.push((
             "password",
-            Secret::new(crate::random::password()?).map_err(anyhow::Error::msg)?,
+            Secret::new(crate::shared::random::password()?).map_err(anyhow::Error::msg)?,
         ));
     }
     secrets.extend(new.follow_password.clone().map(|secret| ("follow_password", secret)));
@@ -135,7 +91,7 @@ pub fn create(
     }
 
     let plan = |cib: &Doc| configured(cib, new, &params, former.as_ref());
-    change::preview(&cib, &plan(&cib)?, agents)
+    preview::preview(&cib, &plan(&cib)?, agents)
         .map_err(|error| ErrorKind::Invalid.error(error.to_string()))?;
     for change in &created.changes {
         on_progress(change);
@@ -304,7 +260,7 @@ fn configured(
         entries.iter().try_fold(cib.clone(), |cib, entry| text::with_entry(&cib, entry))?;
     former.into_iter().try_for_each(|former| former.replace(&mut after, &clone))?;
     if get(params, "follow").is_some() {
-        after = change::after(&after, &follow::hold_back(&after, id)).map_err(edit::refused)?;
+        after = preview::after(&after, &follow::hold_back(&after, id)).map_err(edit::refused)?;
     }
     forget_record(&mut after, id);
     Ok(after)
@@ -331,7 +287,8 @@ pub fn delete(
         let ids = [address_id(id), read_address_id(id), id.to_owned()];
         let mut after = cib.clone();
         for id in ids.iter().filter(|id| resource::find(cib, id).is_ok()) {
-            after = change::after(&after, &resource::delete(&after, id)?).map_err(edit::refused)?;
+            after =
+                preview::after(&after, &resource::delete(&after, id)?).map_err(edit::refused)?;
         }
         Ok(difference(cib, &after))
     })?;

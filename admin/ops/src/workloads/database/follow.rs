@@ -11,8 +11,8 @@ use database_workload::follow::{Follow, stop_following};
 
 use super::create::keep_secret;
 use super::{POLL, ProgressFn, Promotion, Snapshot, find, parameters, unsafe_refusal};
-use crate::disruption::DisruptionPolicy;
-use crate::procedure::{self, Follower};
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::procedure::{self, Follower};
 use crate::{Cluster, ErrorKind};
 
 /// How long a promotion waits for missing evidence after the last progress. The instances look for the outside primary

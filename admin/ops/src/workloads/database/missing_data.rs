@@ -7,9 +7,10 @@ use common_text::command;
 use crm_procedures::edit::if_same_configuration;
 use database_workload::creation;
 
-use super::restore::default_node;
 use super::{Snapshot, unsafe_refusal, wait};
-use crate::{Cluster, procedure, settle};
+use crate::Cluster;
+use crate::state::settle;
+use crate::writing::procedure;
 
 /// Covers the probes and starts that follow the restore of a configuration.
 const START_TIME: Duration = Duration::from_secs(120);
@@ -99,4 +100,20 @@ impl Initialization {
         let order = self.edit(&Snapshot::read(cluster, &self.id)?, force)?;
         cluster.write(order)
     }
+}
+
+/// The latest primary, or else the local node, or else any.
+pub(super) fn default_node(snapshot: &Snapshot, local: &str) -> anyhow::Result<String> {
+    let members = &snapshot.database.members;
+    let recorded = snapshot.database.record.as_ref().map(|record| &record.primary);
+
+    let eligible = snapshot.database.reports.keys().filter(|node| members.may_lead(node));
+    let best = eligible.min_by_key(|node| (Some(*node) != recorded, *node != local));
+    best.cloned().ok_or_else(|| {
+        let id = &snapshot.id;
+        unsafe_refusal(format!(
+            "{id} runs on no node that may become the primary; see {}",
+            command!("systole database status {}", id)
+        ))
+    })
 }

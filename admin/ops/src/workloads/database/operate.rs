@@ -11,10 +11,13 @@ use database_replication::{OUTSIDE, Position, Request, State, election};
 use database_workload::Switchover;
 use database_workload::database::best_standby;
 
-use super::{ProgressFn, Snapshot, follow, no_primary, request_on_member, unsafe_refusal, wait};
-use crate::disruption::DisruptionPolicy;
-use crate::procedure::{self, Follower};
-use crate::{Cluster, ErrorKind, settle};
+use super::{
+    ProgressFn, Promotion, Snapshot, follow, no_primary, request_on_member, unsafe_refusal, wait,
+};
+use crate::state::settle;
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::procedure::{self, Follower};
+use crate::{Cluster, ErrorKind};
 
 /// Longer than a member's request stays valid, and than a shutdown may take.
 const PROMOTION_TIME: Duration = Duration::from_secs(150);
@@ -108,16 +111,7 @@ pub fn check_switchover(
     policy: DisruptionPolicy,
 ) -> anyhow::Result<()> {
     let found = procedure::objections(cluster, &switchover_work(id, node, policy), policy)?;
-    if found.is_empty() { Ok(()) } else { Err(crate::disruption::refusal(&found)) }
-}
-
-/// A promotion that an operator has asked for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Promotion {
-    /// The node to promote.
-    pub node: String,
-    /// What may be lost; `None` for nothing.
-    pub loss: Option<String>,
+    if found.is_empty() { Ok(()) } else { Err(crate::writing::disruption::refusal(&found)) }
 }
 
 /// Checks a promotion. Only a database that follows an outside primary needs no `node`.

@@ -3,7 +3,7 @@
 
 use cib_xml::Doc;
 
-use crate::resource;
+use crate::configure::resource;
 
 /// Adds the block `id` with one meta-attribute to a resource.
 pub(super) fn add(

@@ -6,7 +6,8 @@ use crm_procedures::edit::outermost;
 use database_replication::names;
 
 use super::{Snapshot, own_blocks, wait};
-use crate::{Cluster, edit};
+use crate::Cluster;
+use crate::shared::edit;
 
 const NOTICE_TIME: Duration = Duration::from_secs(60);
 

@@ -6,7 +6,8 @@ use anyhow::bail;
 use database_replication::{Report, State};
 
 use super::{ProgressFn, Snapshot, wait};
-use crate::{Cluster, settle};
+use crate::Cluster;
+use crate::state::settle;
 
 /// Waits until there is a primary, inside or outside the cluster, and every other instance follows it.
 ///

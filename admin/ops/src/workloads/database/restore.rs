@@ -8,10 +8,10 @@ use crm_procedures::kinds::Work;
 use database_replication::Request;
 use database_workload::DatabaseRestore;
 
-use super::missing_data::read_when_started;
+use super::missing_data::{default_node, read_when_started};
 use super::{ProgressFn, Snapshot, no_primary, request_on_member, unsafe_refusal, wait};
-use crate::disruption::{self, DisruptionPolicy};
-use crate::procedure::{self, Follower};
+use crate::writing::disruption::{self, DisruptionPolicy};
+use crate::writing::procedure::{self, Follower};
 use crate::{Cluster, ErrorKind};
 
 const DISCARD_TIME: Duration = Duration::from_secs(1800);
@@ -90,22 +90,6 @@ impl Restore {
     ) -> anyhow::Result<()> {
         procedure::run(cluster, self.work, policy, Follower::to_the_end(on_progress)).map(drop)
     }
-}
-
-/// The latest primary, or else the local node, or else any.
-pub(super) fn default_node(snapshot: &Snapshot, local: &str) -> anyhow::Result<String> {
-    let members = &snapshot.database.members;
-    let recorded = snapshot.database.record.as_ref().map(|record| &record.primary);
-
-    let eligible = snapshot.database.reports.keys().filter(|node| members.may_lead(node));
-    let best = eligible.min_by_key(|node| (Some(*node) != recorded, *node != local));
-    best.cloned().ok_or_else(|| {
-        let id = &snapshot.id;
-        unsafe_refusal(format!(
-            "{id} runs on no node that may become the primary; see {}",
-            command!("systole database status {}", id)
-        ))
-    })
 }
 
 /// The directories that restores and rebuilds have moved aside, by node.

@@ -11,10 +11,11 @@ use database_replication::list;
 use database_workload::{Selection, Settings};
 
 use super::{ProgressFn, Snapshot, find, nodes_of, parameters, reload, unsafe_refusal};
-use crate::disruption::DisruptionPolicy;
-use crate::edit::{pairs_of, refused};
-use crate::procedure::{self, Follower};
-use crate::{Cluster, ErrorKind, change};
+use crate::shared::edit::{pairs_of, refused};
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::preview;
+use crate::writing::procedure::{self, Follower};
+use crate::{Cluster, ErrorKind};
 
 /// Applies `NAME=VALUE` items; an empty value resets one. With `restarts`, also restarts the servers that need it.
 ///
@@ -36,7 +37,7 @@ pub fn set(
     let settings = Settings::new(id, changes.parameters.clone(), changes.settings, restarts);
 
     let edit = settings.edit(cib).map_err(procedure::error)?;
-    let after = change::after(cib, &edit).map_err(refused)?;
+    let after = preview::after(cib, &edit).map_err(refused)?;
     check_parameters(cluster, &snapshot, &changes.parameters, &after)?;
 
     // ACLs may hide parts that the schema requires, so only the daemon validates against it.

@@ -12,6 +12,7 @@ use database_workload::database::Database;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::request::PORT;
 use super::{Snapshot, create, find, nodes_of, parameter, primitives};
 use crate::Cluster;
 
@@ -127,9 +128,7 @@ pub fn status(cluster: &mut Cluster, id: &str) -> anyhow::Result<Status> {
         id: id.to_owned(),
         address: address(create::address_id(id)),
         read_address: address(create::read_address_id(id)),
-        port: parameter(primitive, "port")
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(create::PORT),
+        port: parameter(primitive, "port").and_then(|text| text.parse().ok()).unwrap_or(PORT),
         durability: durability.name().to_owned(),
         guarantee: guarantee(durability, database.instances).to_owned(),
         primary: snapshot.primary().map(|(node, _)| node.to_owned()),

@@ -15,11 +15,14 @@ use volume_workload::procedures::{Candidate, Create, Order};
 use volume_workload::{resources, size};
 
 use super::{ProgressFn, address_of, find, keep_secret, leader, resize, ties};
-use crate::database::check::fencing;
-use crate::disruption::DisruptionPolicy;
-use crate::procedure::{self, Follower};
-use crate::transaction::Transaction;
-use crate::{Cluster, ErrorKind, facts, random, resource};
+use crate::configure::resource;
+use crate::shared::random;
+use crate::state::facts;
+use crate::workloads::database::check::fencing;
+use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::procedure::{self, Follower};
+use crate::writing::transaction::Transaction;
+use crate::{Cluster, ErrorKind};
 
 /// How long the command follows a copy of existing data, which reports no progress. This is the procedure's own
 /// limit for that step.
@@ -152,7 +155,7 @@ fn run_creation(
     let work = Work::new(creation);
     let objections = procedure::objections(cluster, &work, policy)?;
     if !objections.is_empty() {
-        return Err(crate::disruption::refusal(&objections));
+        return Err(crate::writing::disruption::refusal(&objections));
     }
     let secret = Secret::new(random::password()?).map_err(anyhow::Error::msg)?;
     keep_secret(cluster, name, Some(secret))?;

@@ -8,7 +8,8 @@ use volume_workload::copies::{Condition, Copies};
 use volume_workload::definition::{Definition, drbd_device};
 use volume_workload::resources;
 
-use crate::{Cluster, ErrorKind, facts};
+use crate::state::facts;
+use crate::{Cluster, ErrorKind};
 
 /// A replicated volume, or a DRBD resource that was configured by hand.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]

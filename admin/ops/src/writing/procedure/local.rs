@@ -10,8 +10,9 @@ use crm_procedures::step::Cause;
 use crm_procedures::{Intent, Progress, Record};
 
 use super::Follower;
-use crate::disruption::{DisruptionPolicy, back_off};
-use crate::{Cluster, ErrorKind, facts};
+use crate::state::facts;
+use crate::writing::disruption::{DisruptionPolicy, back_off};
+use crate::{Cluster, ErrorKind};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

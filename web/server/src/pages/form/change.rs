@@ -1,9 +1,10 @@
 //! Turns a filled form into a change of the CIB.
 
-use admin_ops::change::after;
-use admin_ops::edit::{self, NOTHING, difference, pairs_of, refused, xml_id};
-use admin_ops::resource::{self, Place, find};
-use admin_ops::{entry, object};
+use admin_ops::configure::object;
+use admin_ops::configure::resource::{self, Place, find};
+use admin_ops::shared::edit::{self, NOTHING, difference, pairs_of, refused, xml_id};
+use admin_ops::syntax::entry;
+use admin_ops::writing::preview::after;
 use anyhow::{bail, ensure};
 use cib_model::{HIDDEN, parse_interval_ms};
 use cib_store::Operation;

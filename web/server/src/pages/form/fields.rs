@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use admin_ops::resource::find;
-use admin_ops::{entry, object};
+use admin_ops::configure::object;
+use admin_ops::configure::resource::find;
+use admin_ops::syntax::entry;
 use cib_model::{
     AgentMetadata, CLONE_META, FENCE_DEVICE, HIDDEN, META, OptionDef, Role,
     SUPPLIED_FENCE_PARAMETERS, is_secret_name, parse_interval_ms, redaction,

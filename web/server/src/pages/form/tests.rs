@@ -1,4 +1,4 @@
-use admin_ops::change::{after, schema_problems};
+use admin_ops::writing::preview::{after, schema_problems};
 use cib_xml::Doc;
 
 use super::fields::MODES;
@@ -44,7 +44,7 @@ fn existing(cib: &Doc) -> ResourceForm {
 }
 
 fn text(cib: &Doc) -> String {
-    let mut all = admin_ops::text::objects(cib).into_iter();
+    let mut all = admin_ops::syntax::text::objects(cib).into_iter();
     all.find(|entry| entry.id.as_deref() == Some("pg")).unwrap().text.replace("\n    ", " ")
 }
 

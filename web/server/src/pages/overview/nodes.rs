@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use admin_ops::status::{Node, Note, Resource, ResourceState};
+use admin_ops::state::status::{Node, Note, Resource, ResourceState};
 use cib_model::ResourceKind;
 use crm_fencer::Ready;
 use crm_scheduler::overview::{NodeView, Overview};

@@ -1,6 +1,6 @@
 //! The rows of the resource tables.
 
-use admin_ops::status::Resource;
+use admin_ops::state::status::Resource;
 
 use crate::pages::health::words;
 use crate::pages::severity::Severity;

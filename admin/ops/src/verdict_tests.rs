@@ -18,11 +18,11 @@ use crm_health::{Facts, alerts};
 use database_replication::{Position, Report, State as ServerState, best_standby, names};
 use membership_base::NodeId;
 
-use crate::check;
-use crate::readiness::tests::{checked, cluster, with};
-use crate::readiness::{self, Effort};
-use crate::status::health::{Health, Problem, Severity, State};
-use crate::status::{ClusterState, Status, serving};
+use crate::judge::check;
+use crate::judge::readiness::tests::{checked, cluster, with};
+use crate::judge::readiness::{self, Effort};
+use crate::state::status::health::{Health, Problem, Severity, State};
+use crate::state::status::{ClusterState, Status, serving};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const WEB: &str = "primitive web ocf:x:y op monitor interval=10s\n";
@@ -400,7 +400,7 @@ fn a_delayed_standby_lags_only_if_its_replay_is_paused() {
 #[test]
 fn a_template_defines_a_database_for_all_commands() {
     let facts = templated(database(""), "durability=async");
-    assert_eq!(crate::database::all(&facts.cib), ["pg"]);
+    assert_eq!(crate::workloads::database::all(&facts.cib), ["pg"]);
     assert_eq!(pg(&facts).durability.name(), "async");
     assert_eq!((facts.services[0].needed, database("").services[0].needed), (1, 2));
 }
@@ -535,19 +535,22 @@ fn one_fault_is_one_problem_with_the_agents_error() {
     assert_eq!(found(&facts), ["service-down site"]);
 
     for id in ["site", "web"] {
-        let problems = crate::explain::problems(&facts, Some(id));
+        let problems = crate::state::explain::problems(&facts, Some(id));
         assert_eq!(
             problems[0].cause,
             "site is not running: start failed on n1, n2 and n3: no disk."
         );
     }
-    assert_eq!(crate::explain::problems(&facts, Some("bmc")), []);
+    assert_eq!(crate::state::explain::problems(&facts, Some("bmc")), []);
 }
 
 #[test]
 fn a_fatal_failure_is_no_error_of_the_configuration() {
     let cib = settled(with(&cluster(3, ""), WEB), &[], &["web_start_0@n1=6", "web_start_0@n2=6"]);
-    assert_eq!(crate::verify::Findings::of_file(&cib, &admin_base::rules::Unasked).errors, NONE);
+    assert_eq!(
+        crate::judge::verify::Findings::of_file(&cib, &admin_base::rules::Unasked).errors,
+        NONE
+    );
     assert_eq!(found(&facts(cib)), ["service-down web"]);
 }
 
@@ -838,7 +841,7 @@ fn a_pinned_service_is_down_because_of_its_own_node() {
     assert_eq!(causes(&off), ["node-offline n3"]);
 
     let standby =
-        crate::edit::after(&cib, &crm_procedures::edit::standby(&cib, "n3", true)).unwrap();
+        crate::shared::edit::after(&cib, &crm_procedures::edit::standby(&cib, "n3", true)).unwrap();
     let outage = Status::of(&facts(settled(standby, &[], &[]))).health.problems.remove(0);
     assert_eq!(outage.steps[0].command, ["systole", "node", "unstandby", "n3"]);
     assert!(outage.cause.contains("(n3: "), "{outage}");

@@ -107,7 +107,7 @@ fn a_split_brain_is_critical() {
     let state = with_states(alone(in_sync(true)), alone(in_sync(false)));
     assert_eq!(found(&state), ["split-brain drbd n2"]);
 
-    let volume = &crate::volume::all(&state)[0];
+    let volume = &crate::workloads::volume::all(&state)[0];
     assert_eq!((volume.state, volume.copies[1].state), ("split-brain", "diverged"));
 }
 

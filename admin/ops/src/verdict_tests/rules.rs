@@ -9,8 +9,8 @@ use admin_base::rules::{self, Agents, Change, Finding, Input, RULES, Surrounding
 use cib_xml::{Doc, Node, NodeId};
 use crm_service::{Severity, StepKind};
 
-use crate::check;
-use crate::verify::Findings;
+use crate::judge::check;
+use crate::judge::verify::Findings;
 
 const EXAMPLES: &str = include_str!("../../tests/rules.xml");
 const CONF: &str = "totem {\n crypto_cipher: none\n crypto_hash: none\n}\nquorum {\n provider: \

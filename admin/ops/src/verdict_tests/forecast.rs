@@ -8,7 +8,7 @@ use database_replication::names;
 use membership_base::NodeId;
 
 use super::{ClusterState, WEB, changed, database, facts, replaced, reported, verified};
-use crate::readiness::tests::{checked, cluster};
+use crate::judge::readiness::tests::{checked, cluster};
 
 /// The outcome in one word, with what a recovery lacks.
 fn after(

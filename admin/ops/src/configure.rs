@@ -1,0 +1,12 @@
+//! Changing the configuration: resources, constraints, cluster options, tickets and other entries.
+//!
+//! It may use `shared`, `syntax`, `state` and `writing`.
+
+pub mod addition;
+pub mod constraint;
+pub mod object;
+pub mod property;
+pub mod relations;
+pub mod resource;
+pub mod secrets;
+pub mod ticket;

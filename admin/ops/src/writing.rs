@@ -1,0 +1,11 @@
+//! The two ways in which a change reaches the cluster, a transaction and a procedure, with the preview and the checks
+//! before it and the summary after it.
+//!
+//! What to change is decided by the groups above. It may use `shared`, `syntax` and `state`.
+
+pub mod deletion;
+pub mod disruption;
+pub mod preview;
+pub mod procedure;
+pub mod summary;
+pub mod transaction;
