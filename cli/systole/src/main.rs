@@ -76,7 +76,9 @@ fn main() -> ExitCode {
 }
 
 fn resource_agent(name: &str, words: &[String]) -> i32 {
-    resource_agents_agents::run(name, words, &[database_postgresql::AGENT, volume_drbd::AGENT])
+    let of_workloads =
+        [application_container::AGENT, database_postgresql::AGENT, volume_drbd::AGENT];
+    resource_agents_agents::run(name, words, &of_workloads)
 }
 
 /// Machine checks that need system calls or daemon code.

@@ -1,5 +1,8 @@
 //! The formats of the parameters that the Compose reader writes and the agent reads. They are stored in the CIB
 //! and among the secrets, so a new field needs a default.
+//!
+//! The agent is in `workloads/application/container`. This module is not, because the daemon needs a part of it, and
+//! the core depends on no workload.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The native OCF agents: vip, container, process, dummy, stateful. The public modules are shared with the
-//! agents `postgresql` and `volume`, which are in `workloads/database/postgresql` and `workloads/volume/drbd`.
+//! The native OCF agents: vip, process, dummy, stateful. The public modules are shared with the agents `container`,
+//! `postgresql` and `volume`, which are in the directories of their workloads.
 //!
 //! Each call of an agent is a separate process with the interface of the OCF Resource Agent API
 //! 1.1: the action is the first argument, parameters are `OCF_RESKEY_*` variables, the result is
@@ -18,8 +18,8 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
-mod container;
-mod data_copy;
+pub mod container_spec;
+mod copy_links;
 mod dummy;
 pub mod metadata;
 pub mod ocf;
@@ -31,8 +31,7 @@ pub mod statefile;
 mod stateful;
 mod vip;
 
-pub use container::spec as container_spec;
-pub use data_copy::links::ensure_self_contained;
+pub use copy_links::ensure_self_contained;
 pub use ocf::ExitCode;
 pub use vip::own::{adopt_address, needed_address, node_address};
 pub use vip::watch::{Fault, Findings, Watcher};
@@ -40,7 +39,6 @@ pub use vip::watch::{Fault, Findings, Watcher};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cib_model::container::copy;
 use cib_model::not_ready::CHECK;
 use metadata::Metadata;
 use ocf::{Context, Failure};
@@ -64,21 +62,6 @@ pub struct Agent {
 /// The agents in this crate.
 const AGENTS: &[Agent] = &[
     Agent { metadata: &vip::METADATA, internal: &[CHECK], act: vip::act },
-    Agent {
-        metadata: &container::METADATA,
-        internal: &[
-            container::image::PULL,
-            CHECK,
-            cib_model::container::COMMAND,
-            container_spec::END_COMMANDS,
-            copy::ACTION,
-        ],
-        // The copy concerns no single container.
-        act: |context, action| match action {
-            copy::ACTION => data_copy::act(context),
-            _ => container::act(context, action),
-        },
-    },
     Agent { metadata: &dummy::METADATA, internal: &[], act: dummy::act },
     Agent { metadata: &process::METADATA, internal: &[CHECK], act: process::act },
     Agent { metadata: &stateful::METADATA, internal: &[], act: stateful::act },
@@ -116,12 +99,20 @@ pub fn run(name: &str, args: &[String], others: &[Agent]) -> i32 {
 /// Validates parameters in this process, which is cheap enough for all resources of a CIB. `environment` is that of
 /// a call. `None` if the agent is not in this crate.
 pub fn validate(name: &str, environment: BTreeMap<String, String>) -> Option<Result<(), Failure>> {
-    const ACTION: &str = "validate-all";
     let agent = AGENTS.iter().find(|agent| agent.metadata.name == name)?;
-    Some((agent.act)(&Context::new(environment, ACTION, agent.metadata), ACTION))
+    Some(agent.validate(environment))
 }
 
 impl Agent {
+    /// As [`validate`], for this agent.
+    ///
+    /// # Errors
+    /// If the parameters are not valid.
+    pub fn validate(&self, environment: BTreeMap<String, String>) -> Result<(), Failure> {
+        const ACTION: &str = "validate-all";
+        (self.act)(&Context::new(environment, ACTION, self.metadata), ACTION)
+    }
+
     /// Runs one action, and prints its exit reason.
     pub fn run(&self, action: &str, environment: BTreeMap<String, String>) -> ExitCode {
         match action {

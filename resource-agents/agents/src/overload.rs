@@ -93,7 +93,7 @@ impl Meter {
 }
 
 /// A deadline for the agent's own work, which moves while the agent or its children are held up.
-pub(crate) struct Deadline {
+pub struct Deadline {
     at: Instant,
     delays: Receiver<Duration>,
     /// Ends the sampling thread when it is dropped.
@@ -102,7 +102,7 @@ pub(crate) struct Deadline {
 
 impl Deadline {
     /// The action's timeout, which the daemon extends in the same way, bounds the extension.
-    pub(crate) fn after(timeout: Duration) -> Deadline {
+    pub fn after(timeout: Duration) -> Deadline {
         let (stop, stopped) = mpsc::channel();
         let (report, delays) = mpsc::channel();
         let mut meter = Meter::new(vec![own_pid()]);
@@ -116,7 +116,7 @@ impl Deadline {
         Deadline { at: Instant::now() + timeout, delays, _stop: stop }
     }
 
-    pub(crate) fn left(&mut self) -> Duration {
+    pub fn left(&mut self) -> Duration {
         self.at += self.delays.try_iter().sum::<Duration>();
         self.at.saturating_duration_since(Instant::now())
     }
@@ -124,11 +124,7 @@ impl Deadline {
 
 /// Waits for a result that the agent's children or the process `server` produce. Time in which they are held up
 /// does not count, up to twice the timeout.
-pub(crate) fn receive<T>(
-    result: &Receiver<T>,
-    timeout: Duration,
-    server: Option<i32>,
-) -> Option<T> {
+pub fn receive<T>(result: &Receiver<T>, timeout: Duration, server: Option<i32>) -> Option<T> {
     let mut meter = Meter::new([own_pid()].into_iter().chain(server).collect());
     let began = Instant::now();
     let mut allowed = timeout;

@@ -49,29 +49,18 @@ fn wrong_parameters_are_configuration_errors() {
     check("dummy", "validate-all", &[("OCF_RESKEY_op_sleep", "long")], c);
     check("dummy", "validate-all", &[("OCF_RESKEY_state", "relative")], c);
     check("stateful", "validate-all", &[("OCF_RESKEY_promoted_score", "x")], c);
-    check("container", "validate-all", &[], c);
-    let image = ("OCF_RESKEY_image", "bb:1");
-    check("container", "validate-all", &[image, ("OCF_RESKEY_name", "-rf")], c);
-    check("container", "validate-all", &[image, ("OCF_RESKEY_run_opts", "'x")], c);
-    check("container", "validate-all", &[("OCF_RESKEY_image", "--privileged")], c);
-    check("container", "validate-all", &[image, ("OCF_RESKEY_name", "web")], ExitCode::Success);
 }
 
 /// If a stop failed because of an invalid parameter, the node would be fenced.
 #[test]
 fn probes_and_stops_accept_invalid_parameters() {
     let state = ("OCF_RESKEY_state", "relative");
-    let cases: [(&str, &[(&str, &str)]); 17] = [
+    let cases: [(&str, &[(&str, &str)]); 12] = [
         ("vip", &[]),
         ("vip", &[("OCF_RESKEY_ip", "10.77.99.1/16")]),
         ("vip", &[("OCF_RESKEY_ip", "192.0.2.77"), ("OCF_RESKEY_nic", "nowhere0")]),
         ("vip", &[("OCF_RESKEY_ip", "192.0.2.77"), ("OCF_RESKEY_cidr_netmask", "99")]),
         ("vip", &[("OCF_RESKEY_ip", "192.0.2.77"), ("OCF_RESKEY_arp_count", "many")]),
-        ("container", &[]),
-        ("container", &[("OCF_RESKEY_name", "-rf")]),
-        ("container", &[("OCF_RESKEY_image", "--privileged")]),
-        ("container", &[("OCF_RESKEY_runtime", "dokcer")]),
-        ("container", &[("OCF_RESKEY_runtime", "/no/podman"), ("OCF_RESKEY_run_opts", "'x")]),
         ("process", &[]),
         ("process", &[("OCF_RESKEY_command", "relative")]),
         ("process", &[state]),
@@ -80,7 +69,7 @@ fn probes_and_stops_accept_invalid_parameters() {
         ("stateful", &[state]),
         ("stateful", &[("OCF_RESKEY_promoted_score", "x")]),
     ];
-    // `container` finds no runtime, and there are no state files.
+    // There are no state files.
     let directory = std::env::temp_dir().join(format!("systole-nothing-{}", std::process::id()));
     let nothing = [
         ("HA_RSCTMP", directory.to_str().unwrap()),
@@ -88,10 +77,6 @@ fn probes_and_stops_accept_invalid_parameters() {
     ];
     for (agent, variables) in cases {
         let variables: Vec<_> = variables.iter().chain(&nothing).copied().collect();
-        let missing = [("OCF_RESKEY_runtime", "/no/podman")];
-        let runtime = variables.iter().any(|(name, _)| *name == "OCF_RESKEY_runtime");
-        let further = if agent == "container" && !runtime { &missing[..] } else { &[] };
-        let variables: Vec<_> = variables.iter().chain(further).copied().collect();
         check(agent, "monitor", &variables, ExitCode::NotRunning);
         check(agent, "stop", &variables, ExitCode::Success);
     }

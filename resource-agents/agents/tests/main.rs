@@ -3,7 +3,6 @@
 #![allow(clippy::disallowed_methods, reason = "scratch files")]
 
 mod concurrent;
-mod container;
 mod neighbours;
 mod not_ready;
 mod ocf_tester;

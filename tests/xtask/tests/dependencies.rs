@@ -225,6 +225,7 @@ fn agents_and_tools_do_not_link_the_daemon() {
         let outside = name.starts_with("admin-")
             || name.starts_with("cli-")
             || name.starts_with("web-")
+            || name.starts_with("application-")
             || name.starts_with("database-")
             || name.starts_with("volume-")
             || name.starts_with("fence-agents-")
@@ -341,7 +342,8 @@ fn only_an_explicit_feature_of_the_simulator_enables_mutants() {
 }
 
 /// Crates that make system calls for which no safe interface is sufficient.
-const UNSAFE: [&str; 15] = [
+const UNSAFE: [&str; 16] = [
+    "application-container",
     "cli-hosts",
     "cli-systole",
     "cli-tools",

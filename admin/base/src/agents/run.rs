@@ -142,16 +142,21 @@ impl Agent {
         }
     }
 
-    /// The exit status and reason of a built-in agent's failed validation. Only the agents of workloads need a
-    /// process for that.
+    /// The exit status and reason of a built-in agent's failed validation. Only the agents of databases
+    /// and volumes need a process for that.
     fn native_objection(&self, params: &[(String, String)]) -> Option<(i32, String)> {
         let identity = environment::identity("test", NATIVE_PROVIDER, &self.name);
         let identity = identity.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let own = params.iter().map(|(name, value)| (format!("OCF_RESKEY_{name}"), value.clone()));
 
-        if let Some(result) =
-            resource_agents_agents::validate(&self.name, own.chain(identity).collect())
-        {
+        let variables = own.chain(identity).collect();
+        let container = application_container::AGENT;
+        let in_process = if self.name == container.metadata.name {
+            Some(container.validate(variables))
+        } else {
+            resource_agents_agents::validate(&self.name, variables)
+        };
+        if let Some(result) = in_process {
             let failure = result.err()?;
             return Some((failure.code.code(), failure.reason?.replace('\n', " ")));
         }

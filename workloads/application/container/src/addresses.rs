@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use cib_model::container::{RunOptions, bundle_of};
+use resource_agents_agents::container_spec::Network;
 use serde::{Deserialize, Serialize};
 
 use super::command::Command;
 use super::config::Config;
 use super::runtime::{Runtime, State};
-use super::spec::Network;
 
 const SUFFIX: &str = ".addresses";
 

@@ -4,11 +4,12 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
+use resource_agents_agents::ocf::Failure;
+
 use super::runtime::{
     AnonymousVolumes, Inspection, Runtime, State, is_ambiguous, is_another, is_not_found,
     is_restart_policy, lacks_storage, signal_number,
 };
-use crate::ocf::Failure;
 
 /// Longer responses are truncated.
 const RESPONSE_BYTES_MAX: u64 = 4 * 1024 * 1024;

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use cib_model::not_ready::Lack;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use resource_agents_agents::ocf::{ExitCode, Failure};
+use resource_agents_agents::overload;
 
 use super::addresses::Leases;
 use super::config::Config;
@@ -20,8 +22,6 @@ use super::runtime::{
     AnonymousVolumes, Inspection, Runtime, State, could_be_id, is_ambiguous, is_another,
     is_not_found, is_restart_policy, lacks_manifest, lacks_space, lacks_storage, signal_number,
 };
-use crate::ocf::{ExitCode, Failure};
-use crate::overload;
 
 /// The most characters that a message quotes from a line of output.
 const LINE_MAX: usize = 300;

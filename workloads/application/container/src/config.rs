@@ -9,6 +9,8 @@ use cib_model::container::{
     RunOptions, STOP_TIMEOUT, VOLUMES,
 };
 use cib_model::text::parse_ms;
+use resource_agents_agents::container_spec::{Network, Volume};
+use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 use serde::de::DeserializeOwned;
 
 use super::command::{self, Command};
@@ -16,9 +18,7 @@ use super::exits::Exits;
 use super::health::Health;
 use super::login::Login;
 use super::runtime::{AnonymousVolumes, Runtime};
-use super::spec::{Network, Volume};
 use super::{api, secrets};
-use crate::ocf::{Context, ExitCode, Failure};
 
 /// The parameter with `NAME=ID` of an image that is in no registry.
 pub(super) const LOCAL_IMAGE: &str = "local_image";

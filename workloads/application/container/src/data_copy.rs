@@ -5,7 +5,6 @@
 //! - a destination that has data is never replaced;
 //! - the only thing that is ever deleted is the staging directory, which no service has used.
 
-pub(crate) mod links;
 mod writers;
 
 use std::fs::{self, File};
@@ -17,9 +16,9 @@ use std::time::Duration;
 use cib_model::container::copy::{Job, Origin, PARAMETER, PlainContainer, Step};
 use common_fs::{bounded, durable, volatile};
 use common_text::command;
+use resource_agents_agents::ensure_self_contained;
+use resource_agents_agents::ocf::{Context, Failure};
 use serde_json::Value;
-
-use crate::ocf::{Context, Failure};
 
 /// How soon a copy notices that it has been abandoned.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -32,7 +31,7 @@ pub(crate) fn act(context: &Context) -> Result<(), Failure> {
 
     let remark =
         Copying { job: &job, marks: context.state_dir() }.run().map_err(Failure::generic)?;
-    crate::print(&remark);
+    resource_agents_agents::print(&remark);
     Ok(())
 }
 
@@ -97,7 +96,7 @@ impl Copying<'_> {
         }
         let root = self.open_storage()?;
         let origins = self.origins()?;
-        links::ensure_self_contained(&self.job.transfers)?;
+        ensure_self_contained(&self.job.transfers)?;
         self.ensure_vacant()?;
 
         let space = nix::sys::statvfs::fstatvfs(&root).map_err(|error| error.to_string())?;

@@ -10,12 +10,12 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use cib_model::agent_log::WARNING;
+use resource_agents_agents::container_spec::dependent_commands;
+use resource_agents_agents::ocf::{Context, Failure};
 
 use super::command::Command;
 use super::config::Config;
 use super::runtime::{AnonymousVolumes, Runtime, State};
-use super::spec::dependent_commands;
-use crate::ocf::{Context, Failure};
 
 /// Added to an entry whose container is being ended.
 const ENDING: &str = ".ending";

@@ -8,10 +8,10 @@
 use std::fmt;
 
 use cib_model::container::{APPLICATION, BUNDLE, PAYLOAD, RestartLimit, VOLUMES};
+use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 use super::config::{Completion, LOCAL_IMAGE, completion};
 use super::tools;
-use crate::ocf::{Context, ExitCode, Failure};
 
 /// The beginning of a block's id; the bundle's id follows.
 const PREFIX: &str = "systole-exits-";

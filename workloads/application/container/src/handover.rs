@@ -5,8 +5,8 @@ use std::os::unix::net::UnixStream;
 use std::process::Command as Process;
 use std::time::Duration;
 
-use super::spec::handover_socket;
-use crate::ocf::Failure;
+use resource_agents_agents::container_spec::handover_socket;
+use resource_agents_agents::ocf::Failure;
 
 /// Returns the exit status; `None` at the timeout. In that case and after an error, the command may still run.
 pub(super) fn run(id: &str, process: &Process, timeout: Duration) -> Result<Option<i64>, Failure> {

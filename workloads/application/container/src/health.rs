@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use cib_model::text::parse_ms;
 use nix::sched::{CloneFlags, setns};
+use resource_agents_agents::ocf::{Context, Failure};
+use resource_agents_agents::overload;
 
 use super::command::{self, Command};
 use super::config::{Config, configured};
-use crate::ocf::{Context, Failure};
-use crate::overload;
 
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -209,7 +209,7 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
-    use crate::container::context;
+    use crate::context;
 
     #[test]
     fn only_success_and_redirects_are_healthy() {

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use cib_model::container::host_paths;
 use cib_model::not_ready::Lack;
+use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 use super::config::Config;
 use super::instance::Instance;
 use super::networks;
 use super::runtime::State;
-use crate::ocf::{Context, ExitCode, Failure};
 
 /// Succeeds if the host is ready for a start. Pulls a missing image if the start would, and creates the networks.
 pub(super) fn check(context: &Context, config: &Config) -> Result<(), Failure> {

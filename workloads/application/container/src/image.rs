@@ -2,11 +2,11 @@
 //! one that no revision needs.
 
 use cib_model::container::{APPLICATION, BUNDLE, Pulled};
+use resource_agents_agents::ocf::{Context, Failure};
 
 use super::command::Command;
 use super::config::Config;
 use super::{image_volumes, trial};
-use crate::ocf::{Context, Failure};
 
 pub(crate) const PULL: &str = "pull";
 
@@ -59,7 +59,7 @@ pub(super) fn pull(context: &Context) -> Result<(), Failure> {
         super::lost_data::ensure_none_on_own_disk(context, &config)?;
         pulled.warnings = trial::try_out(&config)?;
     }
-    crate::print(&format!("{pulled}\n"));
+    resource_agents_agents::print(&format!("{pulled}\n"));
     Ok(())
 }
 

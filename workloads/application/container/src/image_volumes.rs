@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use cib_model::container::RunOptions;
 use cib_model::container::copy::image_volume_name;
+use resource_agents_agents::ocf::Failure;
 
 use super::command::Command;
 use super::config::Config;
-use crate::ocf::Failure;
 
 /// The paths in the container that would get an anonymous volume. The image must be on the host.
 pub(super) fn unmounted(command: &Command, config: &Config) -> Result<Vec<String>, Failure> {

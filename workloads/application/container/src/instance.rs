@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use cib_model::container::{RunOptions, option_values};
 use cib_model::not_ready::Lack;
+use resource_agents_agents::ocf::{Context, ExitCode, Failure};
+use resource_agents_agents::overload::Deadline;
 
 use super::config::Config;
 use super::kernel;
 use super::record::{Doubt, Init, Record, Records};
 use super::runtime::{self, Inspection, Runtime, State};
-use crate::ocf::{Context, ExitCode, Failure};
-use crate::overload::Deadline;
 
 /// An engine that takes longer to report a state counts as hung.
 const PATIENCE_MAX: Duration = Duration::from_secs(10);

@@ -10,10 +10,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use common_fs::mounts::{self, Mount};
-use common_fs::{processes, volatile};
+use common_fs::processes::{self, Process};
+use common_fs::volatile;
 use serde_json::Value;
-
-use crate::process_tree::Process;
 
 const FILE_MAX: u64 = 16 << 20;
 /// The engines mount these from a directory of the container's own.

@@ -1,15 +1,22 @@
-//! `container`: a container run by Podman or Docker.
+//! `ocf:systole:container`: a container run by Podman or Docker. It runs the services of applications, and also
+//! single containers and bundles that need its parameters.
+//!
+//! It keeps the invariants of all agents in [`resource_agents_agents`]. How the engines differ is stated in
+//! [`application_workload::engine`].
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
 mod addresses;
 mod api;
 mod command;
 mod config;
+mod data_copy;
 mod dependents;
 mod exits;
 mod handover;
 mod health;
 mod host;
-pub(crate) mod image;
+mod image;
 mod image_volumes;
 mod instance;
 mod kernel;
@@ -25,7 +32,6 @@ mod record;
 mod runtime;
 mod scopes;
 mod secrets;
-pub mod spec;
 mod startup;
 mod stop;
 mod tools;
@@ -35,17 +41,20 @@ mod volumes;
 use std::time::Duration;
 
 use cib_model::agent_log::WARNING;
+use cib_model::container::copy;
 use cib_model::not_ready::{CHECK, Lack};
+use resource_agents_agents::Agent;
+use resource_agents_agents::container_spec::END_COMMANDS;
+use resource_agents_agents::ocf::{self, Context, ExitCode, Failure};
+use resource_agents_agents::overload::Deadline;
 
 use self::addresses::Leases;
 use self::config::{Completion, Config};
 use self::exits::Outcome;
 use self::health::Verdict;
 use self::instance::Instance;
-pub(crate) use self::metadata::METADATA;
+use self::metadata::METADATA;
 use self::runtime::{Runtime, State};
-use crate::ocf::{self, Context, ExitCode, Failure};
-use crate::overload::Deadline;
 
 /// How long before its timeout a start stops waiting for the health checks.
 const REPORT_TIME: Duration = Duration::from_secs(3);
@@ -56,14 +65,24 @@ const SERVER: &str = "server";
 /// Its content once the cluster has a record of the container's completion.
 const COMPLETED: &str = "completed";
 
-pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
+pub const AGENT: Agent = Agent {
+    metadata: &METADATA,
+    internal: &[image::PULL, CHECK, cib_model::container::COMMAND, END_COMMANDS, copy::ACTION],
+    act,
+};
+
+fn act(context: &Context, action: &str) -> Result<(), Failure> {
+    // The copy concerns no single container.
+    if action == copy::ACTION {
+        return data_copy::act(context);
+    }
     if action == image::PULL {
         return image::pull(context);
     }
     if action == cib_model::container::COMMAND {
         return one_off::run(context);
     }
-    if action == spec::END_COMMANDS {
+    if action == END_COMMANDS {
         return dependents::end_all(context);
     }
     if matches!(action, "monitor" | "stop") {
@@ -369,3 +388,6 @@ fn context(state_dir: &std::path::Path, params: &[&str]) -> Context {
     let directory = ("HA_RSCTMP".to_owned(), state_dir.display().to_string());
     Context::new(params.chain([directory]).collect(), "start", &METADATA)
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,9 +8,8 @@ use std::process::Command as Process;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use cib_model::container::REGISTRY_CREDENTIALS;
-
-use super::spec::registry_of;
-use crate::ocf::{Context, ExitCode, Failure};
+use resource_agents_agents::container_spec::registry_of;
+use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 /// What the daemon passes if it does not have the value.
 const PLACEHOLDER: &str = "lrm://";

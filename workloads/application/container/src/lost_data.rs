@@ -12,12 +12,12 @@ use cib_model::new_data::{PREFIX, image_volumes_constraint, order_id, order_id_f
 use cib_model::not_ready::Lack;
 use cib_xml::{Doc, quoted};
 use common_text::CommandLine;
+use resource_agents_agents::container_spec::Volume;
+use resource_agents_agents::ocf::{Context, Failure};
 
 use super::command::Command;
 use super::config::Config;
-use super::spec::Volume;
 use super::tools;
-use crate::ocf::{Context, Failure};
 
 const BLOCKS: &str = "/cib/configuration/crm_config/cluster_property_set";
 

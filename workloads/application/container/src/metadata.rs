@@ -1,6 +1,6 @@
 //! The parameters and actions of `container`.
 
-use crate::metadata::{Action, Kind, Metadata, Parameter};
+use resource_agents_agents::metadata::{Action, Kind, Metadata, Parameter};
 
 pub(crate) const METADATA: Metadata = Metadata {
     name: "container",

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use resource_agents_agents::container_spec::Network;
+use resource_agents_agents::ocf::{ExitCode, Failure};
+
 use super::command::Command;
-use super::spec::Network;
-use crate::ocf::{ExitCode, Failure};
 
 /// The label with the options that the agent has created a network with.
 const LABEL: &str = "systole.options";

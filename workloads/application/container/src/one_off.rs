@@ -13,6 +13,10 @@ use std::time::{Duration, Instant};
 
 use cib_model::container::{BUNDLE, COMMAND_ID, Flag, Occurrence, command_output};
 use common_fs::durable::{self, Access, Staged};
+use resource_agents_agents::container_spec::{
+    COMMAND_SETTINGS, CommandSettings, OUTPUT_MAX, Piece, Stream,
+};
+use resource_agents_agents::ocf::{Context, Failure};
 
 use super::command::kill_marked;
 use super::config::{Config, configured};
@@ -20,8 +24,6 @@ use super::dependents::{self, Entries};
 use super::handover;
 use super::payload::PROGRAMS;
 use super::runtime::{Runtime, State};
-use super::spec::{COMMAND_SETTINGS, CommandSettings, OUTPUT_MAX, Piece, Stream};
-use crate::ocf::{Context, Failure};
 
 /// How often output is passed on. Writing less often keeps a chatty command within the lines of one reply.
 const FLUSH_EVERY: Duration = Duration::from_millis(200);
@@ -53,7 +55,7 @@ pub(super) fn run(context: &Context) -> Result<(), Failure> {
         Some(name) => execute(&Config::named(context, name.clone())?, id, &settings, &mut output)?,
         None => run_in_new(context, id, &settings, &mut output)?,
     };
-    crate::print(&format!("{status}\n"));
+    resource_agents_agents::print(&format!("{status}\n"));
     Ok(())
 }
 
@@ -196,7 +198,11 @@ fn follow_new(
     super::provide(context, config)?;
     // Unlike a replica, it leaves neither volumes nor addresses to a successor.
     config.is_service = false;
-    super::create(context, config, &mut crate::overload::Deadline::after(timeout))?;
+    super::create(
+        context,
+        config,
+        &mut resource_agents_agents::overload::Deadline::after(timeout),
+    )?;
 
     let runtime = config.command()?;
     let mut process = runtime.process();

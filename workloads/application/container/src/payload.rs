@@ -6,10 +6,10 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
 use std::path::{Component, Path, PathBuf};
 
 use cib_model::container::PAYLOAD;
+use resource_agents_agents::container_spec::{File, Payload};
+use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 use super::config::Config;
-use super::spec::{File, Payload};
-use crate::ocf::{Context, ExitCode, Failure};
 
 /// Other files stay in memory, but `/run` is usually mounted with `noexec`.
 pub(super) const PROGRAMS: &str = "/var/lib/systole-containers";
@@ -112,7 +112,7 @@ pub(super) fn remove(context: &Context, container: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::container::spec::Content;
+    use resource_agents_agents::container_spec::Content;
 
     fn file(path: &str, mode: u32, content: Option<&str>) -> File {
         let content = content.map(|text| Content::new(text.as_bytes()));

@@ -4,11 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use common_fs::durable::{self, Access};
+use resource_agents_agents::process_tree::ProcessTree;
 use serde::{Deserialize, Serialize};
 
 use super::kernel::Root;
 use super::payload::PROGRAMS;
-use crate::process_tree::ProcessTree;
 
 const SUFFIX: &str = ".process";
 /// Below [`PROGRAMS`], where the name of a container cannot begin with a dot.

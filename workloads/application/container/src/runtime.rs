@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-
-use crate::ocf::Failure;
+use resource_agents_agents::ocf::Failure;
 
 /// The status of a container whose processes have ended without a report from its engine.
 pub(super) const GONE: &str = "gone";

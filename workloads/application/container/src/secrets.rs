@@ -7,9 +7,9 @@ use std::path::PathBuf;
 
 use cib_model::container::{BUNDLE, SECRET_PREFIX};
 use common_text::command;
+use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 use super::config::configured;
-use crate::ocf::{Context, ExitCode, Failure};
 
 /// The names in `pass_env` and in `pass_files`.
 pub(super) fn names(context: &Context) -> Result<[Vec<&str>; 2], Failure> {
@@ -100,7 +100,7 @@ pub(super) fn remove(context: &Context, container: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::container::context;
+    use crate::context;
 
     #[test]
     fn values_are_only_in_private_files() {

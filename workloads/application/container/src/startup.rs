@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use cib_model::container::INTERVAL;
 use cib_model::text::parse_ms;
+use resource_agents_agents::ocf::{Context, ExitCode, Failure};
+use resource_agents_agents::overload::Deadline;
 
 use super::config::{Completion, Config};
 use super::instance::Instance;
 use super::runtime::State;
 use super::{REPORT_TIME, check_inside, has_completed, has_exited, unsettled};
-use crate::ocf::{Context, ExitCode, Failure};
-use crate::overload::Deadline;
 
 /// Set by the cluster: how often the container has failed lately, on all nodes.
 const RECENT_FAILURES: &str = "OCF_RESKEY_CRM_meta_recent_failures";

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use cib_model::agent_log::WARNING;
 use cib_model::container::GRACE_PERIOD_MS;
+use resource_agents_agents::ocf::{Context, ExitCode, Failure};
+use resource_agents_agents::overload::Deadline;
 
 use super::config::Config;
 use super::instance::Instance;
 use super::kernel;
 use super::record::Init;
 use super::runtime::{Runtime, State};
-use crate::ocf::{Context, ExitCode, Failure};
-use crate::overload::Deadline;
 
 /// Timeout for a killed container to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,10 +2,10 @@
 //! before it changes anything.
 
 use cib_model::container::{Flag, Mount, Occurrence};
+use resource_agents_agents::ocf::Failure;
 
 use super::config::Config;
 use super::{health, host, networks, volumes};
-use crate::ocf::Failure;
 
 /// Prepares the host, and creates and removes the container. Returns warnings. The image must be on the host.
 pub(super) fn try_out(config: &Config) -> Result<Vec<String>, Failure> {

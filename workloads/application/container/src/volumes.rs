@@ -6,14 +6,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command as Process, Stdio};
 
+use resource_agents_agents::container_spec::Volume;
+use resource_agents_agents::ocf::{ExitCode, Failure};
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
 use rustix::io::Errno;
 
 use super::command::Command;
 use super::config::Config;
 use super::payload::PROGRAMS;
-use super::spec::Volume;
-use crate::ocf::{ExitCode, Failure};
 
 /// The contents of a volume's mark while the image's files are being copied, and afterwards.
 const COPYING: &str = "copying\n";

@@ -35,8 +35,8 @@ impl Place {
         for directory in [&tools, &agents, &directory.join("image/bin")] {
             std::fs::create_dir_all(directory).unwrap();
         }
-        let program = directory.join("systole-agent");
-        std::fs::copy(env!("CARGO_BIN_EXE_systole-agent"), &program).unwrap();
+        let program = directory.join("container-agent");
+        std::fs::copy(env!("CARGO_BIN_EXE_container-agent"), &program).unwrap();
         symlink(&program, agents.join("container")).unwrap();
         let mut host = HostConfig::new("box", &[]);
         let path = format!("{}:{}", tools.display(), std::env::var("PATH").unwrap());

@@ -1,10 +1,10 @@
-//! Agents tell a host that is not ready from a failure of the resource, and notice when it is ready.
+//! The agent tells a host that is not ready from a failure of the resource, and notices when it is ready.
 
 use std::fs;
 
 use cib_model::not_ready::{CHECK, Lack, PARAMETER};
 
-use crate::stopped::{RESTARTS, Sandbox};
+use crate::sandbox::{RESTARTS, Sandbox};
 
 /// A runtime that needs a file for each kind of lack, and whose containers never start.
 const RUNTIME: &str = r#"test -e engine || exit 125
@@ -14,8 +14,8 @@ image|pull) test -e image;;
 run) test -e path || echo "statfs $PWD/path: no such file or directory" >&2; exit 125;;
 esac"#;
 
-fn lack_at_start(sandbox: &Sandbox, agent: &str, parameters: &[(&str, &str)]) -> Option<Lack> {
-    let output = sandbox.output(agent, "start", parameters);
+fn lack_at_start(sandbox: &Sandbox, parameters: &[(&str, &str)]) -> Option<Lack> {
+    let output = sandbox.output("start", parameters);
     assert!(!output.status.success());
     Lack::in_output(&String::from_utf8_lossy(&output.stdout))
 }
@@ -31,17 +31,17 @@ fn a_container_waits_for_its_engine_image_and_mounts() {
     for lack in needs {
         fs::write(sandbox.path(lack.name()), "").unwrap();
     }
-    assert_eq!(lack_at_start(&sandbox, "container", &start), None);
+    assert_eq!(lack_at_start(&sandbox, &start), None);
 
     for lack in needs {
         fs::remove_file(sandbox.path(lack.name())).unwrap();
-        assert_eq!(lack_at_start(&sandbox, "container", &start), Some(lack));
+        assert_eq!(lack_at_start(&sandbox, &start), Some(lack));
 
         let later = [&start[..], &[(PARAMETER, lack.name())]].concat();
-        assert_eq!(sandbox.act("container", "stop", &start), 0, "{lack:?}");
-        assert_eq!(sandbox.act("container", CHECK, &later), 1, "{lack:?}");
+        assert_eq!(sandbox.act("stop", &start), 0, "{lack:?}");
+        assert_eq!(sandbox.act(CHECK, &later), 1, "{lack:?}");
         fs::write(sandbox.path(lack.name()), "").unwrap();
-        assert_eq!(sandbox.act("container", CHECK, &later), 0, "{lack:?}");
+        assert_eq!(sandbox.act(CHECK, &later), 0, "{lack:?}");
     }
 }
 
@@ -51,19 +51,8 @@ fn probes_and_stops_that_need_the_engine_outlast_its_restart() {
         let sandbox = Sandbox::new(&format!("trap 'touch engine' EXIT\n{RUNTIME}"));
         let parameters =
             [("runtime", &*sandbox.path("program")), ("CRM_meta_on_node", "a"), RESTARTS];
-        assert_eq!(sandbox.act("container", action, &parameters), expected);
+        assert_eq!(sandbox.act(action, &parameters), expected);
     }
-}
-
-#[test]
-fn a_process_waits_for_its_program() {
-    let sandbox = Sandbox::new("");
-    let parameters = [("command", &*sandbox.path("late"))];
-    assert_eq!(lack_at_start(&sandbox, "process", &parameters), Some(Lack::Path));
-    assert_eq!(sandbox.act("process", CHECK, &parameters), 5);
-
-    fs::write(sandbox.path("late"), "").unwrap();
-    assert_eq!(sandbox.act("process", CHECK, &parameters), 0);
 }
 
 #[test]
@@ -77,7 +66,7 @@ fn a_pull_that_hangs_is_given_up() {
         ("allow_pull", "true"),
         ("CRM_meta_timeout", "2000"),
     ];
-    assert_eq!(lack_at_start(&sandbox, "container", &start), Some(Lack::Image));
+    assert_eq!(lack_at_start(&sandbox, &start), Some(Lack::Image));
 }
 
 #[test]
@@ -90,6 +79,6 @@ fn an_image_is_found_while_podman_completes_another() {
             "test -e complete && exec echo c9bb; {progress}; echo '{incomplete}' >&2; exit 125"
         ));
         let parameters = [("runtime", &*sandbox.path("program")), ("image", "localhost/web:1")];
-        assert_eq!(sandbox.act("container", "pull", &parameters), expected, "{progress}");
+        assert_eq!(sandbox.act("pull", &parameters), expected, "{progress}");
     }
 }
