@@ -12,14 +12,8 @@ use nix::unistd::Pid;
 use resource_agents_agents::ocf::{ExitCode, Failure};
 use resource_agents_agents::overload;
 
-use super::addresses::Leases;
-use super::config::Config;
-use super::health::Verdict;
-use super::host::missing_sources;
-use super::networks::join_options;
-use super::propagation;
 use super::runtime::{
-    AnonymousVolumes, Inspection, Runtime, State, could_be_id, is_ambiguous, is_another,
+    AnonymousVolumes, Inspection, Runtime, State, Verdict, could_be_id, is_ambiguous, is_another,
     is_not_found, is_restart_policy, lacks_manifest, lacks_space, lacks_storage, signal_number,
 };
 
@@ -93,12 +87,12 @@ impl Command {
         self.is_podman() || self.name() == "docker"
     }
 
-    fn call(&self, arguments: &[&str]) -> Result<Output, Failure> {
+    pub(super) fn call(&self, arguments: &[&str]) -> Result<Output, Failure> {
         self.output(self.process().args(arguments))
     }
 
     /// Repeats a call that another process's pull has disturbed. Podman offers no way to wait for that pull.
-    fn output(&self, process: &mut Process) -> Result<Output, Failure> {
+    pub(super) fn output(&self, process: &mut Process) -> Result<Output, Failure> {
         for pause in PULL_PAUSES {
             let output = self.attempt(process)?;
             if output.status.success() || !lacks_manifest(&error_line(&output)) {
@@ -161,139 +155,14 @@ impl Command {
         name.to_string_lossy().into_owned()
     }
 
-    /// Pulls the image if it is missing, and if that is allowed.
-    pub(super) fn ensure_image(&self, config: &Config, timeout: Duration) -> Result<(), Failure> {
-        let image = &config.image;
-        if self.call(&["image", "inspect", config.image_to_run()])?.status.success() {
-            return Ok(());
-        }
-        if let Some(id) = &config.image_id {
-            let reason = format!(
-                "The build of {image} that was deployed ({id:.12}) is not on this host; load it, or deploy again"
-            );
-            return Err(Failure::new(ExitCode::NotInstalled, reason));
-        }
-        if !config.allow_pull {
-            let reason =
-                format!("Image {image} is not on this host; pull it, or set allow_pull=true");
-            return Err(Failure::new(ExitCode::NotInstalled, reason));
-        }
-
-        self.pull(config, image, timeout)
-    }
-
-    pub(super) fn pull(
-        &self,
-        config: &Config,
-        image: &str,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let mut process = self.process();
-        process.args(["pull", "--quiet", image]);
-        let _login =
-            config.login.as_ref().map(|login| login.apply(image, &mut process)).transpose()?;
-
-        let verdict = self.call_within(timeout, process, None)?;
-        verdict.map_err(|reason| Failure::generic(format!("{} pull {reason}", self.name())))
-    }
-
-    /// Whether the registry has an index of images for several platforms under this name.
-    pub(super) fn is_index(&self, config: &Config, image: &str) -> bool {
-        let mut process = self.process();
-        process.args(["manifest", "inspect", image]);
-        let _login = config.login.as_ref().map(|login| login.apply(image, &mut process));
-
-        let Ok(output) = self.output(&mut process) else { return false };
-        let manifest: serde_json::Value =
-            serde_json::from_slice(&output.stdout).unwrap_or_default();
-        manifest["manifests"].as_array().is_some_and(|platforms| !platforms.is_empty())
-    }
-
-    /// The arguments of `run` or `create` after the container's name.
-    pub(super) fn container_arguments(&self, config: &Config) -> Vec<String> {
-        let mut arguments = Vec::new();
-        if let Some(network) = &config.network {
-            arguments.push(format!("--network={network}"));
-        }
-        if let Some(first) = config.networks.first() {
-            arguments.push(format!("--network={}", first.name));
-            arguments.extend(join_options(first, "--network-alias"));
-        }
-        arguments.extend(config.ports.iter().map(|port| format!("--publish={port}")));
-
-        arguments.extend_from_slice(&config.run_opts);
-        propagation::follow_host(&mut arguments);
-        arguments.push(config.image_to_run().to_owned());
-        arguments.extend_from_slice(&config.run_cmd);
-        arguments
-    }
-
-    /// Creates and starts the container. Its image and networks must exist.
-    pub(super) fn run(&self, config: &Config, leases: &Leases) -> Result<(), Failure> {
-        let addresses =
-            config.networks.first().map(|first| leases.options(first)).unwrap_or_default();
-        // Docker takes only one network when it creates a container.
-        let others = config.networks.get(1..).unwrap_or_default();
-        if others.is_empty() && !config.is_only_created {
-            return self.create(config, &["run", "--detach"], &addresses);
-        }
-
-        self.create(config, &["create"], &addresses)?;
-        for network in others {
-            let options = [join_options(network, "--alias"), leases.options(network)].concat();
-            let mut arguments = vec!["network", "connect"];
-            arguments.extend(options.iter().map(String::as_str));
-            arguments.extend([network.name.as_str(), &config.name]);
-            self.call_successfully(&arguments)?;
-        }
-        if config.is_only_created {
-            return Ok(());
-        }
-        self.resume(&config.name)
-    }
-
-    fn create(&self, config: &Config, verb: &[&str], options: &[String]) -> Result<(), Failure> {
-        let mut process = self.process();
-        process.args(verb).args(["--name", &config.name]).args(options);
-        process.args(self.container_arguments(config));
-        process.envs(config.inherited.iter().cloned());
-
-        let mut output = self.output(&mut process)?;
-        // After a crash, Podman's storage can have a container that its database lacks.
-        let error = error_line(&output);
-        if !output.status.success()
-            && error.contains("container storage")
-            && error.contains("already in use")
-        {
-            eprintln!("removing leftover container {} from the container storage", config.name);
-            self.call_successfully(&["rm", "--force", "--storage", &config.name])?;
-            output = self.output(&mut process)?;
-        }
-        if output.status.success() {
-            return Ok(());
-        }
-
-        let failure = Failure::generic(format!(
-            "{} {} failed: {}",
-            self.name(),
-            verb[0],
-            error_line(&output)
-        ));
-        let errors = String::from_utf8_lossy(&output.stderr);
-        if missing_sources(config).any(|source| errors.contains(source)) {
-            return Err(failure.for_lack_of(Lack::Path));
-        }
-        Err(failure)
-    }
-
     /// Creates a container that is never started, passes its name to `examine`, and removes it.
     pub(super) fn with_scratch_container(
         &self,
-        config: &Config,
+        container: &str,
         arguments: &[impl AsRef<str>],
         examine: impl FnOnce(&str) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let name = format!("{}-scratch", config.name);
+        let name = format!("{container}-scratch");
         let mut create = vec!["create", "--name", &name];
         create.extend(arguments.iter().map(AsRef::as_ref));
 
@@ -361,7 +230,7 @@ impl Command {
         }
     }
 
-    fn call_within(
+    pub(super) fn call_within(
         &self,
         timeout: Duration,
         mut process: Process,
@@ -445,7 +314,7 @@ pub(super) fn kill_marked(mark: &str) {
 
 /// The last line of the command's error output, apart from a pointer to its help, truncated. A warning, which may
 /// concern another container, is returned only if there is nothing else.
-fn error_line(output: &Output) -> String {
+pub(super) fn error_line(output: &Output) -> String {
     let is_message = |line: &&str| {
         !line.trim().is_empty()
             && !["See '", "Run '", "Usage:"].iter().any(|start| line.starts_with(start))

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cib_model::container::{
-    APPLICATION, COMPLETION, DRAIN_PERIOD, JOB, MAY_COMPLETE, MAY_COMPLETE_EARLY, NETWORKS,
-    RunOptions, STOP_TIMEOUT, VOLUMES,
+    APPLICATION, DRAIN_PERIOD, NETWORKS, RunOptions, STOP_TIMEOUT, VOLUMES,
 };
 use cib_model::text::parse_ms;
 use resource_agents_agents::container_spec::{Network, Volume};
@@ -17,20 +16,9 @@ use super::command::{self, Command};
 use super::exits::Exits;
 use super::health::Health;
 use super::login::Login;
+use super::parameters::{Completion, LOCAL_IMAGE, completion, configured};
 use super::runtime::{AnonymousVolumes, Runtime};
 use super::{api, secrets};
-
-/// The parameter with `NAME=ID` of an image that is in no registry.
-pub(super) const LOCAL_IMAGE: &str = "local_image";
-
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Completion {
-    #[default]
-    Never,
-    Early,
-    Allowed,
-    Required,
-}
 
 #[derive(Default)]
 pub(super) struct Config {
@@ -68,10 +56,6 @@ pub(super) struct Config {
     pub(super) socket: Option<String>,
 }
 
-pub(super) fn configured(reason: String) -> Failure {
-    Failure::new(ExitCode::Configured, reason)
-}
-
 fn words(context: &Context, name: &str) -> Result<Vec<String>, Failure> {
     command::split(context.parameter(name).unwrap_or(""))
         .ok_or_else(|| configured(format!("{name} has an unterminated quote")))
@@ -98,18 +82,6 @@ fn image_id(context: &Context, image: &str) -> Result<Option<String>, Failure> {
         )));
     };
     Ok((name == image).then(|| id.to_owned()))
-}
-
-pub(super) fn completion(context: &Context) -> Result<Completion, Failure> {
-    match context.parameter(COMPLETION) {
-        None => Ok(Completion::Never),
-        Some(MAY_COMPLETE) => Ok(Completion::Allowed),
-        Some(MAY_COMPLETE_EARLY) => Ok(Completion::Early),
-        Some(JOB) => Ok(Completion::Required),
-        Some(other) => Err(configured(format!(
-            "completion={other} is not valid: use {MAY_COMPLETE_EARLY}, {MAY_COMPLETE} or {JOB}"
-        ))),
-    }
 }
 
 fn grace_period(context: &Context) -> Result<Option<Duration>, Failure> {
@@ -235,16 +207,5 @@ impl Config {
             Some(path) => Ok(Box::new(api::Socket::new(path, timeout))),
             None => Ok(Box::new(self.command()?.within(timeout))),
         }
-    }
-
-    /// Whether a start creates this path of the host.
-    pub(super) fn creates(&self, source: &str) -> bool {
-        let is_own = |volume: &Volume| match volume {
-            Volume::Host { path, shared: false, .. } => {
-                path == source && !super::volumes::has_been_used(volume)
-            }
-            _ => false,
-        };
-        self.volumes.iter().any(is_own) || self.mount_points.iter().any(|path| path == source)
     }
 }

@@ -10,7 +10,7 @@ use std::fmt;
 use cib_model::container::{APPLICATION, BUNDLE, PAYLOAD, RestartLimit, VOLUMES};
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
-use super::config::{Completion, LOCAL_IMAGE, completion};
+use super::parameters::{Completion, LOCAL_IMAGE, completion};
 use super::tools;
 
 /// The beginning of a block's id; the bundle's id follows.

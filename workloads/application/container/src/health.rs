@@ -14,12 +14,10 @@ use resource_agents_agents::ocf::{Context, Failure};
 use resource_agents_agents::overload;
 
 use super::command::{self, Command};
-use super::config::{Config, configured};
+use super::parameters::configured;
+use super::runtime::Verdict;
 
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The result of a check that could be run: the error says why the container is unhealthy.
-pub(super) type Verdict = Result<(), String>;
 
 pub(super) struct Health {
     command: Vec<String>,
@@ -70,14 +68,16 @@ impl Health {
         }))
     }
 
-    /// Runs each check once, for at most `timeout`. `pid` is the container's init process.
+    /// Runs each check once, for at most `timeout`. `runtime` is the parameter of that name, and `pid` the
+    /// container's init process.
     pub(super) fn check(
         &self,
-        config: &Config,
+        runtime: &str,
+        container: &str,
         pid: Option<i32>,
         timeout: Duration,
     ) -> Result<Verdict, Failure> {
-        match self.check_command(config, pid, timeout)? {
+        match self.check_command(runtime, container, pid, timeout)? {
             Ok(()) => self.check_port(pid, timeout),
             failed => Ok(failed),
         }
@@ -86,13 +86,14 @@ impl Health {
     /// The check that needs the engine.
     pub(super) fn check_command(
         &self,
-        config: &Config,
+        runtime: &str,
+        container: &str,
         pid: Option<i32>,
         timeout: Duration,
     ) -> Result<Verdict, Failure> {
         let (words, label) = if self.from_image {
-            let command = config.command()?.within(timeout.max(INSPECTION_TIMEOUT));
-            (of_image(&command, &config.name)?, "The image's HEALTHCHECK")
+            let command = Command::find(runtime)?.within(timeout.max(INSPECTION_TIMEOUT));
+            (of_image(&command, container)?, "The image's HEALTHCHECK")
         } else {
             (self.command.clone(), "health_cmd")
         };
@@ -100,7 +101,7 @@ impl Health {
             return Ok(Ok(()));
         }
 
-        let verdict = config.command()?.execute(&config.name, &words, timeout, pid)?;
+        let verdict = Command::find(runtime)?.execute(container, &words, timeout, pid)?;
         Ok(verdict.map_err(|reason| format!("{label} {reason}")))
     }
 

@@ -9,8 +9,8 @@ use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 use super::config::Config;
 use super::instance::Instance;
-use super::networks;
 use super::runtime::State;
+use super::{networks, volumes};
 
 /// Succeeds if the host is ready for a start. Pulls a missing image if the start would, and creates the networks.
 pub(super) fn check(context: &Context, config: &Config) -> Result<(), Failure> {
@@ -61,5 +61,7 @@ pub(super) fn ask_engine(instance: &Instance<'_>) -> Result<State, Failure> {
 
 pub(super) fn missing_sources(config: &Config) -> impl Iterator<Item = &str> {
     let sources = host_paths(&config.run_opts).into_iter();
-    sources.filter(|source| !config.creates(source) && !Path::new(source).exists())
+    sources.filter(|source| {
+        !volumes::is_created_at_start(config, source) && !Path::new(source).exists()
+    })
 }

@@ -10,6 +10,7 @@ mod addresses;
 mod api;
 mod command;
 mod config;
+mod creation;
 mod data_copy;
 mod dependents;
 mod exits;
@@ -25,6 +26,7 @@ mod lost_data;
 mod metadata;
 mod networks;
 mod one_off;
+mod parameters;
 mod payload;
 mod ports;
 mod propagation;
@@ -49,12 +51,12 @@ use resource_agents_agents::ocf::{self, Context, ExitCode, Failure};
 use resource_agents_agents::overload::Deadline;
 
 use self::addresses::Leases;
-use self::config::{Completion, Config};
+use self::config::Config;
 use self::exits::Outcome;
-use self::health::Verdict;
 use self::instance::Instance;
 use self::metadata::METADATA;
-use self::runtime::{Runtime, State};
+use self::parameters::Completion;
+use self::runtime::{Runtime, State, Verdict};
 
 /// How long before its timeout a start stops waiting for the health checks.
 const REPORT_TIME: Duration = Duration::from_secs(3);
@@ -345,7 +347,10 @@ fn check_health(instance: &Instance<'_>, config: &Config, pid: Option<i32>) -> R
     }
 
     let Some(health) = &config.health else { return Ok(()) };
-    let mut verdict = excuse_engine(instance, health.check_command(config, pid, health.timeout))?;
+    let mut verdict = excuse_engine(
+        instance,
+        health.check_command(&config.runtime, &config.name, pid, health.timeout),
+    )?;
     if verdict.is_ok() {
         verdict = health.check_port(pid, health.timeout)?;
     }

@@ -19,9 +19,10 @@ use resource_agents_agents::container_spec::{
 use resource_agents_agents::ocf::{Context, Failure};
 
 use super::command::kill_marked;
-use super::config::{Config, configured};
+use super::config::Config;
 use super::dependents::{self, Entries};
 use super::handover;
+use super::parameters::configured;
 use super::payload::PROGRAMS;
 use super::runtime::{Runtime, State};
 

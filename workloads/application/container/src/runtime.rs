@@ -158,6 +158,9 @@ pub(super) trait Runtime {
     fn unpause(&self, name: &str) -> Result<(), Failure>;
 }
 
+/// The result of a check that could be run: the error says why the container is unhealthy.
+pub(super) type Verdict = Result<(), String>;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,7 +9,7 @@ use cib_model::container::{BUNDLE, SECRET_PREFIX};
 use common_text::command;
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
-use super::config::configured;
+use super::parameters::configured;
 
 /// The names in `pass_env` and in `pass_files`.
 pub(super) fn names(context: &Context) -> Result<[Vec<&str>; 2], Failure> {

@@ -7,8 +7,9 @@ use cib_model::text::parse_ms;
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 use resource_agents_agents::overload::Deadline;
 
-use super::config::{Completion, Config};
+use super::config::Config;
 use super::instance::Instance;
+use super::parameters::Completion;
 use super::runtime::State;
 use super::{REPORT_TIME, check_inside, has_completed, has_exited, unsettled};
 

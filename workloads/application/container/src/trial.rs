@@ -29,7 +29,7 @@ pub(super) fn try_out(config: &Config) -> Result<Vec<String>, Failure> {
     }
 
     let arguments = without_data(config, &arguments);
-    command.with_scratch_container(config, &arguments, |name| {
+    command.with_scratch_container(&config.name, &arguments, |name| {
         if config.health.as_ref().is_some_and(|health| health.from_image)
             && health::of_image(&command, name)?.is_empty()
         {

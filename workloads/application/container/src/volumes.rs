@@ -193,7 +193,7 @@ fn copy_from_image(
 
     let member = target.trim_matches('/');
     let extracted = command.with_scratch_container(
-        config,
+        &config.name,
         &["--entrypoint=/none", config.image_to_run()],
         |name| extract(command, name, member, &staging).map_err(Failure::generic),
     );
@@ -240,6 +240,15 @@ fn extract(command: &Command, container: &str, member: &str, into: &Path) -> io:
         return Err(io::Error::other(format!("the export of the image failed: {exported}")));
     }
     Ok(())
+}
+
+/// Whether a start creates this path of the host.
+pub(super) fn is_created_at_start(config: &Config, source: &str) -> bool {
+    let is_own = |volume: &Volume| match volume {
+        Volume::Host { path, shared: false, .. } => path == source && !has_been_used(volume),
+        _ => false,
+    };
+    config.volumes.iter().any(is_own) || config.mount_points.iter().any(|path| path == source)
 }
 
 #[cfg(test)]

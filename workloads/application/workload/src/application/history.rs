@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use cib_model::container::copy::Storage;
 use cib_xml::{Doc, Node};
 use serde::{Deserialize, Serialize};
 
-use super::relocation::Replicated;
 use super::{Definition, Service};
 
 /// The beginning of a block's id; the application's name follows.
@@ -37,6 +37,15 @@ pub struct Revision {
     /// How it came about, such as `deployed`.
     pub origin: String,
     pub definition: Definition,
+}
+
+/// What later deployments remember. It outlasts the application, as the data does.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replicated {
+    pub storage: Storage,
+    /// The paths in the storage's directory that have the current data, each with the time since when, in seconds
+    /// since the epoch. Nothing is copied there again.
+    pub paths: BTreeMap<String, i64>,
 }
 
 /// The blocks, each with the name of its application.

@@ -3,7 +3,7 @@
 //! The data is in use on the storage from one change of the CIB on. That change also rewrites the previous definition
 //! and the revisions, so that neither an undo nor a rollback returns to the outdated original.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use cib_model::container::copy::{PlainContainer, Storage, Transfer, image_volume_name};
@@ -13,18 +13,10 @@ use common_text::words::joined;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+pub use super::history::Replicated;
 use super::history::{History, PATHS_MAX};
 use super::settings::{data_source, option_words, runtime_element, volume_list};
 use super::{CONSTRAINT_PREFIX, Definition, Service};
-
-/// What later deployments remember. It outlasts the application, as the data does.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Replicated {
-    pub storage: Storage,
-    /// The paths in the storage's directory that have the current data, each with the time since when, in seconds
-    /// since the epoch. Nothing is copied there again.
-    pub paths: BTreeMap<String, i64>,
-}
 
 /// What one deployment has to do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

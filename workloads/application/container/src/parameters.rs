@@ -1,0 +1,32 @@
+//! What the modules that read parameters have in common.
+
+use cib_model::container::{COMPLETION, JOB, MAY_COMPLETE, MAY_COMPLETE_EARLY};
+use resource_agents_agents::ocf::{Context, ExitCode, Failure};
+
+/// The parameter with `NAME=ID` of an image that is in no registry.
+pub(super) const LOCAL_IMAGE: &str = "local_image";
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Completion {
+    #[default]
+    Never,
+    Early,
+    Allowed,
+    Required,
+}
+
+pub(super) fn configured(reason: String) -> Failure {
+    Failure::new(ExitCode::Configured, reason)
+}
+
+pub(super) fn completion(context: &Context) -> Result<Completion, Failure> {
+    match context.parameter(COMPLETION) {
+        None => Ok(Completion::Never),
+        Some(MAY_COMPLETE) => Ok(Completion::Allowed),
+        Some(MAY_COMPLETE_EARLY) => Ok(Completion::Early),
+        Some(JOB) => Ok(Completion::Required),
+        Some(other) => Err(configured(format!(
+            "completion={other} is not valid: use {MAY_COMPLETE_EARLY}, {MAY_COMPLETE} or {JOB}"
+        ))),
+    }
+}
