@@ -1,9 +1,11 @@
 //! The parameters that `ocf:systole:container` and bundles share.
 
 pub mod copy;
+mod engine;
 mod options;
 mod pull;
 
+pub use self::engine::Engine;
 pub use self::options::{Flag, Mount, Occurrence, RunOptions};
 pub use self::pull::Pulled;
 use crate::ResourceDef;
@@ -185,7 +187,8 @@ pub fn host_paths(words: &[impl AsRef<str>]) -> Vec<&str> {
 pub fn bundle_of(resource: &str) -> Option<&str> {
     let (rest, replica) = resource.rsplit_once('-')?;
     replica.parse::<u32>().ok()?;
-    rest.strip_suffix("-podman").or(rest.strip_suffix("-docker"))
+    let (bundle, engine) = rest.rsplit_once('-')?;
+    Engine::named(engine).map(|_| bundle)
 }
 
 #[cfg(test)]

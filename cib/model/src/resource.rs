@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cib_xml::Node;
 
 use crate::attrs::Str;
+use crate::container::Engine;
 use crate::nvpair::Blocks;
 use crate::reader::Reader;
 use crate::role::Role;
@@ -358,11 +359,8 @@ impl OpDef {
 
 impl BundleDef {
     pub(crate) fn read(node: Node<'_>) -> Option<BundleDef> {
-        let (agent, container) = match (node.child("docker"), node.child("podman")) {
-            (Some(c), _) => ("docker", c),
-            (None, Some(c)) => ("podman", c),
-            _ => return None,
-        };
+        let (engine, container) = Engine::of_bundle(node)?;
+        let agent = engine.name();
         let owned = |name: &str| container.attr(name).map(Str::from);
         let promoted = container.attr("promoted-max").or(container.attr("masters"));
         let promoted_max = scan_min_int(promoted, 0);

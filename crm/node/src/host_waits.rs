@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use cib_model::container::bundle_of;
+use cib_model::container::{Engine, bundle_of};
 use cib_model::not_ready::{CHECK, Lack, PARAMETER};
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Agent, Operation, Outcome, Status, code};
@@ -208,7 +208,7 @@ fn lack_of(operation: &Operation, outcome: &Outcome) -> Option<Lack> {
 fn is_stock_replica(operation: &Operation) -> bool {
     let Agent { provider, name, .. } = &operation.agent;
     provider.as_deref() == Some("heartbeat")
-        && matches!(name.as_str(), "podman" | "docker")
+        && Engine::named(name).is_some()
         && bundle_of(&operation.resource).is_some()
 }
 

@@ -9,6 +9,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
+use cib_model::container::Engine;
 use crm_executor::{Agent, Operation};
 
 /// The default command of a bundle (see `bundle.rs` of the policy engine).
@@ -39,7 +40,7 @@ const NAMES: [&str; 12] = [
 
 /// Whether this agent runs bundle containers. Such agents are named after their runtime.
 pub(crate) fn has_containers(agent: &Agent) -> bool {
-    let is_runtime = ["podman", "docker"].contains(&agent.name.as_str());
+    let is_runtime = Engine::named(&agent.name).is_some();
     is_runtime && agent.provider.as_deref() == Some("heartbeat")
 }
 

@@ -10,6 +10,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use cib_model::container::Engine;
 use crm_executor::{Operation, Outcome, Suspect, code};
 use crm_node::Input;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
@@ -135,7 +136,7 @@ impl WatchTarget {
 
         // A restart of Docker ends its containers. Until it is back, the stock agent could not recover them.
         if let WatchTarget::Container { runtime, name } = &self
-            && runtime == "docker"
+            && Engine::named(runtime).is_some_and(Engine::has_daemon)
         {
             tokio::time::timeout(RESTART_TIMEOUT, until_answers(runtime, name)).await??;
         }

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cib_model::container::{COMMAND, COMMAND_ID, COMPLETION, JOB, command_output};
+use cib_model::container::{COMMAND, COMMAND_ID, COMPLETION, Engine, JOB, command_output};
 use cib_model::{Time, base_name};
 use common_text::{shortened, single_line};
 use crm_api::LogLine;
@@ -193,11 +193,7 @@ impl Source {
             _ if agent.class == "systemd" => return Some(Source::Unit(agent.name.clone())),
             _ if bundles::has_containers(agent) => vec![agent.name.clone()],
             _ if !is_native => return None,
-            "auto" => vec!["podman".to_owned(), "docker".to_owned()],
-            runtime if matches!(runtime, "podman" | "docker") || runtime.starts_with('/') => {
-                vec![runtime.to_owned()]
-            }
-            _ => return None,
+            runtime => Engine::programs(runtime)?.into_iter().map(str::to_owned).collect(),
         };
         let name = param("name").unwrap_or(&operation.resource).replace(':', "-");
         (!name.starts_with('-')).then_some(Source::Container { runtimes, name })

@@ -11,7 +11,7 @@ use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use cib_model::container::{RunOptions, option_values};
+use cib_model::container::{Engine, RunOptions, option_values};
 use cib_model::known_agents::{self, AgentKind};
 use cib_model::{ResourceKind, is_true, unit_name};
 use cib_xml::Doc;
@@ -272,9 +272,8 @@ impl<'a> Host<'a> {
     fn container(&self, resource: &Resource<'_>, engine: Option<&str>) -> Option<Starter> {
         let name = resource.parameter("name").unwrap_or(&resource.def.id);
         let starts_it = |words: &[String]| {
-            let is_engine = words
-                .first()
-                .is_some_and(|program| matches!(file_name(program), "podman" | "docker"));
+            let is_engine =
+                words.first().is_some_and(|program| Engine::named(file_name(program)).is_some());
             let starts_existing = words.get(1).is_some_and(|verb| verb == "start")
                 && words.iter().any(|word| word == name);
             is_engine && (starts_existing || option_values(words, "--name").contains(&name))

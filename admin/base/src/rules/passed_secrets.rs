@@ -1,6 +1,6 @@
 //! Secrets that a container is to receive, and that its agent would only miss or reject after stopping it.
 
-use cib_model::container::{REGISTRY_CREDENTIALS, SECRET_PREFIX};
+use cib_model::container::{Engine, REGISTRY_CREDENTIALS, SECRET_PREFIX};
 use cib_xml::{Doc, Node};
 use common_text::command;
 use crm_api::secret::{MARK, Place};
@@ -73,7 +73,7 @@ fn is_multiline(place: &Place, value: &str) -> bool {
 
 /// Whether the last operation on the resource, or on one of its replicas, left it running.
 fn is_started(cib: &Doc, id: &str) -> bool {
-    let replicas = ["podman", "docker"].map(|engine| format!("{id}-{engine}-"));
+    let replicas = Engine::ALL.map(|engine| format!("{id}-{}-", engine.name()));
     let is_own = |name: &str| {
         cib_model::base_name(name) == id || replicas.iter().any(|prefix| name.starts_with(prefix))
     };

@@ -1,7 +1,7 @@
 //! Configuration objects by kind and id: resources, constraints, tags, alerts and so on.
 
 use anyhow::Context;
-use cib_model::container;
+use cib_model::container::{self, Engine};
 use cib_store::Operation;
 use cib_xml::{Doc, Node, NodeId};
 
@@ -77,7 +77,7 @@ pub fn update(cib: &Doc, object: Node<'_>, words: &[String]) -> anyhow::Result<O
 fn with_keywords(bundle: Node<'_>, words: &[String]) -> Vec<String> {
     const OF_RUNTIME: [&str; 6] =
         ["image", "network", "options", "replicas", "replicas-per-host", "run-command"];
-    let runtime = if bundle.child("docker").is_some() { "docker" } else { "podman" };
+    let runtime = Engine::of_bundle(bundle).map_or(Engine::Podman, |(engine, _)| engine).name();
 
     let (leading, rest) =
         words.split_at(words.iter().take_while(|word| word.contains('=')).count());

@@ -1,6 +1,7 @@
 //! The parts of a definition that can differ between instances, here called parameters: instance attributes, and
 //! a bundle's container settings, ports and storage.
 
+use cib_model::container::Engine;
 use cib_xml::{Doc, Node, NodeId};
 
 const CONTAINER: [&str; 4] = ["image", "run-command", "options", "network"];
@@ -72,7 +73,7 @@ fn copy_parameters(doc: &mut Doc, to: NodeId, from: Node<'_>) {
         let own = doc.node(to).children().find(|own| is_same(*own, child)).map(Node::id);
         match (own, child.name()) {
             (Some(own), "primitive" | "group") => copy_parameters(doc, own, child),
-            (Some(own), "podman" | "docker") => {
+            (Some(own), element) if Engine::named(element).is_some() => {
                 for name in CONTAINER {
                     match child.attr(name) {
                         Some(value) => doc.set_attr(own, name, value),

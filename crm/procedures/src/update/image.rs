@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cib_model::container::{APPLICATION, BUNDLE, Pulled, REGISTRY_CREDENTIALS};
+use cib_model::container::{APPLICATION, BUNDLE, Engine, Pulled, REGISTRY_CREDENTIALS};
 use cib_xml::{Doc, Node};
 use crm_api::secret::MARK;
 use serde::{Deserialize, Serialize};
@@ -170,7 +170,7 @@ impl Image {
 
 /// If an element names an image: the attribute with the name, and the runtime.
 fn setting(element: Node<'_>) -> Option<(&'static str, &str)> {
-    if matches!(element.name(), "podman" | "docker") {
+    if Engine::named(element.name()).is_some() {
         return Some(("image", element.name()));
     }
     let block = element.parent().filter(|_| element.attr("name") == Some("image"))?;
@@ -179,7 +179,7 @@ fn setting(element: Node<'_>) -> Option<(&'static str, &str)> {
     let template = primitive.attr("template").and_then(|id| resources?.find_id(id));
     let agent = template.unwrap_or(primitive);
     match (agent.attr("provider")?, agent.attr("type")?) {
-        ("heartbeat", runtime @ ("podman" | "docker")) => Some(("value", runtime)),
+        ("heartbeat", runtime) if Engine::named(runtime).is_some() => Some(("value", runtime)),
         ("systole", "container") => {
             let mut pairs = primitive.descendants().chain(agent.descendants());
             let runtime = pairs.find(|pair| pair.attr("name") == Some("runtime"));

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use cib_model::container::Engine;
 use crm_readiness::Verdict;
 use tokio::process::Command;
 use tokio::sync::oneshot;
@@ -12,8 +13,6 @@ use tokio::time::sleep;
 
 use crate::process::{self, kill_on};
 
-/// How Podman and Docker report a missing image, in lower case.
-const NO_IMAGE: [&str; 3] = ["image not known", "no such image", "failed to find image"];
 /// Less than the timeout of a check, whose result would be unknown.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// With less free space or fewer free inodes, a store is running full.
@@ -21,23 +20,20 @@ const FREE_PERCENT_MIN: u64 = 10;
 /// A large disk has enough room with this much, whatever its share.
 const FREE_BYTES_ENOUGH: u64 = 10 << 30;
 
-struct Engine(PathBuf);
+/// The program of an engine.
+struct Program(PathBuf);
 
-impl Engine {
-    fn find(runtime: &str) -> Result<Engine, String> {
-        let names = match runtime {
-            "auto" => vec!["podman", "docker"],
-            "podman" | "docker" => vec![runtime],
-            path if path.starts_with('/') => vec![path],
-            _ => return Err(format!("runtime={runtime} is not valid")),
-        };
+impl Program {
+    fn find(runtime: &str) -> Result<Program, String> {
+        let names =
+            Engine::programs(runtime).ok_or_else(|| format!("runtime={runtime} is not valid"))?;
 
         let path = std::env::var_os("PATH").unwrap_or_default();
         let mut programs = names
             .iter()
             .flat_map(|name| std::env::split_paths(&path).map(move |dir| dir.join(name)));
         let program = programs.find(|program| program.is_file());
-        program.map(Engine).ok_or_else(|| format!("{} is not installed", names.join(" or ")))
+        program.map(Program).ok_or_else(|| format!("{} is not installed", names.join(" or ")))
     }
 
     fn name(&self) -> String {
@@ -74,7 +70,7 @@ fn last_line(error: &str) -> &str {
 }
 
 pub(super) async fn answers(runtime: &str, kill: oneshot::Receiver<()>) -> Verdict {
-    let engine = match Engine::find(runtime) {
+    let engine = match Program::find(runtime) {
         Ok(engine) => engine,
         Err(reason) => return Verdict::Failed(reason),
     };
@@ -94,7 +90,7 @@ pub(super) async fn has_image(
     may_pull: bool,
     kill: oneshot::Receiver<()>,
 ) -> Verdict {
-    let engine = match Engine::find(runtime) {
+    let engine = match Program::find(runtime) {
         Ok(engine) => engine,
         Err(reason) => return Verdict::Failed(reason),
     };
@@ -104,7 +100,7 @@ pub(super) async fn has_image(
         Some(Err(error)) => error,
     };
 
-    if !NO_IMAGE.iter().any(|text| error.to_ascii_lowercase().contains(text)) {
+    if !Engine::NO_IMAGE.iter().any(|text| error.to_ascii_lowercase().contains(text)) {
         Verdict::Unknown(format!("cannot inspect image {image}: {}", last_line(&error)))
     } else if may_pull {
         Verdict::Unknown(format!("image {image} would have to be pulled first"))
@@ -148,7 +144,7 @@ impl Stores {
 }
 
 async fn store_of(runtime: &str, kill: oneshot::Receiver<()>) -> Result<PathBuf, String> {
-    let engine = Engine::find(runtime)?;
+    let engine = Program::find(runtime)?;
     let answer = engine
         .ask(&["info", "--format", "{{json .}}"], kill)
         .await
@@ -156,7 +152,8 @@ async fn store_of(runtime: &str, kill: oneshot::Receiver<()>) -> Result<PathBuf,
     let output = answer.map_err(|error| last_line(&error).to_owned())?;
 
     let info: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
-    let directory = info["store"]["graphRoot"].as_str().or(info["DockerRootDir"].as_str());
+    let directory =
+        Engine::ALL.iter().find_map(|engine| info.pointer(engine.store_pointer())?.as_str());
     let directory = directory.filter(|path| path.starts_with('/'));
     directory.map(PathBuf::from).ok_or_else(|| format!("{} does not name its store", engine.name()))
 }

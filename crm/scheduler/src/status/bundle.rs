@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use cib_model::container::Engine;
 use cib_model::{
     Attrs, Blocks, BundleDef, INFINITY, Mount, OpDef, PortMapping, ResourceDef, Str, eq_ci,
 };
@@ -404,7 +405,7 @@ fn container_def(
     let id = sanitized(&format!("{prefix}-{}-{offset}", bundle.agent));
     let mut def = ResourceDef::primitive(&id, "ocf", "heartbeat", bundle.agent);
     let mut run = String::new();
-    if bundle.agent == "docker" {
+    if Engine::named(bundle.agent).is_some_and(Engine::has_daemon) {
         run.push_str(" --restart=no");
     }
     if bundle.ip_range_start.is_some() {

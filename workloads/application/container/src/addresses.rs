@@ -93,7 +93,8 @@ pub(super) fn remember(command: &Command, config: &Config) {
 
 fn applies(command: &Command, config: &Config) -> bool {
     let has_own = RunOptions::parse(&config.run_opts).mac_address.is_some();
-    config.is_service && !config.networks.is_empty() && command.is_podman() && !has_own
+    let would_change = command.has_quirk(|engine| engine.rotates_addresses);
+    config.is_service && !config.networks.is_empty() && would_change && !has_own
 }
 
 fn file_of(config: &Config) -> PathBuf {

@@ -6,6 +6,7 @@ use std::process::{Child, Command as Process, Output, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use application_workload::engine::{Engine, Quirks};
 use cib_model::not_ready::Lack;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -40,26 +41,22 @@ pub(super) fn split(text: &str) -> Option<Vec<String>> {
 impl Command {
     /// Finds the command for the parameter `runtime`.
     pub(super) fn find(runtime: &str) -> Result<Self, Failure> {
-        let wanted: &[&str] = match runtime {
-            "auto" => &["podman", "docker"],
-            "podman" | "docker" => &[runtime],
-            path if path.starts_with('/') => {
-                let path = PathBuf::from(path);
-                return if path.is_file() {
-                    Ok(Self { path, timeout: None })
-                } else {
-                    Err(missing(&path.display().to_string()))
-                };
-            }
-            other => {
-                let reason = format!(
-                    "runtime={other} is not valid: use auto, podman, docker or an absolute path"
-                );
-                return Err(Failure::new(ExitCode::Configured, reason));
-            }
+        let Some(wanted) = Engine::programs(runtime) else {
+            let reason = format!(
+                "runtime={runtime} is not valid: use auto, podman, docker or an absolute path"
+            );
+            return Err(Failure::new(ExitCode::Configured, reason));
         };
+        if runtime.starts_with('/') {
+            let path = PathBuf::from(runtime);
+            if !path.is_file() {
+                return Err(missing(runtime));
+            }
+            return Ok(Self { path, timeout: None });
+        }
+
         let directories = std::env::var_os("PATH").unwrap_or_default();
-        for name in wanted {
+        for name in &wanted {
             let found = std::env::split_paths(&directories)
                 .map(|directory| directory.join(name))
                 .find(|path| path.is_file());
@@ -79,12 +76,14 @@ impl Command {
         Process::new(&self.path)
     }
 
-    pub(super) fn is_podman(&self) -> bool {
-        self.name() == "podman"
+    /// `None` for another program with the same interface.
+    pub(super) fn engine(&self) -> Option<Engine> {
+        Engine::named(&self.name())
     }
 
-    pub(super) fn is_known_engine(&self) -> bool {
-        self.is_podman() || self.name() == "docker"
+    /// Whether the engine has a quirk. An unknown program is assumed to have none.
+    pub(super) fn has_quirk(&self, quirk: fn(&Quirks) -> bool) -> bool {
+        self.engine().map(Quirks::of).is_some_and(quirk)
     }
 
     pub(super) fn call(&self, arguments: &[&str]) -> Result<Output, Failure> {

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use cib_model::container::Engine;
 use cib_model::container::copy::{Job, Origin, PARAMETER, PlainContainer, Step};
 use common_fs::{bounded, durable, volatile};
 use common_text::command;
@@ -300,7 +301,7 @@ fn locate(origin: &Origin) -> Result<PathBuf, String> {
 }
 
 fn call(engine: &str, arguments: &[&str]) -> Result<String, String> {
-    if !["podman", "docker"].contains(&engine) {
+    if Engine::named(engine).is_none() {
         return Err(format!("{engine} is no container engine"));
     }
     let output = bounded::output(Command::new(engine).args(arguments))

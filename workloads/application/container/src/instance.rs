@@ -153,7 +153,7 @@ impl<'a> Instance<'a> {
                         started,
                         stop_signal: inspection.stop_signal,
                     }),
-                    None if had_process || self.is_run_by_own_podman() => return None,
+                    None if had_process || self.is_run_without_daemon() => return None,
                     None => Record::Invisible,
                 }
             }
@@ -164,9 +164,9 @@ impl<'a> Instance<'a> {
     }
 
     /// A daemon may run in another PID namespace or on another host, but this command does not.
-    fn is_run_by_own_podman(&self) -> bool {
-        self.config.socket.is_none()
-            && self.config.command().is_ok_and(|command| command.is_podman())
+    fn is_run_without_daemon(&self) -> bool {
+        let engine = || self.config.command().ok()?.engine();
+        self.config.socket.is_none() && engine().is_some_and(|engine| !engine.has_daemon())
     }
 
     fn roots(&self) -> Result<Vec<kernel::Root>, Failure> {
@@ -224,7 +224,7 @@ impl<'a> Instance<'a> {
 
     /// That has left only its mark of the start. The processes of an unknown engine cannot be looked for.
     fn record_of_earlier_release(&self) -> Option<Record> {
-        let is_known = self.config.command().is_ok_and(|command| command.is_known_engine());
+        let is_known = self.config.command().is_ok_and(|command| command.engine().is_some());
         (!is_known && self.config.started_mark.exists()).then_some(Record::Invisible)
     }
 

@@ -89,7 +89,7 @@ pub(super) fn check(command: &Command, network: &Network) -> Result<(), Failure>
     if network.external && inspect(command, &network.name).is_none() {
         return Err(missing(network));
     }
-    if !network.lookups || !command.is_podman() {
+    if !network.lookups || !command.has_quirk(|engine| engine.has_separate_dns_server) {
         return Ok(());
     }
 

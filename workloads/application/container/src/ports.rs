@@ -62,7 +62,10 @@ fn set(setting: &str, value: &str) -> std::io::Result<()> {
 /// A failure is only logged: a container in an unusual network may need no such rules.
 pub(super) fn restore_forwarding(config: &Config) {
     let Some(port) = first_host_port(config) else { return };
-    let Some(command) = config.command().ok().filter(|command| command.is_podman()) else { return };
+    let Ok(command) = config.command() else { return };
+    if !command.has_quirk(|engine| engine.loses_ports_on_firewall_reload) {
+        return;
+    }
     if is_forwarded(port) != Some(false) {
         return;
     }

@@ -1,12 +1,13 @@
 //! Applications from Compose files as a [`Workload`]: their definitions and revisions, and their deployment.
 //!
-//! `admin/import` reads the files, and the agent `container` runs the services.
+//! The crate `compose` beside this one reads the files, and the agent in `container` runs the services.
 
 #![forbid(unsafe_code)]
 
 pub mod application;
 pub mod command;
 pub mod deployment;
+pub mod engine;
 
 use cib_xml::Doc;
 use crm_api::secret::Place;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cib_model::container::{Mount, RunOptions, VOLUMES};
+use cib_model::container::{Engine, Mount, RunOptions, VOLUMES};
 use cib_model::parameter;
 use cib_xml::Node;
 use common_text::words::{Dialect, split};
@@ -136,7 +136,7 @@ impl Settings {
 }
 
 pub(super) fn runtime_element(bundle: Node<'_>) -> Option<Node<'_>> {
-    bundle.children().find(|child| matches!(child.name(), "podman" | "docker"))
+    bundle.children().find(|child| Engine::named(child.name()).is_some())
 }
 
 /// The arguments in a `<podman>` or `<docker>`.
