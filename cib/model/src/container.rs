@@ -1,14 +1,13 @@
 //! The parameters that `ocf:systole:container` and bundles share.
 
 pub mod copy;
-mod engine;
 mod options;
 mod pull;
 
-pub use self::engine::Engine;
 pub use self::options::{Flag, Mount, Occurrence, RunOptions};
 pub use self::pull::Pulled;
 use crate::ResourceDef;
+pub use crate::engine::Engine;
 use crate::text::parse_ms;
 
 /// The value of the secret `NAME` is in the parameter with this prefix and that name.

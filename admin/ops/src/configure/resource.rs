@@ -20,6 +20,7 @@ use crate::Cluster;
 pub use crate::shared::edit::KINDS;
 use crate::shared::edit::{self, add_pairs, merge, pair, unknown};
 use crate::state::status;
+use crate::syntax::entry::intervals::monitors_of;
 use crate::syntax::entry::{self, monitors};
 pub use arrange::{ungroup, unwrap};
 pub(crate) use restart::restart_to_the_end;
@@ -148,9 +149,9 @@ impl Place<'_> {
         Ok(match self {
             Place::Alone => false,
             Place::Promotable => true,
-            Place::Clone => monitors::is_promotable(in_new_clone(new, false)?.root()),
+            Place::Clone => cib_model::is_promotable(in_new_clone(new, false)?.root()),
             Place::Group(id) | Place::Bundle(id) => {
-                find(cib, id).is_ok_and(monitors::is_promotable)
+                find(cib, id).is_ok_and(cib_model::is_promotable)
             }
         })
     }
@@ -297,7 +298,7 @@ pub fn wrap(cib: &Doc, id: &str, pairs: &[String], promotable: bool) -> anyhow::
     options.extend(pairs.iter().map(|pair| words::respelled(pair)));
 
     let mut clone = wrapped(inner.root(), &options, promotable)?;
-    if monitors::is_promotable(clone.root()) {
+    if cib_model::is_promotable(clone.root()) {
         monitor_both_roles(cib, &mut clone)?;
     }
     Ok(replace_by(&[id], &clone))
@@ -311,7 +312,7 @@ fn monitor_both_roles(cib: &Doc, clone: &mut Doc) -> anyhow::Result<()> {
     for (primitive, template) in primitives {
         let is_monitored = {
             let sources = std::iter::once(clone.node(primitive)).chain(template);
-            sources.flat_map(monitors::of).next().is_some()
+            sources.flat_map(monitors_of).next().is_some()
         };
         if is_monitored {
             monitors::add_missing(clone, primitive, template, true)?;
@@ -322,7 +323,7 @@ fn monitor_both_roles(cib: &Doc, clone: &mut Doc) -> anyhow::Result<()> {
 
 /// Whether a resource is, or is part of, a promotable clone or bundle.
 pub fn is_promotable(resource: Node<'_>) -> bool {
-    monitors::is_promotable(resource)
+    cib_model::is_promotable(resource)
 }
 
 /// Builds the operation that puts primitives into a group.

@@ -7,6 +7,7 @@
 mod build;
 pub(crate) mod fragment;
 mod ids;
+pub(crate) mod intervals;
 mod merge;
 pub(crate) mod monitors;
 mod rule;

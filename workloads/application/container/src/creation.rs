@@ -8,10 +8,10 @@ use resource_agents_agents::ocf::{ExitCode, Failure};
 use super::addresses::Leases;
 use super::command::{Command, error_line};
 use super::config::Config;
-use super::host::missing_sources;
 use super::networks::join_options;
 use super::propagation;
 use super::runtime::Runtime;
+use super::volumes::missing_sources;
 
 impl Command {
     /// Pulls the image if it is missing, and if that is allowed.

@@ -1,16 +1,14 @@
 //! What a container needs from its host: an engine that answers, its image and networks, and the sources of its
 //! bind mounts.
 
-use std::path::Path;
-
-use cib_model::container::host_paths;
 use cib_model::not_ready::Lack;
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 use super::config::Config;
 use super::instance::Instance;
+use super::networks;
 use super::runtime::State;
-use super::{networks, volumes};
+use super::volumes::missing_sources;
 
 /// Succeeds if the host is ready for a start. Pulls a missing image if the start would, and creates the networks.
 pub(super) fn check(context: &Context, config: &Config) -> Result<(), Failure> {
@@ -56,12 +54,5 @@ pub(super) fn ask_engine(instance: &Instance<'_>) -> Result<State, Failure> {
     instance.state_in_engine().map_err(|failure| match failure.code {
         ExitCode::Generic => failure.for_lack_of(Lack::Engine),
         _ => failure,
-    })
-}
-
-pub(super) fn missing_sources(config: &Config) -> impl Iterator<Item = &str> {
-    let sources = host_paths(&config.run_opts).into_iter();
-    sources.filter(|source| {
-        !volumes::is_created_at_start(config, source) && !Path::new(source).exists()
     })
 }

@@ -87,7 +87,7 @@ pub(super) fn wait_until_healthy(
         {
             let left = deadline.left() + REPORT_TIME / 3;
             verdict = health
-                .check(config, pid, health.timeout.min(left))?
+                .check(&config.runtime, &config.name, pid, health.timeout.min(left))?
                 .and_then(|()| health.count(Ok(())));
         }
 

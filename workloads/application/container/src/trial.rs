@@ -48,7 +48,7 @@ fn without_data(config: &Config, arguments: &[String]) -> Vec<String> {
     let mut replaced = arguments.to_vec();
     for found in Occurrence::all(arguments).iter().filter(|found| found.flag == Flag::Volume) {
         let Mount { source, target, .. } = Mount::parse(&found.value);
-        if config.creates(&source) {
+        if volumes::is_created_at_start(config, &source) {
             found.set(&mut replaced, &format!("/proc/fs:{target}"));
         }
     }

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command as Process, Stdio};
 
+use cib_model::container::host_paths;
 use resource_agents_agents::container_spec::Volume;
 use resource_agents_agents::ocf::{ExitCode, Failure};
 use rustix::fs::{XattrFlags, fsetxattr, getxattr};
@@ -249,6 +250,12 @@ pub(super) fn is_created_at_start(config: &Config, source: &str) -> bool {
         _ => false,
     };
     config.volumes.iter().any(is_own) || config.mount_points.iter().any(|path| path == source)
+}
+
+/// The paths that a container mounts, which neither exist nor are created by its start.
+pub(super) fn missing_sources(config: &Config) -> impl Iterator<Item = &str> {
+    let sources = host_paths(&config.run_opts).into_iter();
+    sources.filter(|source| !is_created_at_start(config, source) && !Path::new(source).exists())
 }
 
 #[cfg(test)]

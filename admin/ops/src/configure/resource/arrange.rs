@@ -8,7 +8,7 @@ use crm_procedures::references;
 
 use super::find;
 use crate::shared::edit::{KINDS, change};
-use crate::syntax::entry::monitors;
+use crate::syntax::entry::intervals::monitors_of;
 
 /// Builds the operation that removes primitives (default: all) from a group. An empty group is deleted with
 /// its constraints, and the primitives take its place in tags.
@@ -70,7 +70,7 @@ pub fn unwrap(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
         doc.attach(section, inner.id(), Some(top.id()));
         references::redirect(doc, &ids[0], &ids[1]);
         references::delete(doc, top.id());
-        if monitors::is_promotable(top) {
+        if cib_model::is_promotable(top) {
             for resource in inner.descendants().filter(|node| KINDS.contains(&node.name())) {
                 constrain_without_promotion(doc, resource.attr("id").unwrap_or_default());
                 monitor_without_roles(doc, resource);
@@ -131,7 +131,7 @@ fn constrain_without_promotion(doc: &mut Doc, id: &str) {
 
 /// Keeps the monitor of the unpromoted instances, for the only one that is left.
 fn monitor_without_roles(doc: &mut Doc, resource: Node<'_>) {
-    for monitor in monitors::of(resource) {
+    for monitor in monitors_of(resource) {
         match role(monitor, "role") {
             Some(Role::Promoted) => doc.detach(monitor.id()),
             Some(Role::Unpromoted) => _ = doc.remove_attr(monitor.id(), "role"),

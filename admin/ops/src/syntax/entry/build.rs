@@ -5,7 +5,7 @@ use anyhow::{bail, ensure};
 use cib_xml::{Doc, NodeId};
 
 use super::shape::{List, Pairs, Positional, Syntax};
-use super::{monitors, rule};
+use super::{intervals, rule};
 use crate::shared::agents;
 
 /// An element under construction.
@@ -38,7 +38,7 @@ pub(super) fn build(
 ) -> anyhow::Result<(Doc, Vec<String>)> {
     let (mut doc, members) = parts(shape, words, true)?;
     let root = doc.root_id();
-    monitors::set_missing_intervals(&mut doc, root);
+    intervals::set_missing_intervals(&mut doc, root);
     sort(&mut doc, root, shape);
     Ok((doc, members))
 }

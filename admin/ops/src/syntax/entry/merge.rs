@@ -5,7 +5,7 @@ use cib_model::Role;
 use cib_xml::{Doc, Node, NodeId};
 
 use super::ids::{CONTAINERS, complete};
-use super::{monitors, rule};
+use super::{intervals, rule};
 use crate::shared::edit::no_such;
 
 /// Blocks of name-value pairs.
@@ -71,7 +71,7 @@ fn merge(doc: &mut Doc, at: NodeId, new: Node<'_>) -> anyhow::Result<()> {
             Some(old) => merge(doc, old, child)?,
             None => {
                 let added = doc.append_copy(at, child);
-                monitors::set_missing_intervals(doc, added);
+                intervals::set_missing_intervals(doc, added);
                 // Drop empty values: a new element has nothing to remove.
                 let empty =
                     doc.node(added).descendants().filter(|node| node.attr("value") == Some(""));

@@ -3,7 +3,7 @@
 //! The data is in use on the storage from one change of the CIB on. That change also rewrites the previous definition
 //! and the revisions, so that neither an undo nor a rollback returns to the outdated original.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use cib_model::container::copy::{PlainContainer, Storage, Transfer, image_volume_name};
