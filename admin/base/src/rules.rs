@@ -171,7 +171,7 @@ fn drop_explained(found: &mut Vec<Finding>, others: &[Finding]) {
 }
 
 /// Kinds of elements that are resources.
-pub const KINDS: [&str; 5] = ["primitive", "group", "clone", "master", "bundle"];
+pub const KINDS: [&str; 5] = cib_model::RESOURCE_ELEMENTS;
 
 /// A suggestion for an unknown name, if a similar one exists.
 pub fn hint<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> String {

@@ -1,8 +1,8 @@
 //! Imports another program's configuration.
 //!
 //! Each format has a module that applies the file to [`ImportState`], a copy of the cluster's CIB. Input that a
-//! module does not consume becomes a warning with its line: see `words` for pcs and crm, and `yaml` for
-//! Compose. `impact` decides which warnings come first.
+//! module does not consume becomes a warning with its line: see `words` for pcs and crm.
+//! Compose files are translated by [`application_compose`]. `impact` decides which warnings come first.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 #![forbid(unsafe_code)]
@@ -11,7 +11,6 @@
 mod agents;
 mod compose;
 mod crmsh;
-mod file;
 mod impact;
 mod pcs;
 mod pcs_config;
@@ -21,17 +20,19 @@ mod state;
 #[cfg(test)]
 mod testing;
 mod words;
-mod yaml;
 
 use std::path::Path;
 
 use anyhow::{Context, ensure};
 
 use crate::agents::Agents;
-pub use crate::compose::{
+pub use crate::state::ImportState;
+
+// The paths of release 0.5.0, for code outside this workspace. Do not use them here, and do not add any.
+#[doc(hidden)]
+pub use application_compose::{
     Engine, Engines, OneOff, Options as ComposeOptions, Purpose, Replication, compose_files,
 };
-pub use crate::state::ImportState;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -88,10 +89,10 @@ pub fn read(
     mut found: ImportState,
     path: &Path,
     format: Option<Format>,
-    compose: &ComposeOptions,
+    compose: &application_compose::Options,
 ) -> anyhow::Result<ImportState> {
     let shown = path.display();
-    let text = file::read(path)?;
+    let text = common_fs::read_input(path)?;
     ensure!(
         !text.trim_start().starts_with('<'),
         "{shown} is XML: use 'systole apply' for a CIB or a part of one"
@@ -110,7 +111,8 @@ pub fn read(
         Format::Pcs => pcs::read(&mut found, &repaired, &mut Agents::installed()),
         Format::PcsConfig => pcs_config::read(&mut found, &text),
     };
-    let verb = if compose.purpose == Purpose::Deploy { "deploy" } else { "import" };
+    let verb =
+        if compose.purpose == application_compose::Purpose::Deploy { "deploy" } else { "import" };
     done.with_context(|| format!("cannot {verb} {shown}"))?;
     Ok(found)
 }

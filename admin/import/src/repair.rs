@@ -1,26 +1,14 @@
 //! Repairs commands pasted from a web page or a terminal, preserving line numbers.
 
-use common_text::{Lookalike, lookalike};
+use common_text::{
+    DOUBLE_QUOTES, Lookalike, SINGLE_QUOTES, is_typographic_quote, is_unusual_space, lookalike,
+};
 
 use crate::words::line_list;
 
 pub(super) const SPACE_REPLACED: &str =
     "a non-breaking or other Unicode space is read as an ordinary space";
 pub(super) const INVISIBLE_REMOVED: &str = "an invisible character is ignored";
-
-/// Typographic forms of `"`.
-const DOUBLE: [char; 4] = ['“', '”', '„', '″'];
-/// Typographic forms of `'`.
-const SINGLE: [char; 4] = ['‘', '’', '‚', '′'];
-
-pub(super) fn is_typographic_quote(c: char) -> bool {
-    DOUBLE.contains(&c) || SINGLE.contains(&c)
-}
-
-/// Whether a character looks like a space, but does not separate words.
-pub(super) fn is_unusual_space(c: char) -> bool {
-    c.is_whitespace() && !c.is_ascii()
-}
 
 pub(super) fn is_invisible(c: char) -> bool {
     matches!(lookalike(c), Some(Lookalike::Invisible(_)))
@@ -109,8 +97,11 @@ fn normalize_typography(line: &str, out: &mut String) -> Vec<&'static str> {
                 plain = '-';
             }
             None if is_typographic_quote(c) => {
-                let (kind, mark, marks) =
-                    if DOUBLE.contains(&c) { (0, '"', DOUBLE) } else { (1, '\'', SINGLE) };
+                let (kind, mark, marks) = if DOUBLE_QUOTES.contains(&c) {
+                    (0, '"', DOUBLE_QUOTES)
+                } else {
+                    (1, '\'', SINGLE_QUOTES)
+                };
                 let opens = matches!(previous, ' ' | '\t' | '=') && may_close[kind];
                 let is_end = |c: char| c == mark || marks.contains(&c);
                 match opens.then(|| rest.split_once(is_end)).flatten() {

@@ -11,8 +11,9 @@ use anyhow::{anyhow, ensure};
 
 use super::impact::Impact;
 use super::state::ImportState;
+use common_text::words::leading_name;
 use expand::Variables;
-pub(super) use lexer::{COMMANDS_MAX, leading_name};
+pub(super) use lexer::COMMANDS_MAX;
 use lexer::{ControlOperator, Piece, SimpleCommand, Word, bare};
 use report::Reporter;
 

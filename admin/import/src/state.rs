@@ -13,8 +13,8 @@ use std::iter::successors;
 use std::time::{Duration, Instant};
 
 use admin_ops::shared::edit::{KINDS, pair, xml_id};
-use admin_ops::workloads::application::Source;
 use anyhow::{Context, bail, ensure};
+use application_compose::Source;
 use cib_xml::{Doc, Node, NodeId};
 use crm_api::Info;
 
@@ -22,8 +22,8 @@ use super::words::{WORDS_MAX, Words, one_of, shown};
 pub(super) use resources::Parts;
 use warnings::Skipped;
 
-/// Maximum replicas per bundle, and maximum containers per Compose file.
-pub(super) const REPLICAS_MAX: u32 = 1000;
+/// Maximum replicas per bundle.
+const REPLICAS_MAX: u32 = 1000;
 /// Time limit for applying a file. Typical files take a fraction of a second.
 const TIME_MAX: Duration = Duration::from_secs(30);
 /// Elements whose id refers to another element, a user or a node.

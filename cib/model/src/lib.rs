@@ -20,6 +20,7 @@ mod cache;
 mod constraint;
 pub mod container;
 mod duration;
+mod engine;
 pub mod exit;
 mod fence_agent;
 pub mod fence_obstacle;
@@ -84,7 +85,8 @@ pub use options::{NoQuorumPolicy, OPTIONS, OptionDef, Options, Part, preserves_o
 pub use parameter::parameter;
 pub use reader::Note;
 pub use resource::{
-    AgentClass, BundleDef, Mount, OpDef, PortMapping, ResourceDef, ResourceKind, capabilities,
+    AgentClass, BundleDef, Mount, OpDef, PortMapping, RESOURCE_ELEMENTS, ResourceDef, ResourceKind,
+    capabilities, is_promotable,
 };
 pub use role::Role;
 pub use rule::{

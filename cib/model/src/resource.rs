@@ -5,11 +5,11 @@ use std::sync::Arc;
 use cib_xml::Node;
 
 use crate::attrs::Str;
-use crate::container::Engine;
+use crate::engine::Engine;
 use crate::nvpair::Blocks;
 use crate::reader::Reader;
 use crate::role::Role;
-use crate::text::{eq_ci, parse_bool, scan_min_int};
+use crate::text::{eq_ci, is_true, parse_bool, scan_min_int};
 use crate::time::parse_interval_ms;
 
 /// The four kinds of resources, simplest first.
@@ -418,5 +418,26 @@ fn read_mount(node: Node<'_>) -> Option<Mount> {
         target: node.attr("target-dir")?.into(),
         options: node.attr("options").map(Str::from),
         per_replica: whole.is_none(),
+    })
+}
+
+/// The names of the elements that are resources.
+pub const RESOURCE_ELEMENTS: [&str; 5] = ["primitive", "group", "clone", "master", "bundle"];
+
+/// Whether a resource is, or is part of, a clone or bundle whose instances can be promoted.
+pub fn is_promotable(resource: Node<'_>) -> bool {
+    let upwards = std::iter::successors(Some(resource), |element| element.parent());
+    let mut resources = upwards.take_while(|element| RESOURCE_ELEMENTS.contains(&element.name()));
+    resources.any(|element| match element.name() {
+        "master" => true,
+        "clone" => element
+            .children_named("meta_attributes")
+            .flat_map(|block| block.children_named("nvpair"))
+            .any(|pair| pair.attr("name") == Some("promotable") && is_true(pair.attr("value"))),
+        "bundle" => element.children().any(|runtime| {
+            let most = runtime.attr("promoted-max").or(runtime.attr("masters"));
+            scan_min_int(most, 0) > 0
+        }),
+        _ => false,
     })
 }

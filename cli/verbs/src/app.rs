@@ -8,7 +8,7 @@ mod status;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use admin_import::{ComposeOptions, Format, ImportState, Purpose, Replication};
+use admin_import::{Format, ImportState};
 use admin_ops::ErrorKind;
 use admin_ops::operate::update;
 use admin_ops::workloads::application::{self, Plan, Settings, Target};
@@ -16,6 +16,7 @@ use admin_ops::workloads::volume;
 use admin_ops::writing::preview;
 use admin_ops::writing::transaction::Transaction;
 use anyhow::Context;
+use application_compose::{Options as ComposeOptions, Purpose, Replication};
 use cib_xml::Doc;
 use clap::{Args, Subcommand};
 use common_text::single_line;
@@ -233,7 +234,8 @@ fn deploy(
     let file = match file {
         Some(file) => file,
         None => {
-            let mut files = if files.is_empty() { admin_import::compose_files()? } else { files };
+            let mut files =
+                if files.is_empty() { application_compose::compose_files()? } else { files };
             if files.is_empty() {
                 let reason = "this directory has no compose.yaml; name the Compose file";
                 return Err(ErrorKind::Usage.error(reason));

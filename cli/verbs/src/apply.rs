@@ -10,9 +10,10 @@ use admin_ops::recovery::expected_data;
 use admin_ops::shared::edit::{delete, difference};
 use admin_ops::syntax::replace::with_file;
 use admin_ops::syntax::text;
-use admin_ops::workloads::application::{Source, Stored};
+use admin_ops::workloads::application::Stored;
 use admin_ops::writing::disruption;
 use anyhow::{Context, Error, bail, ensure};
+use application_compose::Source;
 use cib_store::{Version, unconfirmed};
 use cib_xml::Doc;
 

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use admin_import::{ComposeOptions, ImportState, Purpose};
-use admin_ops::workloads::application::{self, Source};
+use admin_import::ImportState;
+use admin_ops::workloads::application;
+use application_compose::{Options as ComposeOptions, Purpose, Source};
 use cib_xml::{Doc, Style};
 use clap::ValueEnum;
 
@@ -49,8 +50,8 @@ pub(crate) struct Compose {
 impl Compose {
     pub(crate) fn options(&self, purpose: Purpose) -> ComposeOptions {
         let engine = self.engine.map(|engine| match engine {
-            Engine::Podman => admin_import::Engine::Podman,
-            Engine::Docker => admin_import::Engine::Docker,
+            Engine::Podman => application_compose::Engine::Podman,
+            Engine::Docker => application_compose::Engine::Docker,
         });
         ComposeOptions {
             purpose,
@@ -60,7 +61,7 @@ impl Compose {
             overrides: None,
             one_off: None,
             replicated: None,
-            survey: Some(admin_import::Engines::of_this_host),
+            survey: Some(application_compose::Engines::of_this_host),
         }
     }
 }

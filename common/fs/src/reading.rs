@@ -124,6 +124,19 @@ fn bytes(input: impl Read, max: u64) -> Result<Vec<u8>, Cause> {
     }
 }
 
+/// The text of a file that a user gives to be imported, of at most 4 MiB; `-` is standard input.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_input(path: &Path) -> Result<String, Error> {
+    const INPUT_MAX: u64 = 4 << 20;
+
+    if path == Path::new("-") {
+        return read_from("standard input", std::io::stdin(), INPUT_MAX);
+    }
+    read_at_most(path, INPUT_MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

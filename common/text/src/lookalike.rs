@@ -62,6 +62,21 @@ impl fmt::Display for Lookalike {
     }
 }
 
+/// Typographic forms of `"`.
+pub const DOUBLE_QUOTES: [char; 4] = ['“', '”', '„', '″'];
+
+/// Typographic forms of `'`.
+pub const SINGLE_QUOTES: [char; 4] = ['‘', '’', '‚', '′'];
+
+pub fn is_typographic_quote(c: char) -> bool {
+    DOUBLE_QUOTES.contains(&c) || SINGLE_QUOTES.contains(&c)
+}
+
+/// Whether a character looks like a space, but does not separate words.
+pub fn is_unusual_space(c: char) -> bool {
+    c.is_whitespace() && !c.is_ascii()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

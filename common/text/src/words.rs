@@ -86,6 +86,12 @@ pub fn joined(words: &[impl AsRef<str>]) -> String {
     words.join(" ")
 }
 
+/// The name of a variable at the start of the text; empty if there is none. Compose has the same rule.
+pub fn leading_name(text: &str) -> &str {
+    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
+    if text.starts_with(|c: char| c.is_ascii_digit()) { "" } else { &text[..end] }
+}
+
 #[cfg(test)]
 mod tests {
     use super::Dialect::{Crm, Parameter, Plain, Shell};

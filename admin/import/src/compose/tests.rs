@@ -4,8 +4,9 @@ mod relocation;
 mod replicated;
 mod stored;
 
+use application_compose::{Engine, Engines, Purpose, Replication, Source, Values, Variables};
 use application_workload::application::Service;
-use cib_xml::Style;
+use cib_xml::{Doc, Style};
 use crm_api::Info;
 use resource_agents_agents::container_spec::Payload;
 
@@ -20,7 +21,13 @@ const CLUSTER: &str = r#"<cib validate-with="pacemaker-3.9" admin_epoch="0" epoc
 </resources><constraints/></configuration><status/></cib>"#;
 
 fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
-    read_with(found, text, &[], "/home/ann/Shop".into(), Variables::default(), &Options::default())
+    let files = Files {
+        text,
+        overrides: Vec::new(),
+        directory: "/home/ann/Shop".into(),
+        variables: Variables::default(),
+    };
+    read_files(found, files, &Options::default())
 }
 
 /// The directory of a Compose file that is deployed on alpha, as the project `shop`.
@@ -70,8 +77,8 @@ impl Directory {
         let variables = Variables::new(self.variables.clone());
         let overrides =
             Vec::from_iter(self.overrides.iter().map(|name| self.path.path().join(name)));
-        read_with(&mut found, text, &overrides, self.path.path().into(), variables, &options)
-            .map_err(|why| format!("{why:#}"))?;
+        let files = Files { text, overrides, directory: self.path.path().into(), variables };
+        read_files(&mut found, files, &options).map_err(|why| format!("{why:#}"))?;
 
         let cib = found.finish(Some(before)).unwrap();
         assert_eq!(admin_ops::writing::preview::schema_problems(&cib), [""; 0]);

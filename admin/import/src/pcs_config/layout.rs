@@ -4,12 +4,11 @@
 //! the indentation and wrap lines. Every line ends up in the tree, or in the text of the line that it continues.
 
 use anyhow::ensure;
+use common_text::is_unusual_space;
 
 use super::lines::{Line, REST};
 use super::{RESOURCES, SECTIONS};
-use crate::repair::{
-    INVISIBLE_REMOVED, Repairs, SPACE_REPLACED, is_command, is_invisible, is_unusual_space,
-};
+use crate::repair::{INVISIBLE_REMOVED, Repairs, SPACE_REPLACED, is_command, is_invisible};
 
 /// Maximum nesting depth. Without nested rules, pcs needs eight levels.
 const DEPTH_MAX: usize = 32;

@@ -1,6 +1,7 @@
 //! Splits a shell script into simple commands and unexpanded words.
 
 use anyhow::{Context, bail, ensure};
+use common_text::words::leading_name;
 
 /// Maximum number of commands in a script, including unrolled loops.
 pub(crate) const COMMANDS_MAX: usize = 100_000;
@@ -374,10 +375,4 @@ impl<'a> Lexer<'a> {
         }
         Ok(())
     }
-}
-
-/// The name of a variable at the start of the text; empty if there is none. Compose has the same rule.
-pub(crate) fn leading_name(text: &str) -> &str {
-    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
-    if text.starts_with(|c: char| c.is_ascii_digit()) { "" } else { &text[..end] }
 }

@@ -27,6 +27,9 @@ use crm_api::secret::Change;
 use crm_procedures::kinds::Work;
 use crm_procedures::{Progress, State};
 
+pub use application_compose::Source;
+pub use application_workload::application::{containing, names};
+
 pub use self::command::{Command, Ended, Stream, Streams, Target, node_of_command, run_command};
 pub use self::new_data::order_imported_data;
 pub use self::plan::{Plan, Settings};
@@ -46,45 +49,6 @@ use crate::writing::preview::Changed;
 use crate::writing::procedure::{self, Follower};
 use crate::writing::transaction::{Transaction, version};
 use crate::{Cluster, ErrorKind, now_ms};
-
-/// What a Compose file means beside its resources and constraints.
-#[derive(Clone, Debug, Default)]
-pub struct Source {
-    pub name: String,
-    /// The ids of the bundles.
-    pub services: Vec<String>,
-    /// The secrets that the cluster does not have yet.
-    pub secrets: Vec<Change>,
-    /// The changes in those secrets, one per line and without values.
-    pub changes: Vec<String>,
-    /// The services whose changed environment or files are among those lines.
-    pub described: BTreeSet<String>,
-    /// The services for whose images the registry is asked even if the name is unchanged.
-    pub refreshed: BTreeSet<String>,
-    /// The services whose images the file names with a digest.
-    pub pinned: BTreeSet<String>,
-    /// The node whose disk has the data in each path.
-    pub data: BTreeMap<String, String>,
-    /// The directories on shared storage. The agent does not create those, because a node may lack the storage.
-    pub shared_directories: BTreeSet<String>,
-    /// The replicated volumes. The definition is complete only if they exist.
-    pub volumes: Vec<crate::workloads::volume::New>,
-    /// Set if the application keeps its data on one storage resource.
-    pub relocation: Option<Relocation>,
-}
-
-/// The names of the applications.
-pub fn names(cib: &Doc) -> Vec<String> {
-    let names: BTreeSet<&str> = application::bundles(cib).map(|(name, _)| name).collect();
-    names.into_iter().map(str::to_owned).collect()
-}
-
-/// The application that a bundle is a service of.
-pub fn containing<'a>(cib: &'a Doc, id: &str) -> Option<&'a str> {
-    application::bundles(cib)
-        .find(|(_, bundle)| bundle.attr("id") == Some(id))
-        .map(|(name, _)| name)
-}
 
 fn find(cib: &Doc, name: &str) -> anyhow::Result<Definition> {
     let definition = Definition::of(cib, name, &[]);

@@ -15,10 +15,12 @@ pub use volume_workload::definition::FileSystem;
 use volume_workload::definition::{self, Definition, SECRET, disk_id};
 pub use volume_workload::job::Backing;
 use volume_workload::procedures::{Delete, Promote, Reclaim, Replace, Replacement, Resize};
+pub use volume_workload::request::New;
 use volume_workload::resources;
+pub use volume_workload::resources::mounted_at;
 pub use volume_workload::size;
 
-pub use self::create::{New, create, provide, recreate, shortfalls};
+pub use self::create::{create, provide, recreate, shortfalls};
 pub use self::status::{Copy, Volume, all, list, show};
 use crate::shared::random;
 use crate::writing::disruption::DisruptionPolicy;
@@ -53,14 +55,6 @@ pub fn find(cib: &Doc, name: &str) -> anyhow::Result<Definition> {
     }
     let kind = if definition::exists(cib, name) { ErrorKind::Invalid } else { ErrorKind::NotFound };
     Definition::of(cib, name).map_err(|reason| kind.error(reason))
-}
-
-/// The volume that is mounted at exactly this directory.
-pub fn mounted_at(cib: &Doc, directory: &str) -> Option<Definition> {
-    let is_there = |volume: &Definition| {
-        resources::mount(cib, &volume.name).is_some_and(|(own, _)| own == directory)
-    };
-    resources::definitions(cib).into_iter().find(is_there)
 }
 
 /// Whether a path is on a volume, and so on no single node.

@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use admin_import::{Format, ImportState, OneOff, Purpose};
+use admin_import::{Format, ImportState};
 use admin_ops::ErrorKind;
 use admin_ops::workloads::application::{self, Plan, Settings};
 use admin_ops::workloads::volume;
 use anyhow::Context;
+use application_compose::{OneOff, Purpose};
 use clap::Args;
 use common_text::single_line;
 
@@ -48,7 +49,7 @@ pub(super) fn provide(
     }
 
     if files.is_empty() {
-        files = admin_import::compose_files()?;
+        files = application_compose::compose_files()?;
     }
     let Some((file, overrides)) = files.split_first() else { return Ok(()) };
     reading.overrides = Some(overrides.to_vec());

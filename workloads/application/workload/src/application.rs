@@ -14,7 +14,7 @@ mod service;
 mod settings;
 
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::container::APPLICATION;
 use cib_xml::{Doc, Node};
@@ -120,6 +120,17 @@ impl Definition {
     pub fn ids(&self) -> Vec<String> {
         self.services.iter().map(|service| service.id.clone()).collect()
     }
+}
+
+/// The names of the applications.
+pub fn names(cib: &Doc) -> Vec<String> {
+    let names: BTreeSet<&str> = bundles(cib).map(|(name, _)| name).collect();
+    names.into_iter().map(str::to_owned).collect()
+}
+
+/// The application that a bundle is a service of.
+pub fn containing<'a>(cib: &'a Doc, id: &str) -> Option<&'a str> {
+    bundles(cib).find(|(_, bundle)| bundle.attr("id") == Some(id)).map(|(name, _)| name)
 }
 
 #[cfg(test)]

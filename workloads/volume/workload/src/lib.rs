@@ -20,6 +20,7 @@ pub mod job;
 pub mod placement;
 pub mod procedures;
 pub mod report;
+pub mod request;
 pub mod resources;
 pub mod size;
 mod summary;

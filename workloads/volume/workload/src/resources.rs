@@ -421,3 +421,10 @@ pub fn mount<'a>(cib: &'a Doc, name: &str) -> Option<(&'a str, FileSystem)> {
     let kind = edit::parameter(cib, name, "fstype")?.parse().ok()?;
     Some((edit::parameter(cib, name, "directory")?, kind))
 }
+
+/// The volume that is mounted at exactly this directory.
+pub fn mounted_at(cib: &Doc, directory: &str) -> Option<Definition> {
+    let is_there =
+        |volume: &Definition| mount(cib, &volume.name).is_some_and(|(own, _)| own == directory);
+    definitions(cib).into_iter().find(is_there)
+}

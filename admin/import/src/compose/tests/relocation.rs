@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use application_workload::application::relocation::Relocation;
 use serde_json::json;
 

@@ -12,6 +12,7 @@ use crm_procedures::kinds::Work;
 use volume_workload::definition::{self, Disk, FileSystem, check_name};
 use volume_workload::job::Backing;
 use volume_workload::procedures::{Candidate, Create, Order};
+use volume_workload::request::New;
 use volume_workload::{resources, size};
 
 use super::{ProgressFn, address_of, find, keep_secret, leader, resize, ties};
@@ -27,33 +28,6 @@ use crate::{Cluster, ErrorKind};
 /// How long the command follows a copy of existing data, which reports no progress. This is the procedure's own
 /// limit for that step.
 const COPY_TIME: Duration = Duration::from_secs(86_400);
-
-/// A volume to create.
-#[derive(Clone, Debug, Default)]
-pub struct New {
-    pub name: String,
-    /// `None` for all of a device.
-    pub bytes: Option<u64>,
-    /// By default, the first two that can hold a copy.
-    pub nodes: Vec<String>,
-    pub backing: Backing,
-    /// The devices of single nodes, instead of `backing`.
-    pub devices: BTreeMap<String, String>,
-    /// The addresses of single nodes, instead of those in the cluster's first link.
-    pub addresses: BTreeMap<String, IpAddr>,
-    pub file_system: FileSystem,
-    /// By default, one in `/srv`.
-    pub directory: Option<String>,
-    /// The node that has data in that directory, which is to be copied.
-    pub from: Option<String>,
-    /// Without `from`: a node that must get a copy, and be the first to mount the volume.
-    pub first: Option<String>,
-    /// The resources that are to use it. They are stopped while data is copied.
-    pub users: Vec<String>,
-    /// A volume that it must be mounted together with.
-    pub with: Option<String>,
-    pub wipes: bool,
-}
 
 /// Creates a volume, and describes the result. A forced policy also does without fencing.
 ///

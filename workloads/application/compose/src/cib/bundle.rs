@@ -2,8 +2,6 @@
 
 use std::net::IpAddr;
 
-use admin_ops::shared::edit::xml_id;
-use admin_ops::workloads::application::{Source, stored_secret};
 use anyhow::Context;
 use application_workload::application::exits::RESTART_LIMIT;
 use application_workload::application::{CONSTRAINT_PREFIX, Definition, address_id};
@@ -14,12 +12,15 @@ use cib_model::container::{
 use cib_xml::{Doc, Node, NodeId};
 use common_text::words::joined;
 use crm_api::secret::{Change, MARK, Place, Secret};
+use crm_procedures::edit::xml_id;
 use crm_procedures::update::image::without_digest;
 use resource_agents_agents::container_spec::registry_of;
 
 use super::health::START_PERIOD;
-use super::service::{Ending, Need, Pull, Service};
-use super::{Engine, Project, logins, payload};
+use super::payload;
+use crate::model::project::Project;
+use crate::model::service::{Ending, Need, Pull, Service};
+use crate::output::Source;
 
 /// Outweighs any usual stickiness. A mandatory colocation would stop a service along with the other one.
 const TOGETHER: &str = "100000";
@@ -37,7 +38,7 @@ struct Writer<'a> {
     cib: Doc,
 }
 
-pub(super) fn define(
+pub(crate) fn define(
     project: &Project<'_>,
     services: &[Service],
     source: &mut Source,
@@ -90,7 +91,7 @@ fn ensure_storable(service: &Service, parameters: &Parameters) -> anyhow::Result
 fn image(project: &Project<'_>, service: &Service) -> String {
     let written = &service.image;
     // Compose defaults to Docker Hub, but Podman has no default.
-    let name = if project.engine == Engine::Docker
+    let name = if project.quirks().defaults_to_docker_hub
         || service.is_built
         || written.starts_with(&format!("{}/", registry_of(written)))
     {
@@ -159,7 +160,8 @@ fn port_prefix(address: IpAddr) -> String {
 
 /// Podman's name server has port 53 on the host's address in each network, so a service gets it only on its own.
 fn published(project: &Project<'_>, service: &Service) -> Vec<String> {
-    let address = service.extension.address.as_ref().filter(|_| project.engine == Engine::Podman);
+    let address =
+        service.extension.address.as_ref().filter(|_| project.quirks().has_separate_dns_server);
     let bind = |port: &String| match address {
         Some(address) if port.starts_with("53:") => port_prefix(address.ip) + port,
         _ => port.clone(),
@@ -198,12 +200,14 @@ fn login(
         .filter(|earlier| earlier.parameter(REGISTRY_CREDENTIALS).is_some());
     let earlier = earlier.filter(|earlier| registry_of(&earlier.image()) == registry_of(image));
 
-    let Some(credentials) = project.local_node.as_ref().and_then(|_| logins::find(image, notes))
+    let Some(credentials) =
+        project.cluster.local_node.as_ref().and_then(|_| (project.host.login)(image, notes))
     else {
         return Ok(if earlier.is_some() { parameter } else { Vec::new() });
     };
     if earlier.is_none()
-        || stored_secret(&service.id, REGISTRY_CREDENTIALS).as_ref() != Some(&credentials)
+        || (project.cluster.stored_secret)(&service.id, REGISTRY_CREDENTIALS).as_ref()
+            != Some(&credentials)
     {
         let place = Place::new(&service.id, REGISTRY_CREDENTIALS).map_err(anyhow::Error::msg)?;
         source.secrets.push(Change {
@@ -251,7 +255,7 @@ impl Writer<'_> {
         self.parameters(bundle, id, parameters, earlier);
 
         let replicas = service.replicas.to_string();
-        let nodes = service.allowed_nodes(self.project).map_or(0, |nodes| nodes.len());
+        let nodes = self.project.allowed_nodes(service).map_or(0, |nodes| nodes.len());
         let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
         let must_share = service.is_gathered || (1..service.replicas).contains(&nodes);
         let per_host = match service.placement.per_node {

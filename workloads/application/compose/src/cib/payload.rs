@@ -3,20 +3,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_ops::workloads::application::{Source, payload_name, stored_secret};
 use cib_model::container::{PAYLOAD, SECRET_PREFIX};
 use cib_model::redaction;
 use crm_api::secret::{Change, MARK, Place, Secret};
 use resource_agents_agents::container_spec::Payload;
 
-use super::Project;
-use super::service::Service;
+use crate::model::project::Project;
+use crate::model::service::Service;
+use crate::output::Source;
 
 /// The most values of a service that logs mask.
 const MASKS_MAX: usize = 32;
 
 /// The bundle's parameters for its payload. New secrets are added to `source`.
-pub(super) fn parameters(
+pub(crate) fn parameters(
     project: &Project<'_>,
     service: &Service,
     source: &mut Source,
@@ -24,7 +24,7 @@ pub(super) fn parameters(
     let earlier = project.previous.get(&service.id);
     let earlier_name = earlier.and_then(|earlier| earlier.parameter(PAYLOAD));
     let value_of = |name: &str| match earlier?.parameter(name)? {
-        value if value == MARK => stored_secret(&service.id, name),
+        value if value == MARK => (project.cluster.stored_secret)(&service.id, name),
         value => Some(value),
     };
     let stored = earlier_name.as_ref().and_then(|name| Payload::from_secrets(name, value_of));
@@ -41,7 +41,9 @@ pub(super) fn parameters(
     }
 
     let kept_name = earlier_name.filter(|_| stored.as_ref() == Some(&service.payload));
-    let name = kept_name.clone().unwrap_or_else(|| payload_name(project.local_node.is_some()));
+    let name = kept_name
+        .clone()
+        .unwrap_or_else(|| (project.cluster.payload_name)(project.cluster.local_node.is_some()));
     let mut parameters = vec![(PAYLOAD.to_owned(), name.clone())];
 
     for (parameter, value) in

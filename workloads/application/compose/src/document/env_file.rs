@@ -10,7 +10,7 @@ use super::variables::{Values, Variables};
 const COUNT_MAX: usize = 100_000;
 
 /// Parses a file's variables in order. They can refer to `own`, and are added to it.
-pub(super) fn parse(
+pub(crate) fn parse(
     path: &str,
     text: &str,
     variables: &Variables,
@@ -50,7 +50,7 @@ pub(super) fn parse(
         };
         if let Some(value) = value {
             variables.charge_bytes(value.len())?;
-            if value.starts_with(crate::repair::is_typographic_quote) {
+            if value.starts_with(common_text::is_typographic_quote) {
                 notes.push(format!("{place}: typographic quotes are kept as part of the value"));
             }
             own.insert(name.to_owned(), value.clone());

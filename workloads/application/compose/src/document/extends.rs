@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 
-use super::mounts::absolute;
-use super::sources;
+use super::load;
+use super::paths::absolute;
 use super::variables::Variables;
-use crate::yaml::YamlNode;
+use super::yaml::YamlNode;
 
 const DEPTH_MAX: usize = 10;
 /// The lists that a service replaces instead of extending them.
@@ -21,7 +21,7 @@ struct Resolver<'a> {
 }
 
 /// Replaces each `extends` with the settings that it stands for. Messages about those name its line.
-pub(super) fn resolve(
+pub(crate) fn resolve(
     root: &mut YamlNode,
     directory: &Path,
     variables: &Variables,
@@ -83,14 +83,14 @@ impl Resolver<'_> {
     }
 
     fn services_in(&mut self, path: &Path) -> anyhow::Result<YamlNode> {
-        let mut root = sources::parse(path, self.variables, self.notes)?;
-        sources::interpolate(&mut root, self.variables, self.notes)?;
+        let mut root = load::parse(path, self.variables, self.notes)?;
+        load::interpolate(&mut root, self.variables, self.notes)?;
         root.take("services").with_context(|| format!("{} defines no services", path.display()))
     }
 }
 
 /// Adds the settings of `base` that a service does not override.
-pub(super) fn inherit_service(service: &mut YamlNode, base: YamlNode) {
+pub(crate) fn inherit_service(service: &mut YamlNode, base: YamlNode) {
     for key in REPLACED {
         service.get_mut(key).into_iter().for_each(YamlNode::make_final);
     }
@@ -110,7 +110,7 @@ pub(super) fn inherit_service(service: &mut YamlNode, base: YamlNode) {
 
 /// Makes the paths of a service, which are relative to the directory `from`, relative to `to`. They stay relative,
 /// because that marks them as files of the application.
-pub(super) fn rebase(service: &mut YamlNode, from: &Path, to: &Path) -> anyhow::Result<()> {
+pub(crate) fn rebase(service: &mut YamlNode, from: &Path, to: &Path) -> anyhow::Result<()> {
     let common =
         from.components().zip(to.components()).take_while(|(one, other)| one == other).count();
     let mut way = PathBuf::from(".");

@@ -6,79 +6,19 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 
-use super::mounts::absolute;
-use super::options::{text, texts};
+use super::load::{interpolate, parse};
+use super::paths::absolute;
+use super::values::{text, texts};
 use super::variables::{Values, Variables};
+use super::yaml::YamlNode;
 use super::{env_file, extends};
-use crate::file;
-use crate::yaml::{self, YamlNode};
 
-/// The files that Compose looks for, in its order.
-const USUAL_FILES: [&str; 4] =
-    ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
 const DEPTH_MAX: usize = 10;
 /// The top-level keys that an included file contributes.
 const DEFINITIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
 
-/// The files that Compose would read in the current directory; none if it has none.
-///
-/// # Errors
-/// If `.env` cannot be read.
-pub fn compose_files() -> anyhow::Result<Vec<PathBuf>> {
-    let variables = super::variables_of(Path::new("."), &mut Vec::new())?;
-    if let Some(list) = variables.get("COMPOSE_FILE").filter(|list| !list.is_empty()) {
-        let separator = variables.get("COMPOSE_PATH_SEPARATOR").filter(|text| !text.is_empty());
-        return Ok(list.split(separator.unwrap_or(":")).map(PathBuf::from).collect());
-    }
-
-    let Some(file) = USUAL_FILES.iter().map(PathBuf::from).find(|path| path.exists()) else {
-        return Ok(Vec::new());
-    };
-    let other = usual_override(&file);
-    Ok([file].into_iter().chain(other).collect())
-}
-
-/// The override file next to a file with a default name.
-pub(super) fn usual_override(file: &Path) -> Option<PathBuf> {
-    let name = file.file_name()?.to_str()?;
-    if !USUAL_FILES.contains(&name) {
-        return None;
-    }
-    let others = ["override.yml", "override.yaml"].map(|end| file.with_extension(end));
-    others.into_iter().find(|other| other.exists())
-}
-
-/// Reads a file other than the first one. Messages about its lines name it.
-pub(super) fn parse(
-    path: &Path,
-    variables: &Variables,
-    notes: &mut Vec<String>,
-) -> anyhow::Result<YamlNode> {
-    let shown = path.display().to_string();
-    let text = file::read(path)?;
-
-    let mut own_notes = Vec::new();
-    let mut root = yaml::read(&text, &mut own_notes).with_context(|| shown.clone())?;
-    notes.extend(own_notes.iter().map(|note| format!("{shown}, {note}")));
-    ensure!(root.is_map(), "{shown} is not a Compose file");
-    variables.charge_bytes(text.len() + root.weight())?;
-
-    root.name_file(&shown.into());
-    Ok(root)
-}
-
-pub(super) fn interpolate(
-    root: &mut YamlNode,
-    variables: &Variables,
-    notes: &mut Vec<String>,
-) -> anyhow::Result<()> {
-    root.replace(&mut |line, text| {
-        variables.interpolate(&format!("line {line}"), text, &Values::new(), notes)
-    })
-}
-
 /// Combines files of which each overrides the previous ones. The paths in all of them are relative to `directory`.
-pub(super) fn combine(
+pub(crate) fn combine(
     files: Vec<YamlNode>,
     directory: &Path,
     variables: &Variables,
@@ -163,7 +103,7 @@ impl Loader<'_> {
         for path in env_files {
             env_file::parse(
                 &path.to_string_lossy(),
-                &file::read(&path)?,
+                &common_fs::read_input(&path)?,
                 outer,
                 &mut own,
                 self.notes,

@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use anyhow::{Context, bail, ensure};
-
-use crate::shell::leading_name;
+use common_text::words::leading_name;
 
 /// Maximum nesting depth of `${…}`.
 const DEPTH_MAX: usize = 32;
@@ -16,12 +15,12 @@ const DEPTH_MAX: usize = 32;
 const BYTES_MAX: usize = 16 << 20;
 
 /// Values that an env file has defined so far.
-pub(super) type Values = BTreeMap<String, String>;
+pub type Values = BTreeMap<String, String>;
 
 /// The variables of a project.
 #[derive(Default)]
-pub(super) struct Variables {
-    pub(super) known: Values,
+pub struct Variables {
+    pub(crate) known: Values,
     /// Shared with the projects that this one includes.
     spent: Rc<Cell<usize>>,
     /// Unset variables that have already caused a warning.
@@ -29,23 +28,23 @@ pub(super) struct Variables {
 }
 
 impl Variables {
-    pub(super) fn new(known: Values) -> Variables {
+    pub fn new(known: Values) -> Variables {
         Variables { known, ..Variables::default() }
     }
 
     /// The variables of an included project, which has these values of its own.
-    pub(super) fn with_defaults(&self, mut defaults: Values) -> anyhow::Result<Variables> {
+    pub(crate) fn with_defaults(&self, mut defaults: Values) -> anyhow::Result<Variables> {
         defaults.extend(self.known.clone());
         self.charge_bytes(defaults.iter().map(|(name, value)| name.len() + value.len()).sum())?;
         Ok(Variables { known: defaults, spent: self.spent.clone(), missing: self.missing.clone() })
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.known.get(name).map(String::as_str)
     }
 
     /// Counts bytes that do not come from the Compose file itself.
-    pub(super) fn charge_bytes(&self, bytes: usize) -> anyhow::Result<()> {
+    pub(crate) fn charge_bytes(&self, bytes: usize) -> anyhow::Result<()> {
         self.spent.set(self.spent.get() + bytes);
         ensure!(
             self.spent.get() <= BYTES_MAX,
@@ -57,7 +56,7 @@ impl Variables {
 
     /// Substitutes variables, with `own` as fallback for the project's. An unset variable is empty and causes
     /// a warning about `place`.
-    pub(super) fn interpolate(
+    pub(crate) fn interpolate(
         &self,
         place: &str,
         text: &str,

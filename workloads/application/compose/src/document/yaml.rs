@@ -9,9 +9,8 @@ use std::fmt;
 use std::rc::Rc;
 
 use anyhow::{Context, bail, ensure};
+use common_text::{is_typographic_quote, is_unusual_space};
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
-
-use super::repair::{is_typographic_quote, is_unusual_space};
 
 /// Maximum number of nodes in a file, after alias expansion.
 const PARTS_MAX: usize = 100_000;
@@ -24,8 +23,8 @@ const DEPTH_MAX: usize = 64;
 
 /// A place in a file, as it follows the word "line" in a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Line {
-    pub(super) number: usize,
+pub(crate) struct Line {
+    pub(crate) number: usize,
     /// `None` for the file that the user has named first.
     file: Option<Rc<str>>,
 }
@@ -49,9 +48,9 @@ enum Merge {
 
 /// A YAML node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct YamlNode {
+pub(crate) struct YamlNode {
     /// Line of the node, or of its key.
-    pub(super) line: Line,
+    pub(crate) line: Line,
     value: Value,
     /// It takes nothing from a node that it overrides.
     is_final: bool,
@@ -81,24 +80,24 @@ impl YamlNode {
         YamlNode { line: self.line.clone(), ..YamlNode::new(0, value) }
     }
 
-    pub(super) fn emptied(&self) -> YamlNode {
+    pub(crate) fn emptied(&self) -> YamlNode {
         self.with(Value::Nothing)
     }
 
-    pub(super) fn is_null(&self) -> bool {
+    pub(crate) fn is_null(&self) -> bool {
         self.value == Value::Nothing
     }
 
-    pub(super) fn is_map(&self) -> bool {
+    pub(crate) fn is_map(&self) -> bool {
         matches!(self.value, Value::Map(_))
     }
 
-    pub(super) fn get(&self, key: &str) -> Option<&YamlNode> {
+    pub(crate) fn get(&self, key: &str) -> Option<&YamlNode> {
         self.entries().iter().find(|(name, _)| name == key).map(|(_, part)| part)
     }
 
     /// Map entries; empty for other nodes. An entry counts as used only once it is read itself.
-    pub(super) fn entries(&self) -> &[(String, YamlNode)] {
+    pub(crate) fn entries(&self) -> &[(String, YamlNode)] {
         let entries = match &self.value {
             Value::Map(entries) => &entries[..],
             Value::Nothing => &[],
@@ -109,7 +108,7 @@ impl YamlNode {
     }
 
     /// List items, or the node itself as a single item.
-    pub(super) fn items(&self) -> &[YamlNode] {
+    pub(crate) fn items(&self) -> &[YamlNode] {
         let items = match &self.value {
             Value::List(items) => &items[..],
             Value::Nothing => &[],
@@ -120,7 +119,7 @@ impl YamlNode {
         items
     }
 
-    pub(super) fn text(&self) -> Option<&str> {
+    pub(crate) fn text(&self) -> Option<&str> {
         let text = match &self.value {
             Value::Nothing => "",
             Value::Text(text) => text,
@@ -131,7 +130,7 @@ impl YamlNode {
     }
 
     /// A scalar, without marking it as used.
-    pub(super) fn peek(&self) -> Option<&str> {
+    pub(crate) fn peek(&self) -> Option<&str> {
         match &self.value {
             Value::Text(text) => Some(text),
             _ => None,
@@ -139,7 +138,7 @@ impl YamlNode {
     }
 
     /// Reads a boolean. Any other value stays unused.
-    pub(super) fn flag(&self) -> Option<bool> {
+    pub(crate) fn flag(&self) -> Option<bool> {
         let text = self.text()?;
         let flag = if text.is_empty() { Some(false) } else { cib_model::parse_bool(text) };
         self.is_used.set(flag.is_some());
@@ -147,28 +146,28 @@ impl YamlNode {
     }
 
     /// Marks the node as used only if it has one of these values, which need no translation.
-    pub(super) fn expect(&self, texts: &[&str]) {
+    pub(crate) fn expect(&self, texts: &[&str]) {
         let fits =
             self.text().is_some_and(|text| texts.iter().any(|own| own.eq_ignore_ascii_case(text)));
         self.is_used.set(fits);
     }
 
     /// Marks the node and its descendants as used without reading them.
-    pub(super) fn accept(&self) {
+    pub(crate) fn accept(&self) {
         self.is_used.set(true);
         for node in self.inner() {
             node.accept();
         }
     }
 
-    pub(super) fn accept_if_unread(&self) {
+    pub(crate) fn accept_if_unread(&self) {
         if !self.is_used.get() {
             self.accept();
         }
     }
 
     /// Marks the node as unused again: it was read, but has no effect.
-    pub(super) fn reject(&self) {
+    pub(crate) fn reject(&self) {
         self.is_used.set(false);
     }
 
@@ -182,7 +181,7 @@ impl YamlNode {
     }
 
     /// The outermost unused descendants, each with its line and key path. Excludes `x-` extensions.
-    pub(super) fn unused(&self) -> Vec<(&Line, Vec<&str>)> {
+    pub(crate) fn unused(&self) -> Vec<(&Line, Vec<&str>)> {
         let mut all = Vec::new();
         self.collect_unused(&mut Vec::new(), &mut all);
         all
@@ -229,20 +228,20 @@ impl YamlNode {
         })
     }
 
-    pub(super) fn get_mut(&mut self, key: &str) -> Option<&mut YamlNode> {
+    pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut YamlNode> {
         let Value::Map(entries) = &mut self.value else { return None };
         entries.iter_mut().find(|(name, _)| name == key).map(|(_, part)| part)
     }
 
     /// Removes an entry from a map.
-    pub(super) fn take(&mut self, key: &str) -> Option<YamlNode> {
+    pub(crate) fn take(&mut self, key: &str) -> Option<YamlNode> {
         let Value::Map(entries) = &mut self.value else { return None };
         let at = entries.iter().position(|(name, _)| name == key)?;
         Some(entries.remove(at).1)
     }
 
     /// List items, or the node itself as a single item.
-    pub(super) fn items_mut(&mut self) -> &mut [YamlNode] {
+    pub(crate) fn items_mut(&mut self) -> &mut [YamlNode] {
         if !matches!(self.value, Value::List(_)) {
             return std::slice::from_mut(self);
         }
@@ -251,14 +250,14 @@ impl YamlNode {
     }
 
     /// Adds an entry to a map.
-    pub(super) fn insert(&mut self, key: &str, part: YamlNode) {
+    pub(crate) fn insert(&mut self, key: &str, part: YamlNode) {
         if let Value::Map(entries) = &mut self.value {
             entries.push((key.to_owned(), part));
         }
     }
 
     /// The values of a map; none for other nodes.
-    pub(super) fn values_mut(&mut self) -> Vec<&mut YamlNode> {
+    pub(crate) fn values_mut(&mut self) -> Vec<&mut YamlNode> {
         let Value::Map(entries) = &mut self.value else { return Vec::new() };
         entries.iter_mut().map(|(_, part)| part).collect()
     }
@@ -282,7 +281,7 @@ impl YamlNode {
     }
 
     /// Makes this a copy that nothing has read yet, and whose messages name another line.
-    pub(super) fn relocate(&mut self, line: &Line) {
+    pub(crate) fn relocate(&mut self, line: &Line) {
         self.change_all(&|node| {
             node.line = line.clone();
             node.is_used.set(false);
@@ -290,29 +289,29 @@ impl YamlNode {
     }
 
     /// Makes the messages about this tree name its file.
-    pub(super) fn name_file(&mut self, file: &Rc<str>) {
+    pub(crate) fn name_file(&mut self, file: &Rc<str>) {
         self.change_all(&|node| node.line.file = Some(file.clone()));
     }
 
     /// The bytes of memory, including descendants.
-    pub(super) fn weight(&self) -> usize {
+    pub(crate) fn weight(&self) -> usize {
         self.size().bytes
     }
 
     /// Keeps this node from taking anything from one that it overrides.
-    pub(super) fn make_final(&mut self) {
+    pub(crate) fn make_final(&mut self) {
         self.is_final = true;
     }
 
     /// Turns a scalar into a list with one item.
-    pub(super) fn make_list(&mut self) {
+    pub(crate) fn make_list(&mut self) {
         if let Value::Text(_) = self.value {
             self.value = Value::List(vec![self.with(self.value.clone())]);
         }
     }
 
     /// Gives each name without a value, in a map or a list of `NAME=VALUE`, the one that `value_of` has.
-    pub(super) fn fill_in<'a>(&mut self, value_of: impl Fn(&str) -> Option<&'a str>) {
+    pub(crate) fn fill_in<'a>(&mut self, value_of: impl Fn(&str) -> Option<&'a str>) {
         self.list_to_map();
         let Value::Map(entries) = &mut self.value else { return };
         for (name, part) in entries.iter_mut().filter(|(_, part)| part.is_null()) {
@@ -323,12 +322,12 @@ impl YamlNode {
     }
 
     /// Adds the settings of `base` that this node lacks. Lists are joined.
-    pub(super) fn inherit(&mut self, base: YamlNode) {
+    pub(crate) fn inherit(&mut self, base: YamlNode) {
         self.inherit_each(base, &YamlNode::inherit);
     }
 
     /// As [`YamlNode::inherit`], but `merge` combines the entries that both maps have.
-    pub(super) fn inherit_each(
+    pub(crate) fn inherit_each(
         &mut self,
         mut base: YamlNode,
         merge: &dyn Fn(&mut YamlNode, YamlNode),
@@ -371,7 +370,7 @@ impl YamlNode {
     }
 
     /// Turns a list of `NAME=VALUE` into a map.
-    pub(super) fn list_to_map(&mut self) {
+    pub(crate) fn list_to_map(&mut self) {
         let Value::List(items) = &self.value else { return };
         let entry = |item: &YamlNode| {
             let Value::Text(text) = &item.value else { return None };
@@ -391,7 +390,7 @@ impl YamlNode {
     }
 
     /// Replaces all scalars except keys.
-    pub(super) fn replace(
+    pub(crate) fn replace(
         &mut self,
         with: &mut impl FnMut(&Line, &str) -> anyhow::Result<String>,
     ) -> anyhow::Result<()> {
@@ -507,7 +506,7 @@ impl OpenCollection {
 }
 
 /// Reads the first document of a file.
-pub(super) fn read(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
+pub(crate) fn read(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
     let mut text = with_ordinary_spaces(text, notes);
     let mut budget = REPARSE_BYTES_MAX;
     let known = notes.len();

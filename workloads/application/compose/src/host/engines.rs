@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, ensure};
+use application_workload::engine::{Engine, Quirks};
 use cib_model::container::copy::PlainContainer;
 use serde_json::Value;
 
@@ -17,34 +18,34 @@ const OF_COMPOSE: &str = "--filter=label=com.docker.compose.project";
 
 #[derive(Debug, Default)]
 pub struct Engines {
-    pub(super) containers: Vec<Container>,
-    pub(super) volumes: Vec<Volume>,
+    pub(crate) containers: Vec<Container>,
+    pub(crate) volumes: Vec<Volume>,
     /// Why the containers and volumes of an installed engine are not known.
-    pub(super) failures: Vec<String>,
+    pub(crate) failures: Vec<String>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Container {
+pub(crate) struct Container {
     id: String,
-    pub(super) plain: PlainContainer,
+    pub(crate) plain: PlainContainer,
     /// Compose's labels.
-    pub(super) project: String,
-    pub(super) service: String,
-    pub(super) is_removed_at_exit: bool,
-    pub(super) mounts: Vec<Mounted>,
+    pub(crate) project: String,
+    pub(crate) service: String,
+    pub(crate) is_removed_at_exit: bool,
+    pub(crate) mounts: Vec<Mounted>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Mounted {
+pub(crate) struct Mounted {
     /// A path on the host, or the name of a volume.
-    pub(super) source: String,
-    pub(super) target: String,
-    pub(super) writes: bool,
+    pub(crate) source: String,
+    pub(crate) target: String,
+    pub(crate) writes: bool,
 }
 
 impl Mounted {
     /// Both engines name such a volume with 64 hexadecimal digits. podman-compose puts `PROJECT_SERVICE_` before them.
-    pub(super) fn is_anonymous(&self) -> bool {
+    pub(crate) fn is_anonymous(&self) -> bool {
         let digits = self.source.rsplit('_').next().unwrap_or_default();
         !self.source.starts_with('/')
             && digits.len() == 64
@@ -53,24 +54,25 @@ impl Mounted {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Volume {
-    pub(super) engine: String,
-    pub(super) name: String,
+pub(crate) struct Volume {
+    pub(crate) engine: String,
+    pub(crate) name: String,
     directory: String,
     /// It has no driver or options, so its data is on this host's disk.
-    pub(super) is_local: bool,
+    pub(crate) is_local: bool,
 }
 
 impl Engines {
     pub fn of_this_host() -> Engines {
         let mut engines = Engines::default();
-        for engine in ["podman", "docker"] {
-            let described = describe(engine, "container", &["--all"])
-                .and_then(|containers| Ok((containers, describe(engine, "volume", &[])?)));
+        for engine in Engine::ALL {
+            let name = engine.name();
+            let described = describe(name, "container", &["--all"])
+                .and_then(|containers| Ok((containers, describe(name, "volume", &[])?)));
             match described {
-                Ok((containers, volumes)) => engines.add(engine, &containers, &volumes),
+                Ok((containers, volumes)) => engines.add(name, &containers, &volumes),
                 // Only the client is installed.
-                Err(_) if engine == "docker" && !has_had_docker_daemon() => {}
+                Err(_) if engine.has_daemon() && !has_had_daemon(engine) => {}
                 Err(error) => engines.failures.push(format!("{error:#}")),
             }
         }
@@ -78,7 +80,7 @@ impl Engines {
     }
 
     /// Takes the output of `inspect`. `docker` may be Podman's wrapper, which lists everything again.
-    pub(super) fn add(&mut self, engine: &str, containers: &[Value], volumes: &[Value]) {
+    pub fn add(&mut self, engine: &str, containers: &[Value], volumes: &[Value]) {
         for container in containers.iter().map(|json| read_container(engine, json)) {
             if self.containers.iter().all(|known| known.id != container.id) {
                 self.containers.push(container);
@@ -103,10 +105,8 @@ impl Engines {
     }
 }
 
-fn has_had_docker_daemon() -> bool {
-    ["/etc/docker/daemon.json", "/var/lib/docker", "/var/snap/docker"]
-        .iter()
-        .any(|path| Path::new(path).exists())
+fn has_had_daemon(engine: Engine) -> bool {
+    Quirks::of(engine).daemon_paths.iter().any(|path| Path::new(path).exists())
 }
 
 fn text(json: &Value) -> String {

@@ -23,7 +23,7 @@ fn files() -> Vec<PathBuf> {
 }
 
 /// `USER:PASSWORD` for an image's registry.
-pub(super) fn find(image: &str, notes: &mut Vec<String>) -> Option<String> {
+pub(crate) fn find(image: &str, notes: &mut Vec<String>) -> Option<String> {
     for path in files() {
         let Ok(text) = common_fs::bounded::read_to_string(&path, common_fs::SETTINGS_MAX) else {
             continue;

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use super::networks::is_internal;
-use super::service::{Ending, Service};
 use super::together::{Link, Through};
+use crate::model::network::is_internal;
+use crate::model::service::{Ending, Service};
 
 /// The ports that a container offers to its network must be published for other nodes.
-pub(super) fn publish_exposed(service: &mut Service) {
+pub(crate) fn publish_exposed(service: &mut Service) {
     if service.extension.address.is_none() || service.networks.is_empty() {
         return;
     }
@@ -36,7 +36,7 @@ pub(super) fn publish_exposed(service: &mut Service) {
 
 /// Lets services find those with addresses, and returns the pairs that can only meet on one node. Their positions
 /// count the `services`, and then the `others`.
-pub(super) fn connect(services: &mut [Service], others: &[Service]) -> Vec<Link> {
+pub(crate) fn connect(services: &mut [Service], others: &[Service]) -> Vec<Link> {
     let mut links = Vec::new();
     for client_at in 0..services.len() {
         let words = words_in(&services[client_at]);

@@ -4,15 +4,10 @@ use std::collections::BTreeSet;
 
 use anyhow::Context;
 
-use super::service::{Ending, Service};
+use crate::input::OneOff;
+use crate::model::service::{Ending, Service};
 
-/// Only prepares a command in one service: nothing runs but what that depends on.
-pub struct OneOff {
-    pub service: String,
-    pub with_needs: bool,
-}
-
-pub(super) fn mark(
+pub(crate) fn mark(
     services: &mut [Service],
     one_off: Option<&OneOff>,
     notes: &mut Vec<String>,

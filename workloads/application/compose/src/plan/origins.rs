@@ -11,18 +11,19 @@ use cib_model::container::bundle_of;
 use cib_model::container::copy::{Origin, PlainContainer, Transfer, image_volume_name};
 use common_text::command;
 
-use super::engines::{Container, Engines};
-use super::service::Service;
-use super::storage::runtime_directory;
-use super::{Project, plain};
+use super::locations::runtime_directory;
+use crate::document::naming::plain;
+use crate::host::engines::{Container, Engines};
+use crate::model::project::Project;
+use crate::model::service::Service;
 
 /// Existing data, and the node that has it.
-pub(super) struct Found {
-    pub(super) origin: Origin,
-    pub(super) node: String,
+pub(crate) struct Found {
+    pub(crate) origin: Origin,
+    pub(crate) node: String,
 }
 
-pub(super) struct Origins<'a> {
+pub(crate) struct Origins<'a> {
     project: &'a Project<'a>,
     survey: Option<fn() -> Engines>,
     /// Most deployments copy nothing, and need not ask.
@@ -30,8 +31,8 @@ pub(super) struct Origins<'a> {
 }
 
 impl<'a> Origins<'a> {
-    pub(super) fn new(project: &'a Project<'a>, survey: Option<fn() -> Engines>) -> Origins<'a> {
-        let survey = survey.filter(|_| project.local_node.is_some());
+    pub(crate) fn new(project: &'a Project<'a>, survey: Option<fn() -> Engines>) -> Origins<'a> {
+        let survey = survey.filter(|_| project.cluster.local_node.is_some());
         Origins { project, survey, engines: OnceCell::new() }
     }
 
@@ -40,7 +41,7 @@ impl<'a> Origins<'a> {
     }
 
     /// One for each engine that was asked in vain.
-    pub(super) fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let failures = self.engines.get().into_iter().flat_map(|engines| &engines.failures);
         failures
             .map(|reason| format!("{reason}, so none of its containers is taken over"))
@@ -48,12 +49,12 @@ impl<'a> Origins<'a> {
     }
 
     fn here(&self, origin: Origin) -> Option<Found> {
-        Some(Found { origin, node: self.project.local_node.clone()? })
+        Some(Found { origin, node: self.project.cluster.local_node.clone()? })
     }
 
     /// The node on which the cluster has run the application with a path or a volume of the runtime.
     fn deployed_node(&self, source: &str) -> anyhow::Result<Option<String>> {
-        let Project { history, previous, cib, .. } = self.project;
+        let Project { history, previous, .. } = self.project;
         let known = history.data.iter().filter(|(path, _)| overlap(path, source));
         let mut nodes = BTreeSet::from_iter(known.map(|(_, node)| node.clone()));
 
@@ -61,7 +62,7 @@ impl<'a> Origins<'a> {
         if nodes.is_empty()
             && let Some(user) = user
         {
-            nodes.extend(admin_ops::workloads::application::nodes_running(cib, &user.id));
+            nodes.extend(self.project.nodes_running(&user.id));
             if nodes.is_empty() {
                 nodes.extend(user.nodes());
             }
@@ -80,12 +81,13 @@ impl<'a> Origins<'a> {
         users.any(|user| !user.is_disabled())
     }
 
-    pub(super) fn of_path(&self, path: &str) -> anyhow::Result<Option<Found>> {
+    pub(crate) fn of_path(&self, path: &str) -> anyhow::Result<Option<Found>> {
         let origin = Origin::Path(path.to_owned());
         match self.deployed_node(path)? {
             // If it is missing there, the node says so. It must not be replaced by an empty directory.
             Some(node)
-                if Some(&node) != self.project.local_node.as_ref() || self.is_used_now(path) =>
+                if Some(&node) != self.project.cluster.local_node.as_ref()
+                    || self.is_used_now(path) =>
             {
                 Ok(Some(Found { origin, node }))
             }
@@ -95,7 +97,7 @@ impl<'a> Origins<'a> {
     }
 
     /// `directory` is where the cluster keeps the volume otherwise, and `name` what Compose calls it.
-    pub(super) fn of_volume(
+    pub(crate) fn of_volume(
         &self,
         service: &Service,
         target: &str,
@@ -185,12 +187,12 @@ impl<'a> Origins<'a> {
     }
 
     /// Whether a volume of this host has a driver or options, which say where its data is.
-    pub(super) fn has_driver(&self, name: &str) -> bool {
+    pub(crate) fn has_driver(&self, name: &str) -> bool {
         self.engines().volumes.iter().any(|volume| volume.name == name && !volume.is_local)
     }
 
     /// The data in the volumes that a service's image declares, by their paths in the container.
-    pub(super) fn of_image(&self, service: &Service) -> Vec<(String, Found)> {
+    pub(crate) fn of_image(&self, service: &Service) -> Vec<(String, Found)> {
         let mut all = Vec::new();
         for (target, node) in image_volumes::recorded(&self.project.history, &service.id) {
             let engine = self.previous_engine();
@@ -211,8 +213,8 @@ impl<'a> Origins<'a> {
 
     /// The containers of this host that the application replaces: those of its Compose project, and whichever writes
     /// to its data.
-    pub(super) fn containers(&self, transfers: &[Transfer]) -> anyhow::Result<Vec<PlainContainer>> {
-        let Project { cib, previous, name: application, .. } = self.project;
+    pub(crate) fn containers(&self, transfers: &[Transfer]) -> anyhow::Result<Vec<PlainContainer>> {
+        let Project { cluster, previous, name: application, .. } = self.project;
         let mut found = Vec::new();
 
         for container in &self.engines().containers {
@@ -232,7 +234,7 @@ impl<'a> Origins<'a> {
             }
             if let Some(mount) = written.filter(|_| !is_of_project) {
                 ensure!(
-                    crm_procedures::edit::resource(cib, resource).is_none(),
+                    crm_procedures::edit::resource(cluster.cib, resource).is_none(),
                     "the resource {resource} also writes to {}; say in x-systole where that stays",
                     mount.source
                 );

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use application_workload::application::HostPort;
 
-use super::Project;
-use super::service::Service;
+use crate::model::project::Project;
+use crate::model::service::Service;
 
-pub(super) fn separate(project: &Project<'_>, services: &mut [Service], notes: &mut Vec<String>) {
+pub(crate) fn separate(project: &Project<'_>, services: &mut [Service], notes: &mut Vec<String>) {
     for at in 0..services.len() {
         let service = &services[at];
         let mut rivals = Vec::new();
@@ -32,7 +32,7 @@ pub(super) fn separate(project: &Project<'_>, services: &mut [Service], notes: &
 }
 
 fn can_meet(project: &Project<'_>, one: &Service, other: &Service) -> bool {
-    let nodes = one.allowed_nodes(project).zip(other.allowed_nodes(project));
+    let nodes = project.allowed_nodes(one).zip(project.allowed_nodes(other));
     nodes.is_none_or(|(own, others)| !own.is_disjoint(&others))
 }
 
@@ -65,7 +65,7 @@ fn describe(
     };
     let all: Vec<&Service> = rivals.iter().copied().filter(has_port).chain([service]).collect();
     let nodes: BTreeSet<String> =
-        all.iter().filter_map(|one| one.allowed_nodes(project)).flatten().collect();
+        all.iter().filter_map(|one| project.allowed_nodes(one)).flatten().collect();
     let containers: usize = all.iter().map(|one| one.replicas as usize).sum();
 
     if nodes.is_empty() || containers < nodes.len() {

@@ -13,8 +13,6 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use admin_ops::workloads::application::Source;
-use admin_ops::workloads::volume::{self, New, size};
 use anyhow::{Context, bail, ensure};
 use application_workload::application::Definition;
 use application_workload::application::relocation::{Relocation, image_volume_path, overlap};
@@ -22,41 +20,26 @@ use cib_model::container::copy::{Storage, Transfer};
 use common_text::command;
 use resource_agents_agents::container_spec::{FILES_MAX, Volume};
 use resource_agents_agents::ensure_self_contained;
+use volume_workload::definition::Definition as VolumeDefinition;
+use volume_workload::request::New;
+use volume_workload::size;
 
-use super::extension::Home;
-use super::mounts::{Mount, Origin};
+use super::data::{self, Data, Movable, Named};
+use super::locations;
 use super::origins::{Found, Origins};
-use super::service::{Ending, Service};
-use super::storage::{self, Data, Movable, Named};
-use super::{Options, Project, Purpose, others};
+use crate::input::{Options, Purpose, Replication};
+use crate::model::extension::Home;
+use crate::model::mount::{Mount, Origin};
+use crate::model::project::Project;
+use crate::model::service::{Ending, Service};
+use crate::output::Source;
 
 /// What is below these belongs to the host, even if a service writes to it.
 const SYSTEM: [&str; 10] =
     ["/bin", "/boot", "/etc", "/lib", "/lib64", "/run", "/sbin", "/usr", "/var/log", "/var/run"];
 
-/// The value of `--replicated`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Replication {
-    /// A replicated volume of this size, which the deployment creates.
-    Bytes(u64),
-    /// The id of an existing resource.
-    Storage(String),
-}
-
-impl std::str::FromStr for Replication {
-    type Err = String;
-
-    /// No id begins with a digit.
-    fn from_str(text: &str) -> Result<Replication, String> {
-        if text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') {
-            return Ok(Replication::Storage(text.to_owned()));
-        }
-        size::parse(text).map(Replication::Bytes)
-    }
-}
-
 /// The storage that the option names, or that an earlier deployment has chosen. A volume is added to `source`.
-pub(super) fn choose(
+pub(crate) fn choose(
     project: &Project<'_>,
     wanted: Option<&Replication>,
     source: &mut Source,
@@ -65,7 +48,7 @@ pub(super) fn choose(
     let name = &project.name;
     let own_volume = format!("{name}_replicated");
     let earlier = project.history.replicated.as_ref().map(|earlier| &earlier.storage);
-    let exists = |id: &str| crm_procedures::edit::resource(project.cib, id).is_some();
+    let exists = |id: &str| crm_procedures::edit::resource(project.cluster.cib, id).is_some();
 
     let storage = match (wanted, earlier) {
         (None, None) => return Ok(None),
@@ -82,7 +65,8 @@ pub(super) fn choose(
         (Some(Replication::Storage(id)), _) => existing(project, id)?,
         (Some(Replication::Bytes(bytes)), _) => {
             // A size also grows a volume that was first given by its name.
-            let known = earlier.filter(|earlier| volume::find(project.cib, &earlier.id).is_ok());
+            let known = earlier
+                .filter(|earlier| VolumeDefinition::of(project.cluster.cib, &earlier.id).is_ok());
             let id = known.map_or(own_volume, |known| known.id.clone());
             with_size(project, id, *bytes, source, notes)?
         }
@@ -103,7 +87,7 @@ pub(super) fn choose(
     }
 
     // The application's other volumes are kept on the node of this one.
-    if source.volumes.is_empty() && volume::find(project.cib, &storage.id).is_ok() {
+    if source.volumes.is_empty() && VolumeDefinition::of(project.cluster.cib, &storage.id).is_ok() {
         source.volumes.push(New { name: storage.id.clone(), ..New::default() });
     }
     Ok(Some(storage))
@@ -120,8 +104,8 @@ fn on(project: &Project<'_>, id: &str, mount_point: &str) -> Storage {
 }
 
 fn existing(project: &Project<'_>, id: &str) -> anyhow::Result<Storage> {
-    let resource = storage::storage(project, id)?;
-    let directories = resource.into_iter().flat_map(storage::file_systems);
+    let resource = locations::storage(project, id)?;
+    let directories = resource.into_iter().flat_map(locations::file_systems);
     let directories = Vec::from_iter(directories.map(|(_, directory)| directory));
 
     let earlier = project.history.replicated.as_ref().map(|one| one.storage.mount_point.as_str());
@@ -130,7 +114,7 @@ fn existing(project: &Project<'_>, id: &str) -> anyhow::Result<Storage> {
         format!("{id} is no volume or Filesystem of the cluster; give --replicated one, or a size")
     })?;
 
-    let clone = resource.and_then(storage::enclosing_clone).and_then(|clone| clone.attr("id"));
+    let clone = resource.and_then(locations::enclosing_clone).and_then(|clone| clone.attr("id"));
     Ok(on(project, clone.unwrap_or(id), mount_point))
 }
 
@@ -141,7 +125,7 @@ fn with_size(
     source: &mut Source,
     notes: &mut Vec<String>,
 ) -> anyhow::Result<Storage> {
-    let storage = match volume::find(project.cib, &name) {
+    let storage = match VolumeDefinition::of(project.cluster.cib, &name) {
         Ok(volume) => {
             if volume.bytes > bytes {
                 let size = size::show(volume.bytes);
@@ -151,7 +135,7 @@ fn with_size(
         }
         Err(_) => {
             ensure!(
-                project.cib.root().find_id(&name).is_none(),
+                project.cluster.cib.root().find_id(&name).is_none(),
                 "{name} exists, but is not a volume; rename it, or give --replicated a storage resource"
             );
             on(project, &name, &format!("/srv/{name}"))
@@ -164,7 +148,7 @@ fn with_size(
 }
 
 /// A socket, pipe or device leads to a program or the hardware of its host, wherever it is.
-pub(super) fn is_special(mount: &Mount) -> bool {
+pub(crate) fn is_special(mount: &Mount) -> bool {
     let Origin::Path { path, .. } = &mount.origin else { return false };
     let is_special = match Path::new(path).metadata() {
         Ok(metadata) => !metadata.is_dir() && !metadata.is_file(),
@@ -173,7 +157,7 @@ pub(super) fn is_special(mount: &Mount) -> bool {
     is_special && mount.extension.home.is_none()
 }
 
-pub(super) struct Relocator<'a> {
+pub(crate) struct Relocator<'a> {
     project: &'a Project<'a>,
     origins: Origins<'a>,
     /// The mounted paths that move with everything in them, and those that the file places.
@@ -189,7 +173,7 @@ pub(super) struct Relocator<'a> {
 }
 
 impl<'a> Relocator<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         project: &'a Project<'a>,
         storage: &Storage,
         services: &[Service],
@@ -202,13 +186,13 @@ impl<'a> Relocator<'a> {
                 placed.push(path.clone());
             } else if *is_relative
                 || project.is_beside_file(path)
-                || !(mount.is_read_only() || storage::is_of_host(path, mount) || is_system(path))
+                || !(mount.is_read_only() || locations::is_of_host(path, mount) || is_system(path))
             {
                 roots.push(path.clone());
             }
         }
 
-        let exists = project.cib.root().find_id(&storage.id).is_some();
+        let exists = project.cluster.cib.root().find_id(&storage.id).is_some();
         let earlier = project.history.replicated.as_ref();
         let earlier = earlier.filter(|earlier| exists && earlier.storage.id == storage.id);
         Relocator {
@@ -225,7 +209,7 @@ impl<'a> Relocator<'a> {
     }
 
     /// Gives a mount's data its path on the storage, unless it has to stay where it is.
-    pub(super) fn adopt(
+    pub(crate) fn adopt(
         &mut self,
         service: &Service,
         mount: &Mount,
@@ -245,7 +229,7 @@ impl<'a> Relocator<'a> {
         let Some(path) = path else { return Ok(()) };
 
         let path = self.absolute(&path);
-        *data = storage::host_data(path, seed, Some(Home::Storage(self.result.storage.id.clone())));
+        *data = data::host_data(path, seed, Some(Home::Storage(self.result.storage.id.clone())));
         Ok(())
     }
 
@@ -255,7 +239,8 @@ impl<'a> Relocator<'a> {
 
     /// Another application would go on with the original.
     fn is_used_by_others(&self, source: &str) -> bool {
-        others::node_with(self.project.cib, &self.project.name, source).is_some()
+        locations::node_of_other_application(self.project.cluster.cib, &self.project.name, source)
+            .is_some()
     }
 
     /// `is_device` if a volume binds the path, which is then not among the roots.
@@ -269,7 +254,7 @@ impl<'a> Relocator<'a> {
 
         let own = on_storage(self.project, &root);
         let stays = self.placed.iter().any(|placed| overlap(placed, &root))
-            || storage::detected_home(self.project, path).is_some()
+            || locations::detected_home(self.project, path).is_some()
             || self.is_used_by_others(&root);
         match self.used_since(&own) {
             Some(since_s) => self.warn_if_changed(&root, &own, since_s),
@@ -392,7 +377,7 @@ impl<'a> Relocator<'a> {
 
     /// Call once all mounts are placed. Whether an image declares volumes is known only after its pull, so each
     /// service that can is tied to the storage. Compose runs them all on one host anyway.
-    pub(super) fn gather(&mut self, services: &mut [Service]) -> anyhow::Result<()> {
+    pub(crate) fn gather(&mut self, services: &mut [Service]) -> anyhow::Result<()> {
         let id = self.result.storage.id.clone();
         let is_on_storage = |service: &Service| {
             service.uses.iter().any(|one| one.home == Some(Home::Storage(id.clone())))
@@ -410,7 +395,7 @@ impl<'a> Relocator<'a> {
             if !is_candidate || !(is_on_storage(service) || (is_all_here && is_free)) {
                 continue;
             }
-            storage::use_storage(self.project, service, &self.result.storage.directory, &id)?;
+            locations::use_storage(self.project, service, &self.result.storage.directory, &id)?;
             self.adopt_image_volumes(service)
                 .with_context(|| format!("line {}: the service {}", service.line, service.name))?;
         }
@@ -446,13 +431,14 @@ impl<'a> Relocator<'a> {
     }
 
     /// Adds the image volumes to the definition, and the order for the deployment to `source`.
-    pub(super) fn finish(
+    pub(crate) fn finish(
         mut self,
         definition: &mut Definition,
         source: &mut Source,
         notes: &mut Vec<String>,
     ) -> anyhow::Result<()> {
-        let Project { name, local_node, previous, purpose, .. } = self.project;
+        let Project { name, cluster, previous, purpose, .. } = self.project;
+        let local_node = &cluster.local_node;
         let relocation = &mut self.result;
         for service in &mut definition.services {
             for target in self.image_volumes.get(&service.id).into_iter().flatten() {
@@ -500,7 +486,7 @@ fn on_storage(project: &Project<'_>, path: &str) -> String {
 
 /// Whether a path that is mounted read-only has its data elsewhere, so that storing its files would serve old ones.
 /// `written` are the paths that the services write to.
-pub(super) fn is_superseded(project: &Project<'_>, path: &str, written: &[String]) -> bool {
+pub(crate) fn is_superseded(project: &Project<'_>, path: &str, written: &[String]) -> bool {
     if project.replicated.is_none() {
         return false;
     }

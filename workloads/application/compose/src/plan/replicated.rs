@@ -6,17 +6,22 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use admin_ops::workloads::application::Source;
-use admin_ops::workloads::volume::{self, Backing, New, size};
 use anyhow::{bail, ensure};
 use common_text::command;
+use volume_workload::job::Backing;
+use volume_workload::request::New;
+use volume_workload::size;
 
-use super::extension::Replicated;
-use super::service::Service;
-use super::{Project, Purpose, others, plain};
+use super::locations;
+use crate::document::naming::plain;
+use crate::input::Purpose;
+use crate::model::extension::Replicated;
+use crate::model::project::Project;
+use crate::model::service::Service;
+use crate::output::Source;
 
 /// Adds the volume for a path to those of the application. Returns its name if it exists.
-pub(super) fn require(
+pub(crate) fn require(
     project: &Project<'_>,
     service: &mut Service,
     path: &str,
@@ -34,7 +39,7 @@ pub(super) fn require(
 
     let last_part = path.rsplit('/').next().unwrap_or_default();
     let (key, directory) = wanted.named.clone().unwrap_or((last_part.to_owned(), path.to_owned()));
-    let existing = volume::mounted_at(project.cib, &directory);
+    let existing = volume_workload::resources::mounted_at(project.cluster.cib, &directory);
 
     let mut new = New {
         name: plain(&format!("{}_{key}", project.name)),
@@ -59,7 +64,7 @@ pub(super) fn require(
             "the replicated volume for {directory} does not exist; use 'systole app deploy', which creates it"
         );
         ensure!(
-            project.cib.root().find_id(&new.name).is_none(),
+            project.cluster.cib.root().find_id(&new.name).is_none(),
             "{} exists, but is not a volume at {directory}; rename this one, or set its x-systole.path",
             new.name
         );
@@ -80,7 +85,8 @@ pub(super) fn require(
 /// Finds the node that has data in the directory already, and the services that use it.
 fn find_data(project: &Project<'_>, directory: &str, new: &mut New) -> anyhow::Result<()> {
     let is_inside = |path: &str| Path::new(path).starts_with(directory);
-    if others::node_with(project.cib, &project.name, directory).is_some() {
+    if locations::node_of_other_application(project.cluster.cib, &project.name, directory).is_some()
+    {
         bail!(
             "another application uses {directory}; move it with 'systole volume create --from', naming all users"
         );
@@ -94,7 +100,9 @@ fn find_data(project: &Project<'_>, directory: &str, new: &mut New) -> anyhow::R
     let nodes = BTreeSet::from_iter(known.map(|(_, node)| node));
     new.from = match Vec::from_iter(nodes)[..] {
         [node] => Some(node.clone()),
-        [] if new.users.is_empty() && Path::new(directory).is_dir() => project.local_node.clone(),
+        [] if new.users.is_empty() && Path::new(directory).is_dir() => {
+            project.cluster.local_node.clone()
+        }
         [] if new.users.is_empty() => None,
         _ => bail!(
             "it is not known which node has the data in {directory}; create the volume with {}",

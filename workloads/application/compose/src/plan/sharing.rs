@@ -4,18 +4,12 @@ use std::path::Path;
 
 use anyhow::ensure;
 
-use super::extension::Home;
-use super::service::{Ending, Service};
 use super::together::{Link, Through};
-use super::{Project, Purpose};
-
-/// A service's mount of data.
-pub(super) struct Use {
-    /// A path on the host, or the name of a volume of the runtime.
-    pub(super) source: String,
-    pub(super) home: Option<Home>,
-    pub(super) writes: bool,
-}
+use crate::input::Purpose;
+use crate::model::extension::Home;
+use crate::model::mount::Use;
+use crate::model::project::Project;
+use crate::model::service::{Ending, Service};
 
 impl Use {
     /// Whether this mount shows what is written through another one only if both are on one node.
@@ -35,7 +29,7 @@ impl Use {
 ///
 /// # Errors
 /// If a job fills a volume on one node, and a service that uses it can run on another.
-pub(super) fn links(
+pub(crate) fn links(
     project: &Project<'_>,
     services: &[Service],
     notes: &mut Vec<String>,
@@ -73,6 +67,6 @@ pub(super) fn links(
 }
 
 fn have_one_node(project: &Project<'_>, one: &Service, other: &Service) -> bool {
-    let nodes = one.allowed_nodes(project);
-    nodes.as_ref().is_some_and(|nodes| nodes.len() == 1) && nodes == other.allowed_nodes(project)
+    let nodes = project.allowed_nodes(one);
+    nodes.as_ref().is_some_and(|nodes| nodes.len() == 1) && nodes == project.allowed_nodes(other)
 }

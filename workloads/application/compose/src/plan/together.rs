@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use application_workload::application::HostPort;
 
-use super::Project;
-use super::service::{Ending, Service};
+use crate::model::project::Project;
+use crate::model::service::{Ending, Service};
 
 /// A service that may need another one on its own node. The positions count the services of the file, and then those
 /// of other applications.
-pub(super) struct Link {
-    pub(super) client: usize,
-    pub(super) server: usize,
+pub(crate) struct Link {
+    pub(crate) client: usize,
+    pub(crate) server: usize,
     /// The file shows that it does, so this link takes precedence over those that are only possible.
-    pub(super) is_used: bool,
-    pub(super) through: Through,
+    pub(crate) is_used: bool,
+    pub(crate) through: Through,
 }
 
-pub(super) enum Through {
+pub(crate) enum Through {
     /// The `entries` are options that make the client use the server's address instead. That offers other ports.
     Network {
         entries: Vec<String>,
@@ -49,7 +49,7 @@ struct Sets<'a> {
     apart: BTreeMap<(usize, usize), Obstacle>,
 }
 
-pub(super) fn arrange(
+pub(crate) fn arrange(
     project: &Project<'_>,
     services: &mut [Service],
     mut links: Vec<Link>,
@@ -140,7 +140,7 @@ impl<'a> Sets<'a> {
 
     /// The nodes on which all these services may run; `None` if no node is known.
     fn common_nodes(&self, services: &[&Service]) -> Option<BTreeSet<String>> {
-        let each = services.iter().filter_map(|service| service.allowed_nodes(self.project));
+        let each = services.iter().filter_map(|service| self.project.allowed_nodes(service));
         each.reduce(|common, own| &common & &own)
     }
 
@@ -200,7 +200,7 @@ impl<'a> Sets<'a> {
     fn is_covered(&self, link: &Link) -> bool {
         let set = self.members(link.client);
         let server = self.all[link.server];
-        let Some((own, servers)) = self.common_nodes(&set).zip(server.allowed_nodes(self.project))
+        let Some((own, servers)) = self.common_nodes(&set).zip(self.project.allowed_nodes(server))
         else {
             return false;
         };

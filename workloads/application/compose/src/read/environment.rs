@@ -5,16 +5,17 @@ use std::path::Path;
 
 use anyhow::{bail, ensure};
 
-use super::mounts::absolute;
-use super::options::{pairs, text};
-use super::service::Service;
-use super::variables::Values;
-use super::{Fatal, Project, env_file};
-use crate::file;
-use crate::yaml::{Line, YamlNode};
+use super::error::Fatal;
+use crate::document::env_file;
+use crate::document::paths::absolute;
+use crate::document::values::{pairs, text};
+use crate::document::variables::Values;
+use crate::document::yaml::{Line, YamlNode};
+use crate::model::project::Project;
+use crate::model::service::Service;
 
 impl Service {
-    pub(super) fn read_environment(
+    pub(crate) fn read_environment(
         &mut self,
         project: &Project<'_>,
         service: &YamlNode,
@@ -72,7 +73,7 @@ impl Service {
             }
             bail!("line {}: its env_file {path} does not exist; create it", item.line);
         }
-        let text = file::read(Path::new(&path)).map_err(Fatal)?;
+        let text = common_fs::read_input(Path::new(&path)).map_err(|error| Fatal(error.into()))?;
         project.variables.charge_bytes(text.len()).map_err(Fatal)?;
 
         let values = if is_raw {

@@ -1,13 +1,12 @@
 //! `x-systole`: the settings that Compose has no words for. A mistake in them is an error, because each decides
 //! where a service runs or where its data is.
 
-use std::net::IpAddr;
-
 use anyhow::{Context, bail, ensure};
 
-use super::Project;
 use super::health::seconds;
-use crate::yaml::{Line, YamlNode};
+use crate::document::yaml::{Line, YamlNode};
+use crate::model::extension::{Address, Home, OfService, OfVolume, Replicated};
+use crate::model::project::Project;
 
 const KEY: &str = "x-systole";
 const OF_SERVICE: [&str; 9] = [
@@ -23,57 +22,6 @@ const OF_SERVICE: [&str; 9] = [
 ];
 const OF_VOLUME: [&str; 7] =
     ["replicated", "group", "storage", "shared", "node", "per_node", "path"];
-
-#[derive(Debug, Default)]
-pub(super) struct OfService {
-    pub(super) address: Option<Address>,
-    /// The only nodes that it may run on.
-    pub(super) nodes: Vec<String>,
-    /// The ids of the resources that it needs.
-    pub(super) resources: Vec<String>,
-    pub(super) is_job: bool,
-    pub(super) start_timeout_s: Option<u64>,
-    pub(super) drain_period_s: Option<u64>,
-    pub(super) health_port: Option<u16>,
-    pub(super) health_path: Option<String>,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Address {
-    pub(super) ip: IpAddr,
-    pub(super) prefix: Option<u8>,
-    pub(super) interface: Option<String>,
-}
-
-/// Where the data of a volume is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Home {
-    /// On the storage that this resource provides.
-    Storage(String),
-    /// At the same path on all nodes.
-    Shared,
-    /// On the disk of this node.
-    Node(String),
-    /// Each node has its own, as for a cache.
-    PerNode,
-    /// On a replicated volume, which the deployment creates.
-    Replicated(Replicated),
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Replicated {
-    pub(super) bytes: u64,
-    /// The LVM volume group.
-    pub(super) group: Option<String>,
-    /// The key and the directory of a named volume. Any other mount is its own directory.
-    pub(super) named: Option<(String, String)>,
-}
-
-#[derive(Clone, Debug, Default)]
-pub(super) struct OfVolume {
-    pub(super) home: Option<Home>,
-    pub(super) path: Option<String>,
-}
 
 /// The settings of one `x-systole`.
 struct Settings<'a>(Option<&'a YamlNode>);
@@ -140,7 +88,7 @@ impl<'a> Settings<'a> {
     fn resources(&self) -> anyhow::Result<Vec<String>> {
         let items = self.0.and_then(|all| all.get("depends_on")).map(YamlNode::items);
         let id = |item: &YamlNode| {
-            let id = item.text().filter(|id| admin_ops::shared::edit::xml_id(id) == *id);
+            let id = item.text().filter(|id| crm_procedures::edit::xml_id(id) == *id);
             let problem =
                 || format!("line {}: {KEY}.depends_on must list ids of resources", item.line);
             id.map(str::to_owned).with_context(problem)
@@ -149,22 +97,22 @@ impl<'a> Settings<'a> {
     }
 }
 
-pub(super) fn ensure_node(project: &Project<'_>, line: &Line, node: &str) -> anyhow::Result<()> {
-    let is_remote = cib_model::section(project.cib.root(), "resources")
+pub(crate) fn ensure_node(project: &Project<'_>, line: &Line, node: &str) -> anyhow::Result<()> {
+    let is_remote = cib_model::section(project.cluster.cib.root(), "resources")
         .is_some_and(|all| all.find_id(node).is_some());
-    let mut listed = cib_model::node_names(project.cib.root());
+    let mut listed = cib_model::node_names(project.cluster.cib.root());
     ensure!(
-        project.nodes.is_empty()
+        project.cluster.nodes.is_empty()
             || is_remote
-            || project.nodes.iter().any(|known| known == node)
+            || project.cluster.nodes.iter().any(|known| known == node)
             || listed.any(|(_, known)| known == node),
         "line {line}: the node {node} does not exist; the cluster nodes are {}",
-        project.nodes.join(", ")
+        project.cluster.nodes.join(", ")
     );
     Ok(())
 }
 
-pub(super) fn of_service(project: &Project<'_>, service: &YamlNode) -> anyhow::Result<OfService> {
+pub(crate) fn of_service(project: &Project<'_>, service: &YamlNode) -> anyhow::Result<OfService> {
     let settings = Settings::of(service, &OF_SERVICE)?;
     let line = &settings.0.unwrap_or(service).line;
 
@@ -195,7 +143,7 @@ pub(super) fn of_service(project: &Project<'_>, service: &YamlNode) -> anyhow::R
 }
 
 /// `volume` is a top-level volume, or a mount in the long syntax.
-pub(super) fn of_volume(project: &Project<'_>, volume: &YamlNode) -> anyhow::Result<OfVolume> {
+pub(crate) fn of_volume(project: &Project<'_>, volume: &YamlNode) -> anyhow::Result<OfVolume> {
     let settings = Settings::of(volume, &OF_VOLUME)?;
     let line = &settings.0.unwrap_or(volume).line;
 
@@ -206,9 +154,7 @@ pub(super) fn of_volume(project: &Project<'_>, volume: &YamlNode) -> anyhow::Res
     homes.extend(settings.flag("per_node")?.then_some(Home::PerNode));
 
     let group = settings.text("group", "the name of an LVM volume group")?;
-    match settings
-        .parsed("replicated", "20G", |text| admin_ops::workloads::volume::size::parse(text).ok())?
-    {
+    match settings.parsed("replicated", "20G", |text| volume_workload::size::parse(text).ok())? {
         Some(bytes) => homes.push(Home::Replicated(Replicated { bytes, group, named: None })),
         None => ensure!(group.is_none(), "line {line}: {KEY}.group needs {KEY}.replicated"),
     }

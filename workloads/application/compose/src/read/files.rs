@@ -6,14 +6,15 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use resource_agents_agents::container_spec::{Content, FILES_MAX, File, PAYLOAD_MAX};
 
-use super::mounts::absolute;
-use super::options::{is_true, text};
-use super::service::Service;
-use super::{Fatal, Project};
-use crate::yaml::YamlNode;
+use super::error::Fatal;
+use crate::document::paths::absolute;
+use crate::document::values::{is_true, text};
+use crate::document::yaml::YamlNode;
+use crate::model::project::Project;
+use crate::model::service::Service;
 
 /// A file mode: octal as in `0440` or `0o440`, or else decimal, as YAML reads it.
-pub(super) fn mode(part: &YamlNode) -> Option<u32> {
+pub(crate) fn mode(part: &YamlNode) -> Option<u32> {
     let text = part.text()?;
     let mode = match text.strip_prefix("0o").or(text.strip_prefix('0')) {
         Some(octal) if !octal.is_empty() => u32::from_str_radix(octal, 8).ok(),
@@ -29,7 +30,7 @@ pub(super) fn mode(part: &YamlNode) -> Option<u32> {
 ///
 /// # Errors
 /// If it cannot be read, has more than `room` bytes, or contains something other than files and directories.
-pub(super) fn read_tree(root: &Path, mut room: usize) -> anyhow::Result<Vec<File>> {
+pub(crate) fn read_tree(root: &Path, mut room: usize) -> anyhow::Result<Vec<File>> {
     let mut files = Vec::new();
     let mut open = vec![String::new()];
 
@@ -74,7 +75,7 @@ pub(super) fn read_tree(root: &Path, mut room: usize) -> anyhow::Result<Vec<File
     Ok(files)
 }
 
-pub(super) fn too_large() -> String {
+pub(crate) fn too_large() -> String {
     format!(
         "the cluster stores at most {} KiB of environment and files for a service",
         PAYLOAD_MAX >> 10
@@ -83,11 +84,11 @@ pub(super) fn too_large() -> String {
 
 impl Service {
     /// The bytes that its payload can still take.
-    pub(super) fn room(&self) -> usize {
+    pub(crate) fn room(&self) -> usize {
         PAYLOAD_MAX.saturating_sub(self.payload.size())
     }
 
-    pub(super) fn read_files(
+    pub(crate) fn read_files(
         &mut self,
         project: &Project<'_>,
         service: &YamlNode,

@@ -1,70 +1,11 @@
-//! Translates a service's `healthcheck` into parameters of its bundle.
+//! Reads a service's `healthcheck`.
 
 use anyhow::{Context, bail};
-use cib_model::container::{INTERVAL, START_TIMEOUT, TIMEOUT};
 
-use crate::yaml::YamlNode;
+use crate::document::yaml::YamlNode;
+use crate::model::health::{Check, DURATION_MAX_S};
 
-/// The parameter with which a deployment gives up on an unhealthy container before its start timeout.
-pub(super) const START_PERIOD: &str = "health_start_period";
-/// The part of the start timeout for pulling the image and creating the container.
-const CREATION_S: u64 = 60;
-/// The longest duration, which keeps the start timeout within what the cluster supports.
-const DURATION_MAX_S: u64 = 86_400;
-
-#[derive(Clone, Debug)]
-pub(super) struct Check {
-    pub(super) is_disabled: bool,
-    /// Empty for the command of the image.
-    pub(super) command: Vec<String>,
-    interval_s: u64,
-    timeout_s: u64,
-    retries: u64,
-    start_period_s: u64,
-}
-
-/// Docker's defaults.
-impl Default for Check {
-    fn default() -> Check {
-        Check {
-            is_disabled: false,
-            command: Vec::new(),
-            interval_s: 30,
-            timeout_s: 30,
-            retries: 3,
-            start_period_s: 0,
-        }
-    }
-}
-
-impl Check {
-    pub(super) fn parameters(&self) -> Vec<(&'static str, String)> {
-        if self.is_disabled {
-            return Vec::new();
-        }
-
-        let command = match self.command[..] {
-            [] => ("health_from_image", "true".to_owned()),
-            _ => ("health_cmd", common_text::words::joined(&self.command)),
-        };
-        let start_s =
-            self.start_period_s + self.retries * (self.interval_s + self.timeout_s) + CREATION_S;
-        let mut parameters = vec![
-            command,
-            (INTERVAL, format!("{}s", self.interval_s)),
-            (TIMEOUT, format!("{}s", self.timeout_s)),
-            ("health_retries", self.retries.to_string()),
-            (START_TIMEOUT, format!("{}s", start_s.min(DURATION_MAX_S))),
-        ];
-        // The image's own check may have a timing of its own.
-        if !self.command.is_empty() {
-            parameters.push((START_PERIOD, format!("{}s", self.start_period_s)));
-        }
-        parameters
-    }
-}
-
-pub(super) fn read(check: &YamlNode) -> anyhow::Result<Check> {
+pub(crate) fn read(check: &YamlNode) -> anyhow::Result<Check> {
     let test = check.get("test");
     let words: Vec<&str> = match test.and_then(YamlNode::text) {
         Some(script) => vec!["CMD-SHELL", script],
@@ -118,7 +59,7 @@ pub(super) fn read(check: &YamlNode) -> anyhow::Result<Check> {
 }
 
 /// Parses a duration such as `1m30s` or `2.5s`, rounded up to seconds.
-pub(super) fn seconds(text: &str) -> Option<u64> {
+pub(crate) fn seconds(text: &str) -> Option<u64> {
     const UNITS: [(&str, f64); 5] =
         [("us", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
     let (mut rest, mut total) = (if text == "0" { "" } else { text }, 0.0);
@@ -136,7 +77,7 @@ mod tests {
     use super::*;
 
     fn parameters(text: &str) -> anyhow::Result<Vec<String>> {
-        let parameters = read(&crate::yaml::read(text, &mut Vec::new())?)?.parameters();
+        let parameters = read(&crate::document::yaml::read(text, &mut Vec::new())?)?.parameters();
         Ok(parameters.iter().map(|(name, value)| format!("{name}={value}")).collect())
     }
 

@@ -1,68 +1,18 @@
 //! The `volumes` of a service, as they are written. `storage` decides where their data is.
 
-use std::path::{Component, Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{bail, ensure};
-use cib_model::container;
 
-use super::extension::{self, OfVolume};
-use super::options::{is_true, text};
-use super::service::Service;
-use super::{Fatal, Project};
-use crate::yaml::{Line, YamlNode};
-
-#[derive(Clone, Debug)]
-pub(super) struct Mount {
-    pub(super) line: Line,
-    pub(super) origin: Origin,
-    pub(super) target: String,
-    pub(super) options: Vec<String>,
-    pub(super) extension: OfVolume,
-}
-
-#[derive(Clone, Debug)]
-pub(super) enum Origin {
-    /// An absolute path. One that was written as relative belongs to the application.
-    Path {
-        path: String,
-        is_relative: bool,
-    },
-    Volume {
-        name: String,
-        subpath: Option<String>,
-        is_seeded: bool,
-    },
-    Anonymous,
-}
-
-impl Mount {
-    /// As the runtime gets it, once its source is known.
-    pub(super) fn bound_to(&self, source: String) -> container::Mount {
-        container::Mount { source, target: self.target.clone(), options: self.options.join(",") }
-    }
-
-    pub(super) fn is_read_only(&self) -> bool {
-        self.options.iter().any(|option| option == "ro")
-    }
-}
-
-/// Resolves a path in the Compose file, removing `.` and `..`.
-pub(super) fn absolute(directory: &Path, path: &str) -> String {
-    let path = match path.strip_prefix("~/").or((path == "~").then_some("")) {
-        Some(rest) => Path::new(&std::env::var_os("HOME").unwrap_or_default()).join(rest),
-        None => directory.join(path),
-    };
-
-    let mut resolved = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::CurDir => {}
-            Component::ParentDir => drop(resolved.pop()),
-            part => resolved.push(part),
-        }
-    }
-    resolved.display().to_string()
-}
+use super::error::Fatal;
+use super::{extension, files};
+use crate::document::paths::absolute;
+use crate::document::values::{is_true, text};
+use crate::document::yaml::{Line, YamlNode};
+use crate::model::extension::OfVolume;
+use crate::model::mount::{Mount, Origin};
+use crate::model::project::Project;
+use crate::model::service::Service;
 
 fn origin(project: &Project<'_>, source: Option<&str>, is_bind: bool) -> Origin {
     match source {
@@ -76,7 +26,7 @@ fn origin(project: &Project<'_>, source: Option<&str>, is_bind: bool) -> Origin 
 }
 
 impl Service {
-    pub(super) fn read_mounts(
+    pub(crate) fn read_mounts(
         &mut self,
         project: &Project<'_>,
         service: &YamlNode,
@@ -197,7 +147,7 @@ fn tmpfs(item: &YamlNode) -> String {
                 .map(|size| format!("size={}", size.trim_end_matches(['b', 'B']))),
         );
         options.extend(
-            settings.get("mode").and_then(super::files::mode).map(|mode| format!("mode={mode:o}")),
+            settings.get("mode").and_then(files::mode).map(|mode| format!("mode={mode:o}")),
         );
     }
 

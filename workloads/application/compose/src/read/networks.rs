@@ -3,27 +3,16 @@
 use anyhow::ensure;
 use resource_agents_agents::container_spec::Network;
 
-use super::Project;
-use super::options::{is_true, text, texts};
-use super::service::{Service, as_options};
-use crate::yaml::YamlNode;
+use crate::document::values::{as_options, external_name, is_true, text, texts};
+use crate::document::yaml::YamlNode;
+use crate::model::network::{INTERNAL, is_internal};
+use crate::model::project::Project;
+use crate::model::service::Service;
 
 const DEFAULT: &str = "default";
-const INTERNAL: &str = "--internal";
-
-pub(super) fn is_internal(network: &Network) -> bool {
-    network.options.iter().any(|option| option == INTERNAL)
-}
-
-/// The name of a network or volume that must exist already; `None` if the project creates it.
-pub(super) fn external_name<'a>(key: &'a str, declared: &'a YamlNode) -> Option<&'a str> {
-    let external = declared.get("external")?;
-    let name = text(declared, "name").or_else(|| text(external, "name")).unwrap_or(key);
-    (external.is_map() || external.flag() == Some(true)).then_some(name)
-}
 
 impl Service {
-    pub(super) fn read_networks(
+    pub(crate) fn read_networks(
         &mut self,
         project: &Project<'_>,
         service: &YamlNode,

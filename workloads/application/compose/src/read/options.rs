@@ -1,7 +1,9 @@
 //! The settings of a service that translate directly to options of `podman run` and `docker run`.
 
-use super::Engine;
-use crate::yaml::YamlNode;
+use application_workload::engine::Quirks;
+
+use crate::document::values::{is_true, pairs, text, texts};
+use crate::document::yaml::YamlNode;
 
 /// Single-valued settings, with their options.
 const VALUES: [(&str, &str); 25] = [
@@ -63,49 +65,8 @@ const RESOURCES: [(&str, &str, &str); 4] = [
     ("reservations", "memory", "memory-reservation"),
 ];
 
-/// `NAME=VALUE` for each map entry, or the items of a list, each with its YAML node.
-pub(super) fn pairs(part: &YamlNode) -> Vec<(String, &YamlNode)> {
-    if !part.is_map() {
-        return part
-            .items()
-            .iter()
-            .filter_map(|item| Some((item.text()?.to_owned(), item)))
-            .collect();
-    }
-
-    let mut pairs = Vec::new();
-    for (name, part) in part.entries() {
-        let limits =
-            || Some(format!("{name}={}:{}", part.get("soft")?.text()?, part.get("hard")?.text()?));
-        let text = match part.text() {
-            Some(_) if part.is_null() => Some(name.clone()),
-            Some(value) => Some(format!("{name}={value}")),
-            None => limits(),
-        };
-        match text {
-            Some(text) => pairs.push((text, part)),
-            None => part.reject(),
-        }
-    }
-    pairs
-}
-
-pub(super) fn texts(part: Option<&YamlNode>) -> Vec<String> {
-    let items = part.map(YamlNode::items).unwrap_or_default();
-    items.iter().filter_map(YamlNode::text).map(str::to_owned).collect()
-}
-
-/// A setting of a map, unless it is empty.
-pub(super) fn text<'a>(map: &'a YamlNode, key: &str) -> Option<&'a str> {
-    map.get(key)?.text().filter(|text| !text.is_empty())
-}
-
-pub(super) fn is_true(map: &YamlNode, key: &str) -> bool {
-    map.get(key).and_then(YamlNode::flag) == Some(true)
-}
-
 /// Settings that are not read here or elsewhere cause a warning.
-pub(super) fn read(service: &YamlNode, engine: Engine) -> Vec<String> {
+pub(crate) fn read(service: &YamlNode, quirks: &Quirks) -> Vec<String> {
     let mut options = Vec::new();
     for (key, option) in VALUES {
         options.extend(text(service, key).map(|value| format!("--{option}={value}")));
@@ -126,7 +87,7 @@ pub(super) fn read(service: &YamlNode, engine: Engine) -> Vec<String> {
         }
     }
 
-    if engine == Engine::Docker {
+    if quirks.has_domainname_option {
         options.extend(text(service, "domainname").map(|name| format!("--domainname={name}")));
     }
     if let Some(logging) = service.get("logging") {
@@ -141,13 +102,13 @@ pub(super) fn read(service: &YamlNode, engine: Engine) -> Vec<String> {
         }
         let devices = resources.get("reservations").and_then(|reserved| reserved.get("devices"));
         for device in devices.map(YamlNode::items).unwrap_or_default() {
-            options.extend(gpus(device, engine));
+            options.extend(gpus(device, quirks));
         }
     }
     options
 }
 
-fn gpus(device: &YamlNode, engine: Engine) -> Vec<String> {
+fn gpus(device: &YamlNode, quirks: &Quirks) -> Vec<String> {
     if texts(device.get("capabilities")) != ["gpu"] {
         device.reject();
         return Vec::new();
@@ -156,15 +117,16 @@ fn gpus(device: &YamlNode, engine: Engine) -> Vec<String> {
 
     let ids = texts(device.get("device_ids"));
     let count = text(device, "count").unwrap_or("all");
-    match (engine, count.parse::<u8>()) {
-        (Engine::Docker, _) if ids.is_empty() => vec![format!("--gpus={count}")],
-        (Engine::Docker, _) => vec![format!("--gpus=\"device={}\"", ids.join(","))],
-        (Engine::Podman, _) if !ids.is_empty() => {
-            ids.iter().map(|id| format!("--device=nvidia.com/gpu={id}")).collect()
-        }
-        (Engine::Podman, Ok(count)) => {
-            (0..count).map(|id| format!("--device=nvidia.com/gpu={id}")).collect()
-        }
-        (Engine::Podman, Err(_)) => vec!["--device=nvidia.com/gpu=all".to_owned()],
+    if quirks.has_gpus_option {
+        let selection =
+            if ids.is_empty() { count.to_owned() } else { format!("\"device={}\"", ids.join(",")) };
+        return vec![format!("--gpus={selection}")];
     }
+
+    let ids = match count.parse::<u8>() {
+        _ if !ids.is_empty() => ids,
+        Ok(count) => (0..count).map(|id| id.to_string()).collect(),
+        Err(_) => vec!["all".to_owned()],
+    };
+    ids.iter().map(|id| format!("--device=nvidia.com/gpu={id}")).collect()
 }

@@ -5,13 +5,13 @@ use cib_model::INFINITY;
 use cib_model::container::NETWORKS;
 use cib_xml::Doc;
 
-use super::service::Service;
+use crate::model::service::Service;
 
 /// `own` are the ids of the application's services. Jobs are left out, because they do not keep running.
-pub(super) fn read(cib: &Doc, application: &str, own: &[String]) -> Vec<Service> {
+pub(crate) fn read(cib: &Doc, application: &str, own: &[String]) -> Vec<Service> {
     let mut others = Vec::new();
     for name in
-        admin_ops::workloads::application::names(cib).iter().filter(|name| *name != application)
+        application_workload::application::names(cib).iter().filter(|name| *name != application)
     {
         let services = Definition::of(cib, name, &[]).services;
         let kept =
@@ -36,7 +36,7 @@ fn describe(cib: &Doc, service: &application::Service) -> Service {
     other.extension.nodes = service.nodes();
 
     for (id, score) in service.colocations() {
-        let is_service = admin_ops::workloads::application::containing(cib, &id).is_some();
+        let is_service = application_workload::application::containing(cib, &id).is_some();
         let kind = match score {
             ..0 => &mut other.avoids,
             INFINITY.. if !is_service => &mut other.storage,
@@ -46,12 +46,4 @@ fn describe(cib: &Doc, service: &application::Service) -> Service {
     }
     other.is_gathered = !other.is_single() && !other.stays_with.is_empty();
     other
-}
-
-/// The node whose disk has the data that another application keeps in a path, or in a volume of the runtime.
-pub(super) fn node_with(cib: &Doc, application: &str, source: &str) -> Option<String> {
-    let mut names = admin_ops::workloads::application::names(cib);
-    names.retain(|name| name != application);
-    let mut services = names.iter().flat_map(|name| Definition::of(cib, name, &[]).services);
-    services.find_map(|service| service.data_nodes().remove(source))
 }

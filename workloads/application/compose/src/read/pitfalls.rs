@@ -2,14 +2,14 @@
 
 use cib_model::redaction;
 
-use super::Project;
-use super::mounts::Origin;
-use super::service::Service;
+use crate::model::mount::Origin;
+use crate::model::project::Project;
+use crate::model::service::Service;
 
 impl Service {
     /// Swarm expands templates such as `{{.Task.Slot}}` in the host name, the environment and the mounts. Compose
     /// leaves them alone.
-    pub(super) fn warn_of_templates(&mut self) {
+    pub(crate) fn warn_of_templates(&mut self) {
         let hostname = self.options.iter().filter(|option| option.starts_with("--hostname="));
         let paths = self.mounts.iter().filter_map(|mount| match &mount.origin {
             Origin::Path { path, .. } => Some(path),
@@ -27,7 +27,7 @@ impl Service {
 
     /// The command and the health check are in the configuration, where a password is hidden only if the text around
     /// it gives it away.
-    pub(super) fn warn_of_passwords(&mut self, project: &Project<'_>) {
+    pub(crate) fn warn_of_passwords(&mut self, project: &Project<'_>) {
         let check = self.health.as_ref().map(|check| check.command.as_slice()).unwrap_or_default();
         let variables = self.payload.environment.iter().chain(&project.variables.known);
         let secrets: Vec<(&String, Vec<String>)> = variables

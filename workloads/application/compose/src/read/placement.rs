@@ -1,58 +1,16 @@
 //! Swarm's `deploy.placement`. The labels of a node are its attributes.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context, ensure};
-use application_workload::application::parameter;
 
-use super::service::Service;
-use super::{Project, Purpose, extension};
-use crate::yaml::YamlNode;
-
-/// The node attribute with the node's name.
-const NAME: &str = "#uname";
-
-#[derive(Default)]
-pub(super) struct Placement {
-    /// A node must meet all of them.
-    pub(super) conditions: Vec<Condition>,
-    /// The most replicas on one node.
-    pub(super) per_node: Option<u32>,
-}
-
-pub(super) struct Condition {
-    pub(super) attribute: String,
-    pub(super) must_equal: bool,
-    pub(super) value: String,
-}
-
-impl Condition {
-    /// Ignores case, as Swarm and the scheduler do.
-    fn is_met(&self, project: &Project<'_>, node: &str) -> bool {
-        let nodes = cib_model::section(project.cib.root(), "nodes");
-        let element =
-            nodes.and_then(|all| all.children().find(|one| one.attr("uname") == Some(node)));
-        let value = match self.attribute.as_str() {
-            NAME => Some(node),
-            label => element.and_then(|element| parameter(element, label)),
-        };
-        value.is_some_and(|value| value.eq_ignore_ascii_case(&self.value)) == self.must_equal
-    }
-}
+use super::extension;
+use crate::document::yaml::YamlNode;
+use crate::input::Purpose;
+use crate::model::placement::{Condition, NAME};
+use crate::model::project::Project;
+use crate::model::service::Service;
 
 impl Service {
-    /// The nodes that it may run on now; `None` if no node is known.
-    pub(super) fn allowed_nodes(&self, project: &Project<'_>) -> Option<BTreeSet<String>> {
-        let named = &self.extension.nodes;
-        let candidates = if named.is_empty() { &project.nodes } else { named };
-        let is_allowed = |node: &&String| {
-            project.nodes.is_empty()
-                || self.placement.conditions.iter().all(|one| one.is_met(project, node))
-        };
-        (!candidates.is_empty()).then(|| candidates.iter().filter(is_allowed).cloned().collect())
-    }
-
-    pub(super) fn read_placement(
+    pub(crate) fn read_placement(
         &mut self,
         project: &Project<'_>,
         service: &YamlNode,
@@ -75,9 +33,9 @@ impl Service {
         }
 
         if deploy.get("mode").and_then(YamlNode::peek) == Some("global")
-            && !project.nodes.is_empty()
+            && !project.cluster.nodes.is_empty()
         {
-            let nodes = self.allowed_nodes(project).unwrap_or_default();
+            let nodes = project.allowed_nodes(self).unwrap_or_default();
             self.replicas = u32::try_from(nodes.len())?.max(1);
             self.placement.per_node = Some(1);
         }
@@ -127,7 +85,7 @@ impl Service {
         project: &Project<'_>,
         placement: &YamlNode,
     ) -> anyhow::Result<()> {
-        if self.allowed_nodes(project).is_none_or(|nodes| !nodes.is_empty()) {
+        if project.allowed_nodes(self).is_none_or(|nodes| !nodes.is_empty()) {
             return Ok(());
         }
 

@@ -1,140 +1,40 @@
-//! Reads one service of a Compose file.
+//! Reads one service of a Compose file. [`Service::read`] lists the readers of all its keys; a key that is only an
+//! option of the engine is a row in `options`.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context, bail, ensure};
-use resource_agents_agents::container_spec::{Network, Payload, Volume};
+use common_text::words::{self, Dialect};
 
-use super::extension::{self, OfService};
-use super::mounts::Mount;
-use super::options::{self, is_true, pairs, text, texts};
-use super::placement::Placement;
-use super::resources::{self, Prerequisite};
-use super::sharing::Use;
-use super::{Fatal, Project, health};
-use crate::words::{Dialect, split};
-use crate::yaml::{Line, YamlNode};
-
-#[derive(Default)]
-pub(super) struct Service {
-    pub(super) name: String,
-    /// The id of its bundle.
-    pub(super) id: String,
-    pub(super) line: Line,
-    /// It belongs to another application.
-    pub(super) is_foreign: bool,
-    pub(super) image: String,
-    /// The image is built from local files.
-    pub(super) is_built: bool,
-    pub(super) pull: Pull,
-    pub(super) command: Vec<String>,
-    pub(super) replicas: u32,
-    /// Set by `on_demand`.
-    pub(super) is_on_demand: bool,
-    /// Arguments for `podman run`.
-    pub(super) options: Vec<String>,
-    /// Replaces the networks.
-    pub(super) network_mode: Option<String>,
-    pub(super) networks: Vec<Network>,
-    /// The services whose namespaces it joins, each after its option.
-    pub(super) joins: Vec<(&'static str, String)>,
-    pub(super) container_name: Option<String>,
-    /// Each as `[ADDRESS:]HOST:CONTAINER[/PROTOCOL]`.
-    pub(super) ports: Vec<String>,
-    pub(super) exposed: Vec<String>,
-    pub(super) mounts: Vec<Mount>,
-    pub(super) payload: Payload,
-    /// The contents of its secrets.
-    pub(super) secrets: Vec<String>,
-    pub(super) needs: Vec<Need>,
-    pub(super) prerequisites: Vec<Prerequisite>,
-    pub(super) placement: Placement,
-    pub(super) health: Option<health::Check>,
-    pub(super) ending: Ending,
-    /// How often it is restarted after an exit with an error; `None` if there is no limit.
-    pub(super) restart_limit: Option<u32>,
-    pub(super) grace_period_s: Option<u64>,
-    pub(super) extension: OfService,
-    /// Set by `storage`: the mounts as the runtime gets them, and what the agent prepares for them.
-    pub(super) binds: Vec<cib_model::container::Mount>,
-    pub(super) volumes: Vec<Volume>,
-    pub(super) uses: Vec<Use>,
-    /// Set by `storage`: the resources that hold its data, and whether it has data on one node.
-    pub(super) storage: BTreeSet<String>,
-    pub(super) is_pinned: bool,
-    /// Those of its paths on one node that the file does not place there.
-    pub(super) stranded: Vec<String>,
-    /// Set by `together`: the services on whose node it should run, and whether all its replicas do so.
-    pub(super) stays_with: BTreeSet<String>,
-    pub(super) is_gathered: bool,
-    /// Set by `ports`: the services whose nodes it must leave to them.
-    pub(super) avoids: BTreeSet<String>,
-    /// Warnings about differences from Compose.
-    pub(super) notes: Vec<String>,
-}
-
-/// When the registry is asked for the image.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Pull {
-    /// If the name has changed.
-    #[default]
-    Missing,
-    Always,
-    Never,
-}
-
-/// What it means if the container exits with status 0.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Ending {
-    #[default]
-    Failure,
-    /// The file has no restart policy, so it may be a server or a task.
-    Unknown,
-    Completion,
-    /// It runs to its completion during a deployment.
-    Job,
-}
-
-#[derive(Clone, Debug, Default)]
-pub(super) struct Need {
-    pub(super) service: String,
-    condition: Condition,
-    is_required: bool,
-    /// The dependent restarts with it.
-    pub(super) restarts: bool,
-    /// Another name under which the dependent knows it.
-    alias: Option<String>,
-}
-
-impl Need {
-    /// Whether the dependent cannot start while the service is down.
-    pub(super) fn blocks_start(&self) -> bool {
-        self.condition == Condition::Healthy && self.is_required
-    }
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Condition {
-    #[default]
-    Started,
-    Healthy,
-    Completed,
-}
+use super::error::Fatal;
+use super::{extension, health, options};
+use crate::document::values::{is_true, text, texts};
+use crate::document::yaml::YamlNode;
+use crate::model::project::Project;
+use crate::model::service::{Condition, Ending, Need, Pull, Service};
 
 /// Parses a command: a list, or a string with quotes. No shell is involved, so `#` and `;` are not special.
 fn command(part: Option<&YamlNode>) -> anyhow::Result<Vec<String>> {
     match part.and_then(|part| Some((&part.line, part.text()?))) {
-        Some((line, text)) => split(text, Dialect::Plain).with_context(|| format!("line {line}")),
+        Some((line, text)) => split(text).with_context(|| format!("line {line}")),
         None => Ok(texts(part)),
     }
+}
+
+fn split(text: &str) -> anyhow::Result<Vec<String>> {
+    const WORDS_MAX: usize = 10_000;
+
+    let words = words::split(text, Dialect::Plain).context("a quotation mark is not closed")?;
+    ensure!(words.len() <= WORDS_MAX, "the statement has more than {WORDS_MAX} words");
+    Ok(words)
 }
 
 /// Number of containers that a service requests.
 fn replicas(project: &Project<'_>, service: &YamlNode) -> anyhow::Result<u32> {
     let deploy = |key: &str| service.get("deploy")?.get(key);
     if let Some(mode) = deploy("mode") {
-        if mode.text() == Some("global") && !project.nodes.is_empty() {
-            return Ok(u32::try_from(project.nodes.len())?);
+        if mode.text() == Some("global") && !project.cluster.nodes.is_empty() {
+            return Ok(u32::try_from(project.cluster.nodes.len())?);
         }
         mode.expect(&["replicated"]);
     }
@@ -205,7 +105,7 @@ fn needs(service: &YamlNode) -> anyhow::Result<Vec<Need>> {
 impl Service {
     /// # Errors
     /// If the service cannot run in a cluster.
-    pub(super) fn read(
+    pub(crate) fn read(
         project: &Project<'_>,
         name: &str,
         part: &YamlNode,
@@ -230,7 +130,7 @@ impl Service {
             image: image.to_owned(),
             pull: pull_policy(part, image),
             replicas: replicas(project, part)?,
-            options: options::read(part, project.engine),
+            options: options::read(part, project.quirks()),
             container_name: text(part, "container_name").map(str::to_owned),
             exposed: texts(part.get("expose")),
             needs: needs(part)?,
@@ -385,19 +285,6 @@ impl Service {
         // As in Docker, 0 stands for no limit.
         retries.or_else(attempts).filter(|count| *count > 0)
     }
-
-    pub(super) fn is_single(&self) -> bool {
-        self.replicas == 1
-    }
-
-    pub(super) fn is_on_host(&self) -> bool {
-        self.network_mode.as_deref() == Some("host")
-    }
-
-    /// Whether several of its replicas can run on one node.
-    pub(super) fn can_share_node(&self) -> bool {
-        self.ports.is_empty() && !self.is_on_host()
-    }
 }
 
 fn long_port(part: &YamlNode) -> String {
@@ -418,143 +305,4 @@ fn long_port(part: &YamlNode) -> String {
         address => format!("{address}:"),
     };
     format!("{address}{}:{}{protocol}", value("published"), value("target"))
-}
-
-/// Applies what services say about each other.
-pub(super) fn link(
-    project: &Project<'_>,
-    services: &mut [Service],
-    notes: &mut Vec<String>,
-) -> anyhow::Result<()> {
-    for at in 0..services.len() {
-        join_namespaces(project, services, at)?;
-
-        let name = services[at].name.clone();
-        let mut needs = std::mem::take(&mut services[at].needs);
-        for need in &needs {
-            match services.iter_mut().find(|other| other.name == need.service) {
-                Some(other) => other.be_needed(need),
-                None if !need.is_required => {}
-                None if project.declared("services", &need.service).is_some() => {
-                    notes.push(format!(
-                        "{name} does not wait for the service {}, which is skipped",
-                        need.service
-                    ));
-                }
-                None if resources::find(project, &need.service).is_some() => bail!(
-                    "line {}: {name} depends on {}, which the file does not define; to wait for the resource with \
-                     that id, name it in x-systole.depends_on",
-                    services[at].line,
-                    need.service
-                ),
-                None => bail!(
-                    "line {}: {name} depends on {}, which the file does not define",
-                    services[at].line,
-                    need.service
-                ),
-            }
-        }
-        needs.retain(|need| services.iter().any(|other| other.name == need.service));
-        services[at].needs = needs;
-    }
-
-    // A job is stopped once it has completed, so nothing can restart with it.
-    let jobs = services.iter().filter(|service| service.ending == Ending::Job);
-    let jobs: BTreeSet<String> = jobs.map(|job| job.name.clone()).collect();
-    for need in services.iter_mut().flat_map(|service| &mut service.needs) {
-        if jobs.contains(&need.service) {
-            need.restarts = false;
-            need.condition = Condition::Completed;
-        }
-    }
-
-    for job in services.iter().filter(|service| service.ending == Ending::Job) {
-        ensure!(
-            job.is_single() && job.extension.address.is_none(),
-            "line {}: the job {} can have neither replicas nor an address",
-            job.line,
-            job.name
-        );
-    }
-    ensure_no_cycle(services)
-}
-
-impl Service {
-    fn be_needed(&mut self, need: &Need) {
-        match need.condition {
-            Condition::Completed => self.ending = Ending::Job,
-            Condition::Healthy if self.health.is_none() && self.extension.health_port.is_none() => {
-                self.health = Some(health::Check::default());
-            }
-            _ => {}
-        }
-
-        let Some(alias) = &need.alias else { return };
-        for network in self.networks.iter_mut().filter(|network| !network.aliases.contains(alias)) {
-            network.aliases.push(alias.clone());
-        }
-    }
-}
-
-/// A container that joins the namespace of another must run on its node, and restart with it.
-fn join_namespaces(
-    project: &Project<'_>,
-    services: &mut [Service],
-    at: usize,
-) -> anyhow::Result<()> {
-    for (option, mode) in std::mem::take(&mut services[at].joins) {
-        let (kind, name) = mode.split_once(':').unwrap_or_default();
-        let is_meant = |other: &&Service| match kind {
-            "service" => other.name == name,
-            _ => other.container_name.as_deref() == Some(name),
-        };
-        let Service { line, name: own, .. } = &services[at];
-
-        let Some(other) = services.iter().find(is_meant) else {
-            bail!(
-                "line {line}: {own} shares its {option} with {name}, which is not a service of this file"
-            );
-        };
-        ensure!(
-            other.is_single() && services[at].is_single(),
-            "line {line}: {own} shares its {option} with {name}, so neither can have several replicas"
-        );
-
-        let container = format!("--{option}=container:{}-{}-0", other.id, project.engine.name());
-        let other = other.name.clone();
-        let service = &mut services[at];
-        service.options.push(container);
-        service.needs.push(Need {
-            service: other.clone(),
-            is_required: true,
-            restarts: true,
-            ..Need::default()
-        });
-        service.joins.push((option, other));
-    }
-    Ok(())
-}
-
-fn ensure_no_cycle(services: &[Service]) -> anyhow::Result<()> {
-    let mut left: Vec<&Service> = services.iter().collect();
-    loop {
-        let names: BTreeSet<&str> = left.iter().map(|service| service.name.as_str()).collect();
-        left.retain(|service| {
-            service.needs.iter().any(|need| names.contains(need.service.as_str()))
-        });
-
-        let Some(first) = left.first() else { return Ok(()) };
-        ensure!(
-            left.len() < names.len(),
-            "line {}: the dependencies of {} form a cycle; remove one from depends_on",
-            first.line,
-            Vec::from_iter(names).join(", ")
-        );
-    }
-}
-
-/// The values of a list or map of settings, as options.
-pub(super) fn as_options(option: &str, part: Option<&YamlNode>) -> Vec<String> {
-    let settings = part.map(pairs).unwrap_or_default();
-    settings.iter().map(|(setting, _)| format!("--{option}={setting}")).collect()
 }

@@ -1,0 +1,45 @@
+//! The name of a project.
+
+use std::path::Path;
+
+use anyhow::ensure;
+
+use super::variables::{Values, Variables};
+use super::yaml::YamlNode;
+use crate::input::Options;
+
+/// Maximum length of a project or service name, which is repeated in many ids.
+pub(crate) const NAME_MAX: usize = 128;
+
+/// Sanitizes a name for use in resource, network and directory names.
+pub(crate) fn plain(name: &str) -> String {
+    let name = name.to_lowercase();
+    let kept = name.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c));
+    let kept: String = kept.collect();
+    kept.trim_start_matches(|c: char| !c.is_ascii_alphabetic()).to_owned()
+}
+
+pub(crate) fn project_name(
+    files: &[YamlNode],
+    directory: &Path,
+    variables: &Variables,
+    options: &Options,
+    notes: &mut Vec<String>,
+) -> anyhow::Result<String> {
+    let written = files.iter().rev().find_map(|root| root.get("name"));
+    let written = written.and_then(|part| Some((&part.line, part.text()?)));
+    let written = written.map(|(line, text)| {
+        variables.interpolate(&format!("line {line}"), text, &Values::new(), notes)
+    });
+    let candidates = [
+        options.project.clone(),
+        variables.get("COMPOSE_PROJECT_NAME").map(str::to_owned),
+        written.transpose()?,
+        directory.file_name().map(|name| name.to_string_lossy().into_owned()),
+    ];
+    let name =
+        plain(&candidates.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or_default());
+    ensure!(!name.is_empty(), "the project has no name; specify one with --project");
+    ensure!(name.len() <= NAME_MAX, "the project name has more than {NAME_MAX} characters");
+    Ok(name)
+}

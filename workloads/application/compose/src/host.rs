@@ -1,0 +1,26 @@
+//! What a translation asks the host on which it runs. The paths that a file names are read directly.
+
+pub(crate) mod engines;
+mod logins;
+
+use std::io;
+
+use application_workload::engine::Engine;
+use common_fs::mounts::{self, Mount};
+
+/// The questions are functions, because most files need only some of the answers.
+pub struct Host {
+    pub is_installed: fn(Engine) -> bool,
+    /// The user's `USER:PASSWORD` for the registry of an image. It may add warnings.
+    pub login: fn(&str, &mut Vec<String>) -> Option<String>,
+    pub mounts: fn() -> io::Result<Vec<Mount>>,
+}
+
+impl Host {
+    pub const LOCAL: Host = Host { is_installed, login: logins::find, mounts: mounts::own };
+}
+
+fn is_installed(engine: Engine) -> bool {
+    let directories = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&directories).any(|directory| directory.join(engine.name()).is_file())
+}

@@ -1,0 +1,44 @@
+//! The result of a translation.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use application_workload::application::Definition;
+use application_workload::application::relocation::Relocation;
+use crm_api::secret::Change;
+use volume_workload::request::New;
+
+pub struct Translation {
+    /// The application as the file describes it.
+    pub definition: Definition,
+    /// The application as the cluster has it.
+    pub previous: Definition,
+    pub source: Source,
+    /// The line of the file at which its services begin.
+    pub line: usize,
+}
+
+/// What a Compose file means beside its resources and constraints.
+#[derive(Clone, Debug, Default)]
+pub struct Source {
+    pub name: String,
+    /// The ids of the bundles.
+    pub services: Vec<String>,
+    /// The secrets that the cluster does not have yet.
+    pub secrets: Vec<Change>,
+    /// The changes in those secrets, one per line and without values.
+    pub changes: Vec<String>,
+    /// The services whose changed environment or files are among those lines.
+    pub described: BTreeSet<String>,
+    /// The services for whose images the registry is asked even if the name is unchanged.
+    pub refreshed: BTreeSet<String>,
+    /// The services whose images the file names with a digest.
+    pub pinned: BTreeSet<String>,
+    /// The node whose disk has the data in each path.
+    pub data: BTreeMap<String, String>,
+    /// The directories on shared storage. The agent does not create those, because a node may lack the storage.
+    pub shared_directories: BTreeSet<String>,
+    /// The replicated volumes. The definition is complete only if they exist.
+    pub volumes: Vec<New>,
+    /// Set if the application keeps its data on one storage resource.
+    pub relocation: Option<Relocation>,
+}
