@@ -179,6 +179,24 @@ fn the_core_does_not_use_the_terms_of_a_workload() {
     }
 }
 
+/// What a workload needs from the administration layer is its input.
+#[test]
+fn workloads_do_not_depend_on_the_administration_layer() {
+    check("rule 14", |name, used| !belongs_to_workloads(name) || !used.starts_with("admin-"));
+}
+
+/// The core asks `Engine` in `cib/model` instead.
+#[test]
+fn the_state_machines_and_drivers_do_not_name_a_container_engine() {
+    let core = dependencies().into_keys().filter(|name| name.starts_with("crm-"));
+    for file in core.flat_map(|name| sources(&name)).filter(|file| !file.ends_with("tests.rs")) {
+        let text = std::fs::read_to_string(&file).expect("sources are text");
+        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
+        let has_name = code.contains("\"podman\"") || code.contains("\"docker\"");
+        assert!(!has_name, "{}: use cib_model::container::Engine", file.display());
+    }
+}
+
 #[test]
 fn agents_do_not_depend_on_crm() {
     check("rule 9", |name, used| {
