@@ -1,6 +1,5 @@
 //! The backup file of a cluster, and the configuration that results from restoring it.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use admin_base::agent_state::owned;
@@ -10,17 +9,15 @@ use anyhow::Context;
 use cib_model::section;
 use cib_xml::{Doc, Node, NodeId, Style};
 use crm_api::Info;
-use crm_api::secret::{MARK, Place};
 use crm_procedures::claims::Claims;
 use crm_procedures::registry;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::configure::resource;
 use crate::configure::secrets::secrets_in;
 use crate::recovery::expected_data::close_creation_orders;
 use crate::shared::corosync_conf::{CONF, running_conf};
-use crate::shared::edit::{pairs_of, refusal};
+use crate::shared::edit::refusal;
 use crate::syntax::replace::{CLUSTER_MAINTAINED_OPTIONS, with_file};
 use crate::{Cluster, ErrorKind, now_ms};
 
@@ -249,6 +246,8 @@ fn adopt_maintained(saved: &mut Doc, live: &Doc) {
 
 #[cfg(test)]
 mod tests {
+    use crm_api::secret::Place;
+
     use super::*;
 
     /// Format 1, which every later release must read.

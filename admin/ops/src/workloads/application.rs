@@ -11,19 +11,17 @@ mod start_stop;
 mod state;
 mod values;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Context;
 use application_workload::Deployment;
-use application_workload::application::relocation::Relocation;
 use application_workload::application::{self, Definition};
 use application_workload::deployment::Order;
 use cib_model::container::{COMPLETION, JOB};
 use cib_xml::Doc;
 use common_text::command;
 use crm_api::LogLine;
-use crm_api::secret::Change;
 use crm_procedures::kinds::Work;
 use crm_procedures::{Progress, State};
 

@@ -1,7 +1,5 @@
 //! Turns a request for a volume into the order for its procedure.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use cib_store::Operation;
@@ -9,7 +7,7 @@ use cib_xml::Doc;
 use crm_api::secret::Secret;
 use crm_procedures::edit::{self, outermost};
 use crm_procedures::kinds::Work;
-use volume_workload::definition::{self, Disk, FileSystem, check_name};
+use volume_workload::definition::{self, Disk, check_name};
 use volume_workload::job::Backing;
 use volume_workload::procedures::{Candidate, Create, Order};
 use volume_workload::request::New;
