@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "scratch files")]
 
+mod churn;
 mod concurrent;
 mod neighbours;
 mod not_ready;

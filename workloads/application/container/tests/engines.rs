@@ -263,11 +263,7 @@ fn concurrent_containers_are_independent() {
     let place = Place::new("podman");
     let agent = "OCF_RESKEY_image=bb:1 OCF_RESKEY_network=host OCF_RESKEY_runtime=podman \
                  OCF_RESKEY_run_cmd=\"sleep 900$i\" OCF_RESKEY_stop_timeout=0 systole/container";
-    crate::concurrent::churn(
-        |script| place.sh(script),
-        agent,
-        "ps -eo args | sed -n 's/^sleep 900//p'",
-    );
+    crate::churn::churn(|script| place.sh(script), agent, "ps -eo args | sed -n 's/^sleep 900//p'");
 }
 
 #[test]

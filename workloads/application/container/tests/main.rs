@@ -2,6 +2,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "scratch files")]
 
+#[path = "../../../../resource-agents/agents/tests/churn.rs"]
+mod churn;
 mod engines;
 mod not_ready;
 mod sandbox;
