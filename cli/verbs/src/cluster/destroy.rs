@@ -106,7 +106,7 @@ fn stop_everywhere(others: &[(NodeId, String)], json: bool) -> anyhow::Result<()
 fn stop_own_partition(json: bool) -> anyhow::Result<Vec<NodeId>> {
     let Ok(mut session) = Session::connect(json) else { return Ok(Vec::new()) };
     let Ok(info) = session.info() else { return Ok(Vec::new()) };
-    admin_ops::objections::ensure_none_outlast_the_stop(&mut session)?;
+    admin_ops::operate::objections::ensure_none_outlast_the_stop(&mut session)?;
 
     let has_stopped = stop::try_to_stop_all(&mut session, STOP_TIMEOUT).context(
         "the cluster has not stopped, and nothing was removed; repeat the command once it has",

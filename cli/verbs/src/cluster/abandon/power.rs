@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use admin_base::devices::power;
-use admin_ops::{ErrorKind, facts};
+use admin_ops::ErrorKind;
+use admin_ops::state::facts;
 use common_text::command;
 use crm_fencer::{Configuration, HostPower, Reading};
 

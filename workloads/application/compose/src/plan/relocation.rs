@@ -163,7 +163,7 @@ pub(crate) struct Relocator<'a> {
     /// The mounted paths that move with everything in them, and those that the file places.
     roots: Vec<String>,
     placed: Vec<String>,
-    /// See [`Replicated::paths`](application_workload::application::relocation::Replicated::paths).
+    /// See [`Replicated::paths`](application_workload::application::history::Replicated::paths).
     in_use: BTreeMap<String, i64>,
     /// The targets of each service's image volumes.
     image_volumes: BTreeMap<String, Vec<String>>,
