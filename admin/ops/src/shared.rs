@@ -4,6 +4,7 @@
 //! Nothing here is a task of the operator. It uses no other group.
 
 pub mod agents;
+pub(crate) mod clock;
 pub(crate) mod cluster;
 pub mod corosync_conf;
 pub mod edit;

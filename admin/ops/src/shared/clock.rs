@@ -1,0 +1,53 @@
+//! The current time, and times as users read them.
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use admin_base::dates::Date;
+use cib_model::{Model, Time};
+use cib_xml::Doc;
+
+/// A time in milliseconds since the epoch.
+pub fn epoch_ms(at: SystemTime) -> u64 {
+    let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The current time in milliseconds since the epoch.
+pub fn now_ms() -> u64 {
+    epoch_ms(SystemTime::now())
+}
+
+/// The model of a CIB at the current time, and that time.
+pub fn model_of(cib: Doc) -> (Arc<Model>, Time) {
+    let now = Date::now().time();
+    (Arc::new(Model::from_doc(&Arc::new(cib), now)), now)
+}
+
+/// Formats milliseconds since the epoch in the local time zone.
+pub fn time(at_ms: u64) -> String {
+    Date::local(i64::try_from(at_ms / 1000).unwrap_or(i64::MAX)).text(true)
+}
+
+/// Formats an elapsed time approximately, in a single unit.
+pub fn approximate_duration(seconds: i64) -> String {
+    match seconds {
+        ..60 => "< 1 min".to_owned(),
+        60..7200 => format!("{} min", seconds / 60),
+        7200..172_800 => format!("{} h", seconds / 3600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::approximate_duration;
+
+    #[test]
+    fn rough_times_have_one_unit() {
+        assert_eq!(
+            [59, 61, 7200, 172_800].map(approximate_duration),
+            ["< 1 min", "1 min", "2 h", "2 days"]
+        );
+    }
+}
