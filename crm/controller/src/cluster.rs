@@ -1,4 +1,10 @@
 //! The cluster state that every member tracks, whether or not it is the DC.
+//!
+//! It holds the current view and the members' join messages, from which the DC is elected, and a
+//! [`Fate`] for each node, which says whether an absent node is still awaited or known to be down.
+//!
+//! An absent node is *missing* from the time it leaves the membership. A missing node is *lost*
+//! unless there is a [`Proof`] that it is down. A lost node is *awaited* during its grace period.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,11 +27,12 @@ pub(crate) struct Cluster {
     pub(crate) setup: Setup,
     pub(crate) options: Options,
     pub(crate) view: View,
+    /// Whether the partition had quorum before the last change of the view.
     pub(crate) was_quorate: bool,
-    /// The value of `since_quorum` if the quorum of this view is withheld.
-    since_earlier_quorum: Vec<NodeId>,
-    /// The members that have been with this node ever since it last had quorum.
-    pub(crate) since_quorum: Vec<NodeId>,
+    /// The previous `members_since_quorum`, which is restored if the quorum of this view is withheld.
+    earlier_members_since_quorum: Vec<NodeId>,
+    /// The members that have stayed in this node's partition ever since it last had quorum.
+    pub(crate) members_since_quorum: Vec<NodeId>,
     /// The join messages received in this view.
     pub(crate) hellos: BTreeMap<NodeId, Hello>,
     /// Members whose history is in the CIB in this view. Each member writes its own, because only
@@ -33,7 +40,7 @@ pub(crate) struct Cluster {
     pub(crate) published: BTreeSet<NodeId>,
     /// Set once the CIB is in sync in this view: the nodes that it lists as former members.
     pub(crate) synced: Option<Vec<Seen>>,
-    /// The cluster no longer waits for nodes that have not started.
+    /// The cluster has finished starting, so `dc-deadtime` no longer applies.
     pub(crate) started: bool,
     fates: BTreeMap<NodeId, Fate>,
     /// Nodes that were abandoned, or removed while this node was running.
@@ -41,29 +48,29 @@ pub(crate) struct Cluster {
     /// The last known load of each node.
     pub(crate) loads: BTreeMap<NodeId, Load>,
     pub(crate) announcements: Announcements,
-    /// Time at which a vote-only node or the witness's vote went missing, if this partition has had no quorum since.
-    voter_missing: Option<Instant>,
+    /// When a vote-only node or the witness's vote went missing. Cleared by a quorate view.
+    voter_missing_since: Option<Instant>,
     /// The last time at which this partition lost quorum.
     quorum_lost_at: Option<Instant>,
-    /// The last time at which it gained quorum, unless all nodes have been members since.
+    /// The last time at which this partition gained quorum. Cleared once all nodes are members.
     pub(crate) quorum_gained_at: Option<Instant>,
     /// When each node fell silent before it last left the membership. Only for reports.
     pub(crate) silent_since: BTreeMap<NodeId, Instant>,
-    /// The last ring whose views may wait for a witness, and when it was installed.
+    /// The number of the last ring and the time of its installation; see [`Cluster::formed_at`].
     pub(crate) ring: Option<(u64, Instant)>,
-    /// Whether this daemon has been without quorum.
+    /// Whether this daemon has ever been in a view without quorum.
     has_lacked_quorum: bool,
     pub(crate) precedence: Precedence,
-    /// See [`crate::Input::Joining`].
+    /// Nodes that are not members yet, but are in contact with all members.
     pub(crate) joining: Vec<NodeId>,
     /// See [`crate::Input::GraceExtension`].
     pub(crate) grace_extension: Duration,
-    /// See [`crate::Input::Unprotected`].
+    /// Whether any resource may be recovered without fencing (`requires=quorum`).
     pub(crate) has_unprotected: bool,
     /// The recent outages, as broadcast by the DC.
     pub(crate) absences: Vec<Absence>,
     /// Members whose shutdown is blocked, with the DC's reason.
-    pub(crate) detained: BTreeMap<NodeId, String>,
+    pub(crate) blocked_shutdowns: BTreeMap<NodeId, String>,
     pub(crate) remotes: Remotes,
     /// Whether all members of the previous view sent their join message before it ended.
     pub(crate) all_sent_hello: bool,
@@ -86,8 +93,8 @@ impl Cluster {
             options: Options::default(),
             view: View::default(),
             was_quorate: false,
-            since_earlier_quorum: Vec::new(),
-            since_quorum: Vec::new(),
+            earlier_members_since_quorum: Vec::new(),
+            members_since_quorum: Vec::new(),
             hellos: BTreeMap::new(),
             published: BTreeSet::new(),
             synced: None,
@@ -96,7 +103,7 @@ impl Cluster {
             removed: BTreeSet::new(),
             loads: BTreeMap::new(),
             announcements: Announcements::default(),
-            voter_missing: None,
+            voter_missing_since: None,
             quorum_lost_at: None,
             quorum_gained_at: None,
             silent_since: BTreeMap::new(),
@@ -107,13 +114,13 @@ impl Cluster {
             grace_extension: Duration::ZERO,
             has_unprotected: false,
             absences: Vec::new(),
-            detained: BTreeMap::new(),
+            blocked_shutdowns: BTreeMap::new(),
             remotes: Remotes::default(),
             all_sent_hello: true,
         }
     }
 
-    /// Nodes were added or removed.
+    /// Applies a new node list and grace period.
     pub(crate) fn configure(&mut self, nodes: BTreeMap<NodeId, String>, grace_period: Duration) {
         assert!(nodes.contains_key(&self.setup.local), "a node never removes itself");
         let old = std::mem::replace(&mut self.setup.nodes, nodes);
@@ -130,10 +137,11 @@ impl Cluster {
 
         self.removed.extend(old.into_keys());
         self.removed.retain(|node| !self.setup.nodes.contains_key(node));
-        self.note_complete();
+        self.stop_settling_if_complete();
     }
 
-    /// Those that are still configured are noted once they are removed.
+    /// Marks abandoned nodes for removal from the CIB. A node that is still configured is skipped:
+    /// [`Cluster::configure`] marks it when it is removed.
     pub(crate) fn abandon(&mut self, nodes: Vec<NodeId>) {
         self.removed.extend(nodes.into_iter().filter(|node| !self.setup.nodes.contains_key(node)));
     }
@@ -155,7 +163,7 @@ impl Cluster {
     }
 
     /// The incarnation that a member has announced in this view.
-    fn heard(&self, node: NodeId) -> Option<Incarnation> {
+    fn announced_incarnation(&self, node: NodeId) -> Option<Incarnation> {
         self.hellos.get(&node).map(|hello| hello.incarnation)
     }
 
@@ -188,7 +196,7 @@ impl Cluster {
 
     /// The member that executes operations for the named node: the node itself, or a remote node's connection
     /// host.
-    pub(crate) fn carrier(&self, name: &str) -> Option<NodeId> {
+    pub(crate) fn executing_member(&self, name: &str) -> Option<NodeId> {
         self.node_id(name).or_else(|| self.remotes.router(name))
     }
 
@@ -212,12 +220,13 @@ impl Cluster {
 
     /// The value for `have-watchdog`: whether each node had an armed watchdog when it could last get a resource.
     ///
-    /// The option is the only record of the nodes that no member has seen. A daemon arms its watchdog only after it
-    /// has joined, and that must not erase the record.
+    /// For a node that no member has seen, the option's previous value is the only record. A daemon
+    /// arms its watchdog only after it has joined, and that delay must not erase the record.
     pub(crate) fn all_have_watchdogs(&self, unseen_had_watchdogs: bool) -> bool {
         let mut watchdogs =
             self.setup.nodes.keys().map(|node| self.announcements.watchdog_of(*node));
 
+        // A partition that starts no resources keeps the value while any node is unknown.
         let starts_resources = self.view.quorate || self.options.ignores_quorum;
         if !starts_resources && watchdogs.clone().any(|watchdog| watchdog == WatchdogOf::Unknown) {
             return self.options.have_watchdog;
@@ -237,18 +246,26 @@ impl Cluster {
             return None;
         }
         if !self.view.quorate {
-            let until = self.stops_at().filter(|until| now < *until)?;
+            let until = self.grace_end_without_quorum().filter(|until| now < *until)?;
             return Some((self.lost().map(|(node, _)| node).collect(), until));
         }
 
-        let due_at = |node| self.fate(node).fence_due_at(self.grace(node));
-        let ends = self.lost().filter_map(|(node, _)| Some((node, due_at(node)?)));
-        let (nodes, ends): (Vec<NodeId>, Vec<Instant>) = ends.filter(|(_, end)| now < *end).unzip();
-        Some((nodes, ends.into_iter().max()?))
+        let mut nodes = Vec::new();
+        let mut last_end = None;
+        for (node, _) in self.lost() {
+            if let Some(end) = self.fate(node).fence_due_at(self.grace(node))
+                && now < end
+            {
+                nodes.push(node);
+                last_end = last_end.max(Some(end));
+            }
+        }
+        Some((nodes, last_end?))
     }
 
-    /// How long a node may be apart from the majority before it stops its resources and is fenced. This includes
-    /// the extension, except without fencing: then the node's stops only have a head start on the majority's starts.
+    /// How long a node may be cut off from the majority before it stops its resources and is
+    /// fenced. The extension applies only if fencing protects all resources. Otherwise, safety
+    /// depends on the node stopping them before the majority starts them.
     pub(crate) fn grace_period(&self) -> Duration {
         if !self.is_protected_by_fencing() {
             return self.setup.grace_period;
@@ -256,23 +273,26 @@ impl Cluster {
         self.setup.grace_period + self.grace_extension
     }
 
+    /// Whether no resource of a lost node is recovered before the node is fenced.
     pub(crate) fn is_protected_by_fencing(&self) -> bool {
         self.options.fences && !self.has_unprotected
     }
 
     /// When a partition without quorum stops waiting for the nodes or votes that it has lost.
-    fn stops_at(&self) -> Option<Instant> {
-        let first_loss = self.lost().map(|(_, since)| since).chain(self.voter_missing).min()?;
+    fn grace_end_without_quorum(&self) -> Option<Instant> {
+        let first_loss =
+            self.lost().map(|(_, since)| since).chain(self.voter_missing_since).min()?;
         let grace_period = self.grace_period();
         let is_protected = self.is_protected_by_fencing();
         let wait = timers::without_quorum(grace_period, is_protected);
         if !is_protected {
-            // The other partition has counted since the first loss.
+            // The other partition may start the resources one grace period after the first loss.
             return Some(first_loss + wait);
         }
 
         let since = self.quorum_lost_at.map_or(first_loss, |at| first_loss.max(at));
-        if self.lost().any(|(node, _)| self.joining.contains(&node)) {
+        let is_any_rejoining = self.lost().any(|(node, _)| self.joining.contains(&node));
+        if is_any_rejoining {
             return Some(since + wait + timers::joining(grace_period));
         }
         Some(since + wait)
@@ -294,13 +314,14 @@ impl Cluster {
         self.fates.iter().filter_map(|(node, fate)| Some((*node, fate.missing_since()?)))
     }
 
+    /// The evidence that the node is down, if there is any.
     fn proof(&self, node: NodeId) -> Option<Proof> {
         self.fate(node).proof(self.in_cib(node))
     }
 
-    /// Nodes whose fencing was confirmed, each with the earliest time at which a member can have seen it
-    /// again, in milliseconds since the epoch.
-    pub(crate) fn confirmed(&self) -> impl Iterator<Item = (NodeId, Option<u64>)> {
+    /// The nodes whose fencing was confirmed. If a member may have seen a node again since, it
+    /// comes with the earliest time of that, in milliseconds since the epoch.
+    pub(crate) fn fenced_nodes(&self) -> impl Iterator<Item = (NodeId, Option<u64>)> {
         self.fates.iter().filter_map(|(node, fate)| match fate.superseded_at() {
             Some(since) => Some((*node, Some(self.wall_ms(since)))),
             None => fate.is_fenced().then_some((*node, None)),
@@ -333,7 +354,7 @@ impl Cluster {
         }
     }
 
-    /// Records that a missing node is powered off. Returns whether it could still have returned.
+    /// Records that a fence device reports the node as off. Returns whether that ends a wait for it.
     pub(crate) fn powered_off(&mut self, node: NodeId) -> bool {
         let grace = self.grace(node);
         self.fate_mut(node).read_as_off(grace)
@@ -341,21 +362,30 @@ impl Cluster {
 
     /// Whether a missing node may also have quorum, and fence this partition.
     pub(crate) fn is_rival(&self, node: NodeId) -> bool {
-        // Without `wait_for_all`, two nodes that start in a split have never seen each other.
-        let acts_unseen = !self.has_lacked_quorum || !self.view.quorate;
+        // This partition's quorum rules out any other.
+        if self.view.sole {
+            return false;
+        }
+
+        // Without `wait_for_all`, two nodes that start during a split both act, although they have
+        // never seen each other.
+        let may_act_without_meeting = !self.has_lacked_quorum || !self.view.quorate;
         let fate = self.fate(node);
-        !self.view.sole && (fate.may_be_apart() || (acts_unseen && fate.is_unseen()))
+        fate.may_be_apart() || (may_act_without_meeting && fate.is_unseen())
     }
 
-    /// See [`crate::Input::Resumed`].
+    /// Takes over the previous daemon's knowledge that these nodes are down; see
+    /// [`crate::Input::Resumed`].
     pub(crate) fn resume(&mut self, down: &[NodeId]) {
         for node in down {
             self.fate_mut(*node).remembered_as_down();
         }
 
-        if down.len() + 1 == self.setup.nodes.len() {
+        let are_all_others_down = down.len() + 1 == self.setup.nodes.len();
+        if are_all_others_down {
             self.started = true;
         } else {
+            // A fence race may be under way, and the restart has lost the agreed order.
             self.precedence.go_last();
         }
     }
@@ -365,9 +395,12 @@ impl Cluster {
         self.setup.nodes.keys().copied().filter(|node| self.proof(*node).is_some()).collect()
     }
 
-    /// When the members of a view were known. A witness and the grace period both wait for the same nodes to show up,
-    /// so they run side by side. But without fencing, the other partition needs the grace period after the vote, to
-    /// stop its resources.
+    /// The time from which grace periods count in a new view.
+    ///
+    /// A view may be delivered well after its ring was installed, because it waits for the
+    /// witness. The witness and the grace period wait for the same nodes to return, so both count
+    /// from the installation. Without fencing they cannot overlap: the other partition needs the
+    /// grace period after the vote to stop its resources.
     fn formed_at(&self, now: Instant, view: &View) -> Instant {
         match self.ring {
             Some((ring, at)) if view.id <= ring && self.is_protected_by_fencing() => at,
@@ -390,17 +423,17 @@ impl Cluster {
     /// Records the loss of a vote-only member, or of the witness's vote. If that costs quorum, it also gets a
     /// grace period.
     pub(crate) fn lose_voter(&mut self, now: Instant) {
-        self.voter_missing.get_or_insert(now);
+        self.voter_missing_since.get_or_insert(now);
     }
 
     /// Whether the other members of the next view may have continued without this node: it had no quorum, or
     /// joins without a majority of its previous view.
     pub(crate) fn was_apart(&self, next: &View) -> bool {
-        let comes_along = |node: &&NodeId| next.transitional_members.contains(node);
+        let stays_with_us = |node: &&NodeId| next.transitional_members.contains(node);
         let members = &self.view.members;
-        let is_minority = 2 * members.iter().filter(comes_along).count() <= members.len();
-        let meets_others = next.members.iter().any(|node| !comes_along(&node));
-        meets_others && (is_minority || !self.view.quorate)
+        let is_minority = 2 * members.iter().filter(stays_with_us).count() <= members.len();
+        let has_newcomers = next.members.iter().any(|node| !stays_with_us(&node));
+        has_newcomers && (is_minority || !self.view.quorate)
     }
 
     /// Enters a new view, whose members have yet to send their join messages.
@@ -425,14 +458,15 @@ impl Cluster {
 
         self.precedence.enter(&view, self.setup.nodes.len());
         self.remotes.enter(&view.members);
-        let is_silent = |member: &NodeId| !self.hellos.contains_key(member);
-        self.all_sent_hello = !old.members.iter().any(is_silent);
+        self.all_sent_hello = old.members.iter().all(|member| self.hellos.contains_key(member));
+
         self.hellos.clear();
         self.published.clear();
-        self.detained.clear();
+        self.blocked_shutdowns.clear();
         self.synced = None;
-        self.since_quorum.retain(|node| view.transitional_members.contains(node));
+        self.members_since_quorum.retain(|node| view.transitional_members.contains(node));
         self.set_view(now, view);
+
         Difference { lost, newcomers, returned }
     }
 
@@ -441,6 +475,7 @@ impl Cluster {
         if self.view.quorate && !view.quorate {
             self.quorum_lost_at = Some(now);
         }
+
         if view.quorate && !self.view.quorate {
             let at = if view.id == self.view.id { now } else { self.formed_at(now, &view) };
             self.quorum_gained_at = Some(at);
@@ -448,19 +483,21 @@ impl Cluster {
                 fate.quorum_gained(at);
             }
         }
+
         if view.quorate {
-            self.voter_missing = None;
-            self.since_earlier_quorum =
-                std::mem::replace(&mut self.since_quorum, view.members.clone());
+            self.voter_missing_since = None;
+            self.earlier_members_since_quorum =
+                std::mem::replace(&mut self.members_since_quorum, view.members.clone());
         }
+
         self.has_lacked_quorum |= !view.quorate;
         self.was_quorate = self.view.quorate;
         self.view = view;
-        self.note_complete();
+        self.stop_settling_if_complete();
     }
 
-    /// A partition that has all nodes waits for no further ones.
-    fn note_complete(&mut self) {
+    /// Ends the wait for further nodes after a gain of quorum, if all nodes are members.
+    fn stop_settling_if_complete(&mut self) {
         if self.view.members.len() >= self.setup.nodes.len() {
             self.quorum_gained_at = None;
         }
@@ -469,11 +506,11 @@ impl Cluster {
     /// Treats the view as if it had begun without quorum.
     pub(crate) fn withhold_quorum(&mut self) {
         self.view.quorate = false;
-        self.since_quorum = std::mem::take(&mut self.since_earlier_quorum);
+        self.members_since_quorum = std::mem::take(&mut self.earlier_members_since_quorum);
     }
 
     /// The members that have not sent their join message in this view.
-    pub(crate) fn silent(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn members_without_hello(&self) -> impl Iterator<Item = NodeId> {
         self.view.members.iter().copied().filter(|member| !self.hellos.contains_key(member))
     }
 
@@ -488,20 +525,26 @@ impl Cluster {
     /// stays; one from a quorate partition takes precedence over one without quorum; then the lowest node id
     /// decides.
     pub(crate) fn elect(&self) -> Option<NodeId> {
-        if self.synced.is_none() || self.silent().next().is_some() {
+        if self.synced.is_none() || self.members_without_hello().next().is_some() {
             return None;
         }
-        let claim = |(id, hello): (&NodeId, &Hello)| {
-            (!(hello.is_dc && hello.was_quorate), !hello.is_dc, *id)
+
+        // The lowest rank wins, and `false` sorts before `true`.
+        let rank = |(id, hello): &(&NodeId, &Hello)| {
+            let was_quorate_dc = hello.is_dc && hello.was_quorate;
+            (!was_quorate_dc, !hello.is_dc, **id)
         };
-        self.hellos.iter().map(claim).min().map(|claim| claim.2)
+        self.hellos.iter().min_by_key(rank).map(|(id, _)| *id)
     }
 
-    /// Updates the daemon information from the join messages. Returns the members whose daemon has restarted
-    /// between two views.
-    pub(crate) fn learn_from_greetings(&mut self) -> Vec<NodeId> {
-        self.started |= self.view.members.len() >= self.setup.nodes.len()
-            || self.hellos.values().any(|hello| hello.started);
+    /// Records the members' incarnations, and whether the cluster has finished starting. Returns
+    /// the members whose daemon has restarted between two views.
+    pub(crate) fn learn_from_hellos(&mut self) -> Vec<NodeId> {
+        let has_all_nodes = self.view.members.len() >= self.setup.nodes.len();
+        if has_all_nodes || self.hellos.values().any(|hello| hello.started) {
+            self.started = true;
+        }
+
         let mut restarted = Vec::new();
         for (node, hello) in &self.hellos {
             if self.fates.entry(*node).or_default().greeted(hello.incarnation) {
@@ -524,30 +567,36 @@ impl Cluster {
         self.view.members.iter().copied().filter(|member| !self.published.contains(member))
     }
 
-    /// Describes the condition that blocks all starts and recovery. `joining` is true while the DC is
-    /// unknown.
-    pub(crate) fn waits_for(&self, joining: bool) -> Option<String> {
+    /// What blocks all starts and recovery, as the end of the sentence "The cluster waits for …".
+    /// `is_joining` is true while the DC is unknown.
+    pub(crate) fn waits_for(&self, is_joining: bool) -> Option<String> {
         if self.synced.is_none() {
             return Some("its members to agree on the configuration".to_owned());
         }
-        let names = |nodes: Vec<NodeId>| {
-            let names: Vec<&str> = nodes.into_iter().map(|id| self.name(id)).collect();
-            (!names.is_empty()).then(|| names.join(", "))
+
+        let late: Vec<NodeId> = if is_joining {
+            self.members_without_hello().collect()
+        } else {
+            self.unpublished().collect()
         };
-        let late: Vec<NodeId> = match joining {
-            true => self.silent().collect(),
-            false => self.unpublished().collect(),
-        };
-        if let Some(late) = names(late) {
-            return Some(format!("{late} to join"));
+        if !late.is_empty() {
+            return Some(format!("{} to join", self.name_list(&late)));
         }
-        if self.started {
+
+        let configured = self.setup.nodes.keys().copied();
+        let absent: Vec<NodeId> = configured.filter(|id| !self.is_member(*id)).collect();
+        if self.started || absent.is_empty() {
             return None;
         }
-        let absent = self.setup.nodes.keys().copied().filter(|id| !self.is_member(*id));
-        let absent = names(absent.collect())?;
+
+        let absent = self.name_list(&absent);
         let seconds = self.options.dc_deadtime_ms / 1000;
         Some(format!("{absent}, for at most {seconds} s (dc-deadtime)"))
+    }
+
+    fn name_list(&self, nodes: &[NodeId]) -> String {
+        let names: Vec<&str> = nodes.iter().map(|id| self.name(*id)).collect();
+        names.join(", ")
     }
 
     /// Whether the histories of all members are in the CIB.
@@ -558,7 +607,9 @@ impl Cluster {
     /// See [`Fate::may_have_restarted`]. A remote node has no incarnation.
     pub(crate) fn may_have_restarted(&self, fenced: &Fenced) -> bool {
         match self.node_id(&fenced.target) {
-            Some(node) => self.fate(node).may_have_restarted(fenced, self.heard(node)),
+            Some(node) => {
+                self.fate(node).may_have_restarted(fenced, self.announced_incarnation(node))
+            }
             None => self.remotes.fate(&fenced.target).may_have_restarted(fenced, None),
         }
     }
@@ -566,8 +617,9 @@ impl Cluster {
     /// Records a fencing result, and returns the node that is thereby known to be down.
     pub(crate) fn note_fence(&mut self, fenced: &Fenced) -> Option<NodeId> {
         let node = self.node_id(&fenced.target)?;
-        let heard = self.heard(node);
-        self.fate_mut(node).fence_ended(fenced, heard).then_some(node)
+        let announced = self.announced_incarnation(node);
+        let is_down = self.fate_mut(node).fence_ended(fenced, announced);
+        is_down.then_some(node)
     }
 
     /// See [`Fate::presence`].
@@ -661,7 +713,7 @@ mod tests {
         for (incarnation, restarted) in [(5, &[][..]), (5, &[]), (6, &[NodeId(2)])] {
             cluster.enter(Instant(0), view(&[1, 2], &[1, 2]));
             send_hello(&mut cluster, 2, false, true, incarnation);
-            assert_eq!(cluster.learn_from_greetings(), restarted);
+            assert_eq!(cluster.learn_from_hellos(), restarted);
         }
     }
 

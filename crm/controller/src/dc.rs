@@ -1,6 +1,11 @@
-//! The DC's state machine, which one member runs in addition to its member duties.
+//! The DC's state machine, which the elected member runs in addition to its member duties.
 //!
-//! It receives [`Input`]s together with read-only access to the member's cluster state, and returns effects.
+//! The DC repeats one cycle: a change requests a plan, the scheduler computes it, and the DC
+//! executes it as a transition. A further change aborts the transition and requests the next plan.
+//! Operations and fences that the aborted transition has started continue.
+//!
+//! [`Dc::handle`] records an [`Input`], and [`Dc::advance`] then does all work that has become
+//! possible. Both only read the member's [`Cluster`], and queue their output in `effects`.
 
 mod blocked;
 mod connections;
@@ -81,14 +86,16 @@ pub(crate) enum Input {
 
 /// The state of the DC. It survives changes of the membership as long as the node stays the DC.
 pub(crate) struct Dc {
+    /// Identifies this DC in transition keys.
     uuid: String,
-    pace: PlanThrottle,
+    plan_throttle: PlanThrottle,
     /// Counts the plans that this node has requested, over all its terms as DC.
     pub(crate) plans: u32,
     /// The reason for the last plan.
-    reason: String,
-    /// Whether the last plan was empty. Of consecutive empty plans, only the first one's input is saved.
-    idle: bool,
+    plan_reason: String,
+    /// Of consecutive empty plans, only the first one's input is saved.
+    was_last_plan_empty: bool,
+    /// The current transition.
     execution: Option<Execution>,
     /// In-flight operations, from any transition or DC.
     pending: PendingOperations,
@@ -96,81 +103,76 @@ pub(crate) struct Dc {
     pub(crate) fences: Fences,
     retries: Retries,
     /// The time at which a throttled node may get another operation.
-    room_at: Option<Instant>,
+    throttled_until: Option<Instant>,
     /// Counts the probes for resources that may have arrived unnoticed.
     reprobes: u32,
-    /// In a starting cluster, the deadline for the other nodes to join.
+    /// No plan is made before this time, so that further nodes can join: the end of `dc-deadtime`
+    /// in a starting cluster, or of [`timers::SETTLE`] after quorum was gained.
     wait_until: Option<Instant>,
-    awaiting: MissingNodes,
+    /// The missing nodes whose grace period delays the next plan.
+    missing_nodes: MissingNodes,
     pub(crate) absences: Absences,
     /// Time of the next periodic recheck.
     recheck_at: Instant,
+    /// Debounces plans while remote nodes are being connected.
     connecting: Connecting,
+    /// Whether the transition only retries connections to remote nodes that are down.
     background: Background,
     /// Number of consecutive failed plans.
     failed_plans: u32,
     /// Members that were granted shutdown in this view.
     leaving: BTreeSet<NodeId>,
     /// The blocked shutdowns that were broadcast in this view.
-    detained: BTreeMap<NodeId, String>,
-    /// Whether `have-watchdog` was set since the last election. It still holds for the nodes that no member has seen.
+    blocked_shutdowns: BTreeMap<NodeId, String>,
+    /// Whether `have-watchdog` was true at any time since the last election. If so, the nodes that
+    /// no member has seen are assumed to have a watchdog.
     unseen_had_watchdogs: bool,
-    /// The last proposal in this view of who loses a split.
+    /// This view's last proposal of which of two nodes should lose a split.
     proposed: Option<Proposal>,
     /// The reason why transitions do not complete, as recorded in the CIB.
     blocked: Option<String>,
-    /// Whether that reason is an action that keeps failing.
+    /// Whether the reason in `blocked` is an action that keeps failing.
     is_retrying: bool,
-    /// Those of the last plan, so that each is logged once.
+    /// The last plan's [`Transition::shortfalls`], so that each is logged only once.
     shortfalls: Vec<String>,
     fail_counts: FailCounts,
     /// The nodes and resources whose failures a plan has cleared since the last complete transition.
-    cleared: BTreeSet<(String, String)>,
+    cleared_failures: BTreeSet<(String, String)>,
     pub(crate) effects: VecDeque<Effect>,
 }
 
 impl Dc {
     /// A DC whose node has requested this many plans in earlier terms.
     pub(crate) fn new(setup: &Setup, plans: u32) -> Dc {
-        let mut rng = Rng::new(setup.incarnation.0 ^ u64::from(setup.local.0));
-        let (a, b) = (rng.next_u64(), rng.next_u64());
-        let uuid = format!(
-            "{:08x}-{:04x}-{:04x}-{:04x}-{:012x}",
-            a >> 32,
-            (a >> 16) & 0xffff,
-            (a & 0xfff) | 0x4000,
-            ((b >> 48) & 0x3fff) | 0x8000,
-            b & 0xffff_ffff_ffff
-        );
         Dc {
-            uuid,
-            pace: PlanThrottle::new(),
+            uuid: dc_uuid(setup),
+            plan_throttle: PlanThrottle::new(),
             plans,
-            reason: String::new(),
-            idle: false,
+            plan_reason: String::new(),
+            was_last_plan_empty: false,
             execution: None,
             pending: PendingOperations::default(),
             post_notifications: PostNotifications::default(),
             fences: Fences::default(),
             retries: Retries::default(),
-            room_at: None,
+            throttled_until: None,
             reprobes: 0,
             wait_until: None,
-            awaiting: MissingNodes::default(),
+            missing_nodes: MissingNodes::default(),
             absences: Absences::default(),
             recheck_at: NEVER,
             connecting: Connecting::default(),
             background: Background::No,
             failed_plans: 0,
             leaving: BTreeSet::new(),
-            detained: BTreeMap::new(),
+            blocked_shutdowns: BTreeMap::new(),
             unseen_had_watchdogs: false,
             proposed: None,
             blocked: None,
             is_retrying: false,
             shortfalls: Vec::new(),
             fail_counts: FailCounts::default(),
-            cleared: BTreeSet::new(),
+            cleared_failures: BTreeSet::new(),
             effects: VecDeque::new(),
         }
     }
@@ -178,13 +180,13 @@ impl Dc {
     /// Handles one input.
     pub(crate) fn handle(&mut self, now: Instant, cluster: &Cluster, input: Input) {
         match input {
-            Input::Lost(nodes) => self.lost(now, cluster, &nodes),
+            Input::Lost(nodes) => self.members_lost(now, cluster, &nodes),
             Input::Elected { restarted } => {
                 // A daemon that restarted between two views has lost its earlier requests.
                 if !restarted.is_empty() {
-                    self.lost(now, cluster, &restarted);
+                    self.members_lost(now, cluster, &restarted);
                 }
-                self.forget_pending(now, cluster);
+                self.drop_unlisted_operations(now, cluster);
                 self.absences.continue_from(&cluster.absences);
                 self.effects.extend(self.absences.view(now, cluster));
                 self.effects.push_back(Effect::Dc(true));
@@ -200,34 +202,35 @@ impl Dc {
             Input::Acknowledged { tag } => self.acknowledged(&tag),
             Input::Refused { tag } => {
                 if self.pending.end(&tag).is_some() {
-                    self.lose_track();
-                    self.want("the membership changed");
+                    self.stop_awaiting_results();
+                    self.abort_and_replan("the membership changed");
                 }
             }
             // After a cleanup, failed actions may be retried immediately.
             Input::Cleaned { node, resource } => {
                 self.retries.forget(Some(&node), resource.as_deref());
                 if let Some(resource) = resource {
-                    self.release(cluster, node, resource);
+                    self.release_shutdown_lock(cluster, node, resource);
                 }
             }
             Input::RemoteLost { node } => {
-                self.pending.unanswered(&node);
-                self.lose_track();
-                self.want("the connection to a remote node was lost");
+                self.pending.remove_on_remote(&node);
+                self.stop_awaiting_results();
+                self.abort_and_replan("the connection to a remote node was lost");
             }
-            // The cause may be a probe result from a remote node, and more may follow.
+            // While remote nodes are being connected, the cause may be a probe result from one of
+            // them. More may follow, so the plan is debounced.
             Input::Replan(reason) if self.connecting.timer().is_some() => {
-                self.share_plan(now, &reason);
+                self.replan_debounced(now, &reason);
             }
-            Input::Replan(reason) => self.want_for(&reason, Cause::Event),
+            Input::Replan(reason) => self.interrupt_and_replan(&reason, Cause::Event),
             Input::DeclaredLost(node, reason) => {
                 let name = cluster.name(node);
                 self.absences.given_up(now, cluster, name, reason);
                 self.log(Level::Notice, format!("declared {name} lost: {reason}"));
             }
-            Input::Absences(told) => {
-                self.effects.extend(self.absences.take_over(now, cluster, told));
+            Input::Absences(absences) => {
+                self.effects.extend(self.absences.take_over(now, cluster, absences));
             }
             Input::Planned { plan, result, input } => {
                 self.planned(now, cluster, plan, result, input);
@@ -237,7 +240,7 @@ impl Dc {
         }
     }
 
-    /// The step that follows every input to the member, and every timeout.
+    /// Does all work that is due. Called after every input to the member, and after every timeout.
     pub(crate) fn advance(&mut self, now: Instant, cluster: &Cluster, limiter: &mut FenceLimiter) {
         if self.wait_until.is_some_and(|at| at <= now) {
             self.wait_until = None;
@@ -246,17 +249,22 @@ impl Dc {
         if self.recheck_at <= now {
             self.recheck_at = NEVER;
             self.fences.try_again(now, cluster.options.fencing_attempts);
-            self.want_for("the recheck timer expired", Cause::Event);
+            self.interrupt_and_replan("the recheck timer expired", Cause::Event);
         }
-        self.expire(now, cluster);
+        self.expire_operations(now, cluster);
+
+        // Post-notifications go first, or a transition whose actions wait for them would end as
+        // incomplete.
         self.drop_stale_notifications();
-        // Send these first, or a transition whose actions wait for them would end as incomplete.
         self.send_post_notifications(now, cluster);
         self.start_actions(now, cluster);
         self.request_fences(now, cluster, limiter);
         self.review_background(now, cluster);
-        self.finish(now, cluster);
+
+        self.finish_transition(now, cluster);
+        // A transition that has just ended may have left post-notifications to send.
         self.send_post_notifications(now, cluster);
+
         self.request_plan(now, cluster);
         self.retries.tick(now);
     }
@@ -266,12 +274,12 @@ impl Dc {
         let recheck = Some(self.recheck_at);
         let other = [
             self.wait_until,
-            self.room_at,
+            self.throttled_until,
             self.connecting.timer(),
             self.background.timer(),
-            self.awaiting.timer(),
+            self.missing_nodes.timer(),
             recheck,
-            self.pace.timer(),
+            self.plan_throttle.timer(),
             self.retries.timer(),
         ];
         let other = other.into_iter().flatten();
@@ -282,11 +290,11 @@ impl Dc {
     pub(crate) fn phase(&self) -> Phase {
         if self.wait_until.is_some() {
             Phase::DcWaiting
-        } else if self.background == Background::Yes && !self.pace.is_wanted() {
+        } else if self.background == Background::Yes && !self.plan_throttle.is_wanted() {
             Phase::DcIdle
         } else if self.execution.is_some() {
             Phase::DcTransition
-        } else if self.pace.is_planning() || self.pace.is_wanted() {
+        } else if self.plan_throttle.is_planning() || self.plan_throttle.is_wanted() {
             Phase::DcPlanning
         } else if !self.pending.is_empty() {
             Phase::DcTransition
@@ -308,90 +316,112 @@ impl Dc {
         self.effects.push_back(Effect::Log(level, text.into()));
     }
 
-    /// Requests a plan, and aborts the transition at once.
-    fn want(&mut self, reason: &str) {
-        self.pace.want(reason, Cause::Event);
+    /// Requests a plan, and aborts the current transition at once.
+    fn abort_and_replan(&mut self, reason: &str) {
+        self.plan_throttle.want(reason, Cause::Event);
         if let Some(execution) = &mut self.execution {
             execution.abort(reason);
         }
     }
 
-    /// Requests a plan for a change that leaves the transition safe; see [`Execution::interrupt`].
-    fn want_for(&mut self, reason: &str, cause: Cause) {
-        self.pace.want(reason, cause);
+    /// Requests a plan for a change under which the current transition is still safe. A frozen
+    /// partition may finish its restarts before it aborts; see [`Execution::interrupt`].
+    fn interrupt_and_replan(&mut self, reason: &str, cause: Cause) {
+        self.plan_throttle.want(reason, cause);
         if let Some(execution) = &mut self.execution {
             execution.interrupt(reason);
         }
     }
 
     /// Drops the operations on lost nodes, which will never be answered.
-    fn lost(&mut self, now: Instant, cluster: &Cluster, nodes: &[NodeId]) {
+    fn members_lost(&mut self, now: Instant, cluster: &Cluster, nodes: &[NodeId]) {
         let names: Vec<String> = nodes.iter().map(|id| cluster.name(*id).to_owned()).collect();
-        self.want(&match names.is_empty() {
-            true => "the membership changed".to_owned(),
-            false => format!("{} left the membership", names.join(", ")),
-        });
-        self.pending.lost(nodes);
-        self.lose_track();
-        names.iter().for_each(|name| self.retries.forget(Some(name), None));
+        if names.is_empty() {
+            self.abort_and_replan("the membership changed");
+        } else {
+            self.abort_and_replan(&format!("{} left the membership", names.join(", ")));
+        }
+
+        self.pending.remove_on_members(nodes);
+        self.stop_awaiting_results();
+        for name in &names {
+            self.retries.forget(Some(name), None);
+        }
+
         self.fences.lost(now, &names);
         // Fences that have yet to be requested may not be needed any more.
         self.fences.release();
     }
 
     /// Drops operations whose results were lost while their member was partitioned.
-    fn forget_pending(&mut self, now: Instant, cluster: &Cluster) {
-        let hellos = &cluster.hellos;
-        let forgotten = self.pending.forgotten(|node| hellos.get(&node).map(|h| &*h.busy));
-        for pending in forgotten.into_iter().filter(|pending| pending.what.is_reprobe()) {
-            self.reprobe(now, cluster, &pending.what.node, pending.what.resource);
+    fn drop_unlisted_operations(&mut self, now: Instant, cluster: &Cluster) {
+        let in_flight_on = |node| cluster.hellos.get(&node).map(|hello| hello.busy.as_slice());
+        for pending in self.pending.remove_unlisted(in_flight_on) {
+            // A lost request to probe again is still needed, so it is repeated.
+            if pending.what.is_reprobe() {
+                self.reprobe(now, cluster, &pending.what.node, pending.what.resource);
+            }
         }
     }
 
-    /// Records the members, and adopts their in-flight operations.
+    /// Starts over after an election or a change of quorum: records the members, adopts their
+    /// in-flight operations, and requests a plan.
     fn begin_view(&mut self, now: Instant, cluster: &Cluster) {
         self.leaving.clear();
-        self.detained.clear();
+        self.blocked_shutdowns.clear();
         self.proposed = None;
         self.fences.try_again(now, cluster.options.fencing_attempts);
         self.record_nodes(cluster, false);
-        let delay = cluster.options.cluster_delay_ms;
+
+        let delay_ms = cluster.options.cluster_delay_ms;
         for (node, hello) in &cluster.hellos {
-            for what in &hello.busy {
-                let timeout = Duration::from_millis(what.timeout_ms.saturating_add(delay));
-                self.pending.learn(now, *node, what.clone(), now + timeout);
+            for operation in &hello.busy {
+                let timeout = Duration::from_millis(operation.timeout_ms.saturating_add(delay_ms));
+                self.pending.learn(now, *node, operation.clone(), now + timeout);
             }
         }
-        // Counted from the gain of quorum, so that the view of the next node does not end the wait.
-        let settled_at = cluster.quorum_gained_at.map(|at| at + timers::SETTLE);
-        let settled_at = settled_at.filter(|at| cluster.view.quorate && now < *at);
-        let deadtime = Duration::from_millis(cluster.options.dc_deadtime_ms);
-        if !cluster.started && self.wait_until.is_none() {
-            let missing = cluster.setup.nodes.iter().filter(|(id, _)| !cluster.is_member(**id));
-            let missing: Vec<&str> = missing.map(|(_, name)| name.as_str()).collect();
-            let text = format!(
-                "waiting for {} before starting resources, for at most {} s (dc-deadtime)",
-                missing.join(", "),
-                deadtime.as_secs()
-            );
-            self.log(Level::Notice, text);
-        }
-        let wait_until = self.wait_until.unwrap_or(now + deadtime);
-        self.wait_until = match cluster.started {
-            false => Some(wait_until),
-            true => settled_at,
-        };
-        self.want("the membership changed");
+
+        self.wait_for_absent_nodes(now, cluster);
+        self.abort_and_replan("the membership changed");
     }
 
-    /// Records the nodes, their states, and the options that other programs read in the CIB. A "down" state
-    /// is only repeated within a view: by a later one, another member may have seen the node.
-    fn record_nodes(&mut self, cluster: &Cluster, repeats: bool) {
+    /// Sets the time until which plans wait for further nodes to join.
+    fn wait_for_absent_nodes(&mut self, now: Instant, cluster: &Cluster) {
+        if cluster.started {
+            // Counted from the gain of quorum, so that the view in which the next node joins does
+            // not end the wait.
+            let settled_at = cluster.quorum_gained_at.map(|at| at + timers::SETTLE);
+            self.wait_until = settled_at.filter(|at| cluster.view.quorate && now < *at);
+            return;
+        }
+
+        // In a starting cluster, a later view does not restart `dc-deadtime`.
+        if self.wait_until.is_some() {
+            return;
+        }
+
+        let deadtime = Duration::from_millis(cluster.options.dc_deadtime_ms);
+        let absent = cluster.setup.nodes.iter().filter(|(id, _)| !cluster.is_member(**id));
+        let absent: Vec<&str> = absent.map(|(_, name)| name.as_str()).collect();
+        let text = format!(
+            "waiting for {} before starting resources, for at most {} s (dc-deadtime)",
+            absent.join(", "),
+            deadtime.as_secs()
+        );
+        self.log(Level::Notice, text);
+        self.wait_until = Some(now + deadtime);
+    }
+
+    /// Updates the CIB with the nodes, their states, and the options that other programs read.
+    ///
+    /// With `rewrite_down`, the nodes that are known to be down are marked as such again. That is
+    /// only safe within a view: by a later one, another member may have seen such a node.
+    fn record_nodes(&mut self, cluster: &Cluster, rewrite_down: bool) {
         let setup = &cluster.setup;
         self.unseen_had_watchdogs |= cluster.options.have_watchdog;
 
-        // Separate from the node states, which have to be written before a plan is made: without
-        // quorum a change of the configuration is applied but not acknowledged.
+        // The configuration is a separate write. Without quorum, a change of the configuration is
+        // applied but not acknowledged, and the node states have to be written before a plan.
         let mut configuration = vec![
             cib::Update::Partition { quorate: cluster.view.quorate, dc: setup.local.to_string() },
             cib::Update::Nodes(setup.nodes.keys().map(|id| cluster.identity(*id)).collect()),
@@ -402,45 +432,59 @@ impl Dc {
         ];
         configuration.extend(cluster.removed.iter().map(|id| cib::Update::Removed(id.to_string())));
         self.effects.push_back(Effect::Cib(configuration));
-        let state = |id: &NodeId| {
-            let presence = cluster.presence(*id, self.leaving.contains(id))?;
-            Some(cib::Update::Presence(cluster.identity(*id), presence))
-        };
-        let mut states: Vec<cib::Update> = setup.nodes.keys().filter_map(state).collect();
-        let down = |id: &&NodeId| {
-            repeats && cluster.presence(**id, false) == Some(Presence::Lost { known_down: true })
-        };
-        let down = setup.nodes.keys().filter(down);
-        states.extend(down.map(|id| cib::Update::ExpectedDown(id.to_string())));
-        if !cluster.view.quorate {
-            states.extend(cluster.view.members.iter().map(|id| {
-                cib::Update::JoinedWithoutQuorum(id.to_string(), !cluster.since_quorum.contains(id))
-            }));
-        }
-        let (dc, reason) = (cluster.local_name().to_owned(), self.blocked.clone());
-        states.push(cib::Update::Blocked { dc, reason });
+
+        let states = self.node_states(cluster, rewrite_down);
         self.effects.push_back(Effect::Cib(states));
+    }
+
+    /// The part of [`Dc::record_nodes`] that goes to the status section of the CIB.
+    fn node_states(&self, cluster: &Cluster, rewrite_down: bool) -> Vec<cib::Update> {
+        let mut states = Vec::new();
+        for id in cluster.setup.nodes.keys() {
+            if let Some(presence) = cluster.presence(*id, self.leaving.contains(id)) {
+                states.push(cib::Update::Presence(cluster.identity(*id), presence));
+            }
+        }
+
+        if rewrite_down {
+            for id in cluster.setup.nodes.keys() {
+                if cluster.presence(*id, false) == Some(Presence::Lost { known_down: true }) {
+                    states.push(cib::Update::ExpectedDown(id.to_string()));
+                }
+            }
+        }
+
+        if !cluster.view.quorate {
+            for id in &cluster.view.members {
+                let joined_later = !cluster.members_since_quorum.contains(id);
+                states.push(cib::Update::JoinedWithoutQuorum(id.to_string(), joined_later));
+            }
+        }
+
+        let dc = cluster.local_name().to_owned();
+        states.push(cib::Update::Blocked { dc, reason: self.blocked.clone() });
+        states
     }
 
     fn cib_changed(&mut self, now: Instant, cluster: &Cluster, change: CibChange) {
         if change.configuration {
             self.fences.try_again(now, cluster.options.fencing_attempts);
-            self.want_for("the configuration changed", Cause::Configuration);
+            self.interrupt_and_replan("the configuration changed", Cause::Configuration);
         }
         if change.attributes {
-            self.want_for("a node attribute changed", Cause::Attribute);
+            self.interrupt_and_replan("a node attribute changed", Cause::Attribute);
         }
         if change.tickets {
-            self.want("a ticket changed");
+            self.abort_and_replan("a ticket changed");
         }
         if change.history_removed || change.maintained_changed {
-            self.want_for("operation history was removed or changed", Cause::Event);
+            self.interrupt_and_replan("operation history was removed or changed", Cause::Event);
         }
     }
 
-    /// Abandons operations that have timed out without a result, and probes their resources again.
-    fn expire(&mut self, now: Instant, cluster: &Cluster) {
-        for PendingOperation { to, what, action, .. } in self.pending.late(now) {
+    /// Gives up on the operations whose results are overdue, and requests a new plan.
+    fn expire_operations(&mut self, now: Instant, cluster: &Cluster) {
+        for PendingOperation { to, what, action, .. } in self.pending.remove_overdue(now) {
             let node = match cluster.node_id(&what.node) {
                 Some(_) => what.node.clone(),
                 None => format!("{} (through {})", what.node, cluster.name(to)),
@@ -450,17 +494,20 @@ impl Dc {
                 what.action, what.resource
             );
             self.log(Level::Error, reason.clone());
-            if let (Some(id), Some(execution)) = (action, &mut self.execution) {
+
+            if let Some(id) = action
+                && let Some(execution) = &mut self.execution
+            {
                 execution.fail(id, &reason);
             }
-            self.lose_track();
-            self.want(&reason);
+            self.stop_awaiting_results();
+            self.abort_and_replan(&reason);
         }
     }
 
     /// Handles a cleanup of a resource on an absent node. If the node is known to be down, or is a
     /// disconnected remote node, this releases the resource's shutdown lock.
-    fn release(&mut self, cluster: &Cluster, node: String, resource: String) {
+    fn release_shutdown_lock(&mut self, cluster: &Cluster, node: String, resource: String) {
         let down = Some(Presence::Lost { known_down: true });
         match cluster.node_id(&node) {
             Some(id) if cluster.presence(id, false) == down => self.forget_absent(id, resource),
@@ -469,7 +516,7 @@ impl Dc {
             }
             _ => return,
         }
-        self.want("a resource is no longer locked to a node");
+        self.abort_and_replan("a resource is no longer locked to a node");
     }
 
     /// Deletes the history of a resource on a node that cannot do so itself.
@@ -478,36 +525,39 @@ impl Dc {
         self.effects.push_back(Effect::Cib(vec![forget]));
     }
 
+    /// Marks an action of the current transition as successful.
     fn completed(&mut self, id: u32) {
         if let Some(execution) = &mut self.execution {
             execution.complete(id);
         }
     }
 
-    /// Reprobes a resource that may have arrived on the node, unplanned, after the last probe. The resource
-    /// is blocked until the node has discarded that probe's result.
+    /// Has a node probe a resource again, because a migration may have brought it there since the
+    /// last probe. The resource is blocked until the node has discarded that probe's result.
     fn reprobe(&mut self, now: Instant, cluster: &Cluster, node: &str, resource: String) {
         let remote = cluster.node_id(node).is_none().then(|| node.to_owned());
-        let Some(to) = cluster.carrier(node).filter(|to| cluster.is_member(*to)) else {
-            // A remote node that has only lost its connection host is not fenced, and its old probe would stand.
+        let Some(to) = cluster.executing_member(node).filter(|to| cluster.is_member(*to)) else {
+            // No member can take the request. A remote node that has only lost its connection host
+            // is not fenced, so its old probe result would stay valid unless the DC deletes it.
             if let Some(node) = remote {
-                self.want(&format!("{resource} may have been migrated to {node}"));
+                self.abort_and_replan(&format!("{resource} may have been migrated to {node}"));
                 self.effects
                     .push_back(Effect::Cib(vec![cib::Update::ForgetHistory { node, resource }]));
             }
             return;
         };
-        let deadline = now + Duration::from_millis(cluster.options.cluster_delay_ms);
+
+        // The request is not part of a transition. Its action number counts down from the maximum,
+        // far from those of planned actions.
         self.reprobes += 1;
-        let (action, uuid) = (u32::MAX - self.reprobes, self.uuid.clone());
-        let tag = Tag { action, transition: 0, target_rc: 0, uuid }.to_string();
-        self.pending.learn(
-            now,
-            to,
-            InFlightOperation::reprobe(tag.clone(), node, &resource),
-            deadline,
-        );
-        self.want(&format!(
+        let action = u32::MAX - self.reprobes;
+        let tag = Tag { action, transition: 0, target_rc: 0, uuid: self.uuid.clone() }.to_string();
+
+        let request = InFlightOperation::reprobe(tag.clone(), node, &resource);
+        let deadline = now + Duration::from_millis(cluster.options.cluster_delay_ms);
+        self.pending.learn(now, to, request, deadline);
+
+        self.abort_and_replan(&format!(
             "{resource} may have been migrated to {node} without a recorded result"
         ));
         let resource = Some(resource);
@@ -516,12 +566,12 @@ impl Dc {
 
     /// Ends the transition once it has no operations in flight, or when it is aborted. Operations and fencing
     /// that it has started then continue without it.
-    fn finish(&mut self, now: Instant, cluster: &Cluster) {
+    fn finish_transition(&mut self, now: Instant, cluster: &Cluster) {
         self.plan_for_connected(now, cluster);
         let Some(execution) = &mut self.execution else { return };
 
         // Ready actions may be held by work outside this transition.
-        let may_be_held = self.pending.apart() > 0
+        let may_be_held = self.pending.count_unattached() > 0
             || self.retries.waits(now)
             || self.fences.targets_apart().next().is_some();
         execution.abort_if_restarted(may_be_held);
@@ -536,15 +586,18 @@ impl Dc {
         self.keep_post_notifications();
         let Some(execution) = self.execution.take() else { return };
         self.schedule_recheck(now, cluster, execution.transition.recheck_by);
+
+        // Some complete transitions leave work that only the next plan can do.
         if execution.outcome() == Outcome::Complete && execution.leaves_unmonitored() {
-            self.want("recurring monitors were cancelled");
+            self.abort_and_replan("recurring monitors were cancelled");
         }
         if execution.outcome() == Outcome::Complete && execution.deletes_history() {
-            self.want("operation history was deleted");
+            self.abort_and_replan("operation history was deleted");
         }
+
         if execution.aborted.is_none() {
             self.note_end(cluster, &execution);
-            self.cleared.clear();
+            self.cleared_failures.clear();
         }
         self.report_end(&execution);
     }
@@ -553,13 +606,14 @@ impl Dc {
         let interval = Duration::from_millis(cluster.options.recheck_ms);
         self.recheck_at = if interval.is_zero() { NEVER } else { now + interval };
 
-        // A rule or a failure timeout changes the plan at that time.
+        // A time-based rule or a failure timeout may need an earlier plan.
         if let Some(at) = recheck_by {
             let wait_s = u64::try_from(at).unwrap_or(0).saturating_sub(cluster.wall_s(now));
             self.recheck_at = self.recheck_at.min(now + Duration::from_secs(wait_s + 1));
         }
     }
 
+    /// Logs how the transition ended, and adds that to the cluster's history.
     fn report_end(&mut self, execution: &Execution) {
         let stuck = execution.stuck();
         let number = execution.transition.id;
@@ -583,6 +637,21 @@ impl Dc {
             left: execution.left(),
         }));
     }
+}
+
+/// A version 4 UUID, seeded with the node id and the incarnation.
+fn dc_uuid(setup: &Setup) -> String {
+    let mut rng = Rng::new(setup.incarnation.0 ^ u64::from(setup.local.0));
+    let high = rng.next_u64();
+    let low = rng.next_u64();
+    format!(
+        "{:08x}-{:04x}-{:04x}-{:04x}-{:012x}",
+        high >> 32,
+        (high >> 16) & 0xffff,
+        (high & 0xfff) | 0x4000,
+        ((low >> 48) & 0x3fff) | 0x8000,
+        low & 0xffff_ffff_ffff
+    )
 }
 
 /// The remote node that an action is for, if it is for one.

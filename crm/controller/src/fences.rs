@@ -225,7 +225,7 @@ impl Fences {
         let nodes = cluster.setup.nodes.len() + cluster.remotes.connected().count();
         for ((target, _), fence) in self.fences.iter_mut().filter(|(_, fence)| fence.is_due(now)) {
             // Without a connection, a remote node is lost.
-            let carrier = cluster.carrier(target).filter(|id| cluster.is_member(*id));
+            let carrier = cluster.executing_member(target).filter(|id| cluster.is_member(*id));
             let (Some(to), Some(resource)) = (carrier, &fence.failed) else { continue };
             let remote = cluster.node_id(target).is_none().then(|| target.clone());
             let incarnation = fence.incarnation.unwrap_or(PRESENT);

@@ -1,4 +1,14 @@
 //! A node's operation history, from which plans determine the state of its resources.
+//!
+//! Each member keeps the history of its own executor and of its remote nodes in memory, and
+//! mirrors every change to the status section of the CIB. As in Pacemaker, a resource has few
+//! entries, which later operations overwrite:
+//!
+//! | id | content |
+//! |---|---|
+//! | `RESOURCE_last_0` | the last operation that does not recur |
+//! | `RESOURCE_last_failure_0` | the last failure |
+//! | `RESOURCE_ACTION_INTERVAL` | a recurring operation, or one that is in flight |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,15 +53,17 @@ impl History {
         let mut updates = Vec::new();
         for (resource, record) in &mut resources {
             let failure = last_failure_id(resource);
-            let is_repeated =
+            let is_recurring =
                 |id: &String, op: &mut OperationRecord| op.interval_ms > 0 && *id != failure;
-            let ended = record.operations.extract_if(.., is_repeated);
-            updates.extend(ended.map(|(id, _)| Update::ForgetOperation {
-                node: node.to_owned(),
-                resource: resource.clone(),
-                id,
-            }));
+            for (id, _) in record.operations.extract_if(.., is_recurring) {
+                updates.push(Update::ForgetOperation {
+                    node: node.to_owned(),
+                    resource: resource.clone(),
+                    id,
+                });
+            }
         }
+
         let operations = resources.values().flat_map(|record| record.operations.values());
         let abandoned =
             operations.filter(|op| op.result.is_none()).map(|op| op.key.clone()).collect();
@@ -67,7 +79,7 @@ impl History {
     /// Whether the resource's last operation was a migration to another node.
     pub(crate) fn has_moved_away(&self, resource: &str) -> bool {
         let record = self.records.get(resource);
-        let last = record.and_then(|r| r.operations.get(&format!("{resource}_last_0")));
+        let last = record.and_then(|record| record.operations.get(&last_id(resource)));
         last.is_some_and(|op| {
             op.operation == "migrate_to" && op.result.as_ref().is_some_and(|r| r.code == code::OK)
         })
@@ -75,21 +87,26 @@ impl History {
 
     /// Records that an operation is about to begin.
     pub(crate) fn begin(&mut self, node: &str, operation: &Operation, at_s: u64) {
-        if let Some((name, is_untold)) = untold(operation) {
-            self.of(operation).untold.insert(name.to_owned(), is_untold);
+        if let Some((action, is_owed)) = owed_notification(operation) {
+            self.resource_entry(operation).untold.insert(action.to_owned(), is_owed);
         }
-        if is_kept(operation) {
-            let record = pending(node, operation, at_s);
-            self.of(operation).operations.insert(pending_id(operation), record);
+        if is_recorded(operation) {
+            let record = pending_record(node, operation, at_s);
+            self.resource_entry(operation).operations.insert(pending_id(operation), record);
         }
     }
 
-    fn of(&mut self, operation: &Operation) -> &mut ResourceRecord {
+    /// The record of the operation's resource, created if necessary and updated with its agent.
+    fn resource_entry(&mut self, operation: &Operation) -> &mut ResourceRecord {
         let entry = self.records.entry(operation.resource.clone()).or_default();
+
         let Agent { class, provider, name } = operation.agent.clone();
-        (entry.class, entry.provider, entry.agent) = (class, provider, name);
-        let container = operation.params.iter().find(|(name, _)| name == "CRM_meta_container");
-        entry.container = container.map(|(_, id)| id.clone()).or(entry.container.take());
+        entry.class = class;
+        entry.provider = provider;
+        entry.agent = name;
+        if let Some(container) = param(operation, "CRM_meta_container") {
+            entry.container = Some(container.to_owned());
+        }
         entry
     }
 
@@ -101,63 +118,62 @@ impl History {
         traits: Option<&AgentTraits>,
     ) -> Vec<Update> {
         let operation = &report.operation;
-        if !is_kept(operation) {
+        if !is_recorded(operation) {
             return Vec::new();
         }
-        let entry = self.of(operation);
+
+        let entry = self.resource_entry(operation);
         let forget = |id: String| Update::ForgetOperation {
             node: node.id.clone(),
             resource: operation.resource.clone(),
             id,
         };
+
+        // Remove the entry that `begin` made, unless another request has replaced it.
         let pending = pending_id(operation);
-        let begun = |op: &OperationRecord| op.result.is_none() && op.key == operation.tag;
-        let mut ended = entry.operations.get(&pending).is_some_and(begun);
-        if ended {
+        let is_own = |op: &OperationRecord| op.result.is_none() && op.key == operation.tag;
+        let mut must_forget_pending = entry.operations.get(&pending).is_some_and(is_own);
+        if must_forget_pending {
             entry.operations.remove(&pending);
         }
+
         let mut updates = Vec::new();
         // A cancelled operation gives no information about the resource.
         if report.outcome.status != Status::Cancelled {
-            entry.shutdown_lock = lock(report).or(entry.shutdown_lock.map(|_| RELEASED));
-            let stays_promoted = operation.is_reload()
-                && succeeded(report)
-                && is_promoted(&operation.resource, entry);
-            let prefix = format!("{}_monitor_", operation.resource);
-            let monitors_ended = match operation.action.as_str() {
-                // A monitor that failed before would count again once the resource is started.
-                "stop" => succeeded(report),
-                // The resource stays after all, so the next plan must see that it is not monitored.
-                "migrate_to" => !succeeded(report),
-                action => ends_monitors(action),
-            };
-            if monitors_ended {
-                // A pending monitor reports its own end, or was requested later.
-                let stops = matches!(operation.action.as_str(), "stop" | "migrate_to");
-                let has_ended = |id: &String, op: &mut OperationRecord| {
-                    id.starts_with(&prefix) && (stops || op.result.is_some())
-                };
-                let ended = entry.operations.extract_if(.., has_ended);
-                updates.extend(ended.map(|(id, _)| forget(id)));
+            if let Some(since) = shutdown_lock_after(report) {
+                entry.shutdown_lock = Some(since);
+            } else if entry.shutdown_lock.is_some() {
+                entry.shutdown_lock = Some(RELEASED);
             }
-            let mut ids = vec![operation_id(operation)];
-            if failed(report) {
-                ids.push(last_failure_id(&operation.resource));
-            }
-            ended &= !ids.contains(&pending);
-            let mut record = finished(report, traits);
-            // As a start, it would make the instance look unpromoted until its next monitor has run. A
-            // plan made in that time could promote another instance without demoting this one.
-            if stays_promoted {
+
+            // Recorded as a start, a reload would make a promoted instance look unpromoted until
+            // its next monitor. A plan made in that time could promote another instance without
+            // demoting this one. The role is read before the monitors that show it are removed.
+            let mut record = finished_record(report, traits);
+            if operation.is_reload() && succeeded(report) && is_promoted(&operation.resource, entry)
+            {
                 "promote".clone_into(&mut record.operation);
             }
-            let news: BTreeMap<_, _> = ids.into_iter().map(|id| (id, record.clone())).collect();
-            entry.operations.extend(news.clone());
-            let news = ResourceRecord { operations: news, ..entry.clone() };
-            let news = BTreeMap::from([(operation.resource.clone(), news)]);
-            updates.push(Update::History(node.clone(), news));
+
+            let ended_monitors = remove_ended_monitors(entry, report);
+            updates.extend(ended_monitors.into_iter().map(forget));
+
+            let mut changed = BTreeMap::from([(operation_id(operation), record.clone())]);
+            if failed(report) {
+                changed.insert(last_failure_id(&operation.resource), record);
+            }
+            // The result of a monitor overwrites its pending entry.
+            if changed.contains_key(&pending) {
+                must_forget_pending = false;
+            }
+            entry.operations.extend(changed.clone());
+
+            let changed = ResourceRecord { operations: changed, ..entry.clone() };
+            let changed = BTreeMap::from([(operation.resource.clone(), changed)]);
+            updates.push(Update::History(node.clone(), changed));
         }
-        if ended {
+
+        if must_forget_pending {
             updates.push(forget(pending));
         }
         if operation.action == "stop" && succeeded(report) {
@@ -170,19 +186,26 @@ impl History {
     /// count as active, and every plan would stop it again.
     fn take_abandoned(&mut self, resource: &str) -> Vec<String> {
         let Some(entry) = self.records.get_mut(resource) else { return Vec::new() };
-        let is_abandoned = |_: &String, op: &mut OperationRecord| {
-            op.result.is_none() && self.abandoned.remove(&op.key)
-        };
-        entry.operations.extract_if(.., is_abandoned).map(|(id, _)| id).collect()
+
+        let mut ids = Vec::new();
+        for (id, op) in &entry.operations {
+            if op.result.is_none() && self.abandoned.remove(&op.key) {
+                ids.push(id.clone());
+            }
+        }
+        entry.operations.retain(|id, _| !ids.contains(id));
+        ids
     }
 
-    /// Copies the digests from edited entries that refer to the same calls.
+    /// Takes over the parameter digests that a tool has edited in the CIB. Only entries that still
+    /// refer to the same call are changed.
     pub(crate) fn adopt_digests(&mut self, edited: &BTreeMap<String, ResourceRecord>) {
         let call = |op: &OperationRecord| op.result.as_ref().map(|result| result.call);
         for (resource, record) in &mut self.records {
+            let Some(edited) = edited.get(resource) else { continue };
             for (id, own) in &mut record.operations {
-                let new = edited.get(resource).and_then(|record| record.operations.get(id));
-                if let Some(new) = new.filter(|new| new.key == own.key && call(new) == call(own)) {
+                let Some(new) = edited.operations.get(id) else { continue };
+                if new.key == own.key && call(new) == call(own) {
                     own.digest.clone_from(&new.digest);
                     own.restart.clone_from(&new.restart);
                     own.secure.clone_from(&new.secure);
@@ -218,20 +241,26 @@ impl History {
     /// entries, if any.
     pub(crate) fn hold(&mut self, resource: &str, reason: &str) -> Option<History> {
         let mut changed = BTreeMap::new();
-        for (name, entry) in self.records.iter_mut().filter(|(name, _)| base_name(name) == resource)
-        {
+        for (name, entry) in &mut self.records {
+            if base_name(name) != resource {
+                continue;
+            }
+
             let mut held = BTreeMap::new();
             for (id, op) in &mut entry.operations {
                 let expected = Tag::parse(&op.key).map_or(0, |tag| tag.target_rc);
                 let Some(result) = &mut op.result else { continue };
-                if (result.status != 0 || result.code != expected) && !op.fence_held {
-                    let before =
-                        if result.reason.is_empty() { "it failed" } else { &result.reason };
-                    result.reason = format!("{before}; {reason}");
-                    op.fence_held = true;
-                    held.insert(id.clone(), op.clone());
+                let has_failed = result.status != Status::Done.number() || result.code != expected;
+                if !has_failed || op.fence_held {
+                    continue;
                 }
+
+                let failure = if result.reason.is_empty() { "it failed" } else { &result.reason };
+                result.reason = format!("{failure}; {reason}");
+                op.fence_held = true;
+                held.insert(id.clone(), op.clone());
             }
+
             if !held.is_empty() {
                 let record = ResourceRecord { operations: held, ..entry.clone() };
                 changed.insert(name.clone(), record);
@@ -246,9 +275,10 @@ impl History {
         let ResourceRecord { class, provider, agent, operations, .. } =
             self.records.get(resource)?.clone();
         let is_stop = |id: &str| operations.get(id).is_some_and(|last| last.operation == "stop");
-        if is_stop(&format!("{resource}_last_0")) || is_stop(&format!("{resource}_stop_0")) {
+        if is_stop(&last_id(resource)) || is_stop(&format!("{resource}_stop_0")) {
             return None;
         }
+
         let tag = Tag { action: 0, transition: 0, target_rc: code::OK, uuid: String::new() };
         Some(Operation {
             resource: resource.to_owned(),
@@ -266,10 +296,17 @@ impl History {
     /// the changed entries.
     pub(crate) fn renotify(&mut self, resource: &str) -> Option<History> {
         let entry = self.records.get_mut(resource)?;
-        let last = entry.operations.get(&format!("{resource}_last_0"))?;
-        let is_promoted = last.operation == "promote";
-        let untold = entry.untold.get_mut("promote").filter(|untold| is_promoted && !**untold)?;
-        *untold = true;
+        let last = entry.operations.get(&last_id(resource))?;
+        if last.operation != "promote" {
+            return None;
+        }
+
+        let is_owed = entry.untold.get_mut("promote")?;
+        if *is_owed {
+            return None;
+        }
+        *is_owed = true;
+
         let record = ResourceRecord { operations: BTreeMap::new(), ..entry.clone() };
         Some(History::from(BTreeMap::from([(resource.to_owned(), record)])))
     }
@@ -289,11 +326,37 @@ impl History {
     }
 }
 
+/// Removes the entries of the monitors that the reported operation has ended. Returns their ids.
+fn remove_ended_monitors(entry: &mut ResourceRecord, report: &WireReport) -> Vec<String> {
+    let operation = &report.operation;
+    let have_ended = match operation.action.as_str() {
+        // A monitor that failed before would count again once the resource is started.
+        "stop" => succeeded(report),
+        // After a failed migration the resource stays, so the next plan must see that it is not
+        // monitored.
+        "migrate_to" => !succeeded(report),
+        action => ends_monitors(action),
+    };
+    if !have_ended {
+        return Vec::new();
+    }
+
+    // After other actions, a pending monitor is kept: it reports its own end, or was requested
+    // later.
+    let includes_pending = matches!(operation.action.as_str(), "stop" | "migrate_to");
+    let prefix = format!("{}_monitor_", operation.resource);
+    let has_ended = |id: &String, op: &mut OperationRecord| {
+        id.starts_with(&prefix) && (includes_pending || op.result.is_some())
+    };
+    entry.operations.extract_if(.., has_ended).map(|(id, _)| id).collect()
+}
+
 /// Whether the last operation or a recurring monitor shows that the resource is promoted.
 fn is_promoted(resource: &str, entry: &ResourceRecord) -> bool {
     let failure = last_failure_id(resource);
     entry.operations.iter().filter(|(id, _)| **id != failure).any(|(_, op)| {
-        let code = op.result.as_ref().filter(|result| result.status == 0).map(|result| result.code);
+        let result = op.result.as_ref().filter(|result| result.status == Status::Done.number());
+        let code = result.map(|result| result.code);
         matches!(
             (op.operation.as_str(), code),
             ("promote", Some(code::OK))
@@ -305,15 +368,14 @@ fn is_promoted(resource: &str, entry: &ResourceRecord) -> bool {
 /// The time of the resource's shutdown lock on this node, if the operation affects it. A stop sets the lock,
 /// which holds until the resource is started here again or a probe finds it running. Even a failed start
 /// releases it.
-fn lock(report: &WireReport) -> Option<u64> {
-    let Operation { action, params, .. } = &report.operation;
-    let (_, since) = params.iter().find(|(name, _)| name == SHUTDOWN_LOCK)?;
-    let stays = match action.as_str() {
+fn shutdown_lock_after(report: &WireReport) -> Option<u64> {
+    let since = param(&report.operation, SHUTDOWN_LOCK)?;
+    let is_locked = match report.operation.action.as_str() {
         "stop" => succeeded(report),
         "monitor" => report.outcome.code == code::NOT_RUNNING,
         _ => false,
     };
-    Some(if stays { since.parse().unwrap_or(RELEASED) } else { RELEASED })
+    Some(if is_locked { since.parse().unwrap_or(RELEASED) } else { RELEASED })
 }
 
 /// Whether the result is the one that the transition key expects. A degraded result counts as success.
@@ -335,8 +397,10 @@ fn failed(report: &WireReport) -> bool {
 /// The resource state found by a probe.
 pub(crate) fn finding(report: &WireReport) -> Option<&'static str> {
     let WireReport { operation, outcome, .. } = report;
+    if outcome.status != Status::Done {
+        return None;
+    }
     crm_history::finding(&operation.action, operation.interval_ms, outcome.code)
-        .filter(|_| outcome.status == Status::Done)
 }
 
 /// Describes an unexpected result.
@@ -354,17 +418,21 @@ pub(crate) fn is_probe(operation: &Operation) -> bool {
     operation.action == "monitor" && operation.interval_ms == 0
 }
 
-/// The id of an operation's history entry. Failed probes and recurring operations have their own entries; of
-/// all others only the last is kept. An injected failure does not replace that one, which records whether the
-/// resource is promoted.
+/// The id of a finished operation's entry. Each recurring operation has its own; all others share
+/// the entry of the last operation. An injected failure must not overwrite that entry, which
+/// records whether the resource is promoted.
 fn operation_id(operation: &Operation) -> String {
     if operation.action == SIMULATED {
         last_failure_id(&operation.resource)
     } else if operation.interval_ms > 0 {
         format!("{}_{}_{}", operation.resource, operation.action, operation.interval_ms)
     } else {
-        format!("{}_last_0", operation.resource)
+        last_id(&operation.resource)
     }
+}
+
+fn last_id(resource: &str) -> String {
+    format!("{resource}_last_0")
 }
 
 fn last_failure_id(resource: &str) -> String {
@@ -377,38 +445,44 @@ fn pending_id(operation: &Operation) -> String {
     let Operation { resource, action, interval_ms, .. } = operation;
     match action.as_str() {
         "monitor" => operation_id(operation),
-        // The operation was requested under this name.
+        // The DC requested it as `reload-agent`, and it was renamed for an agent before OCF 1.1.
         "reload" => format!("{resource}_reload-agent_{interval_ms}"),
         _ => format!("{resource}_{action}_{interval_ms}"),
     }
 }
 
-fn is_kept(operation: &Operation) -> bool {
+/// Whether the operation gets a history entry.
+fn is_recorded(operation: &Operation) -> bool {
     !matches!(operation.action.as_str(), "notify" | "meta-data" | "validate-all")
 }
 
-/// For a start or promotion that needs post-notifications, returns its name and true; for such a
-/// notification, the name and false. If the plan is aborted between the two, the next plan sends the
-/// notification.
-fn untold(operation: &Operation) -> Option<(&str, bool)> {
-    let meta = |name: &str| {
-        let found = operation.params.iter().find(|(known, _)| known == name);
-        found.map_or("", |(_, value)| value.as_str())
-    };
-    let (name, is_untold) = match operation.action.as_str() {
+/// How the operation changes the post-notifications that a clone is owed: the action that they
+/// announce, and whether they are owed from now on.
+///
+/// A start or promotion of a clone with notifications makes them owed, and the post-notification
+/// settles that. If the transition is aborted between the two, the next plan sends it.
+fn owed_notification(operation: &Operation) -> Option<(&str, bool)> {
+    let meta = |name: &str| param(operation, name).unwrap_or_default();
+    let (action, is_owed) = match operation.action.as_str() {
         "notify" if meta("CRM_meta_notify_type") == "post" => {
             (meta("CRM_meta_notify_operation"), false)
         }
-        name if meta("CRM_meta_notify") == "true" => (name, true),
+        action if meta("CRM_meta_notify") == "true" => (action, true),
         _ => return None,
     };
-    matches!(name, "start" | "promote").then_some((name, is_untold))
+    matches!(action, "start" | "promote").then_some((action, is_owed))
+}
+
+/// The value of a parameter or meta-attribute.
+fn param<'a>(operation: &'a Operation, name: &str) -> Option<&'a str> {
+    let (_, value) = operation.params.iter().find(|(known, _)| known == name)?;
+    Some(value)
 }
 
 /// The entry of an operation that has no result yet.
-fn pending(node: &str, operation: &Operation, at_s: u64) -> OperationRecord {
+fn pending_record(node: &str, operation: &Operation, at_s: u64) -> OperationRecord {
     let Operation { action, interval_ms, tag, params, .. } = operation;
-    let meta = |name: &str| params.iter().find(|p| p.0 == name).map(|p| p.1.clone());
+    let meta = |name: &str| param(operation, name).map(str::to_owned);
     OperationRecord {
         operation: action.clone(),
         interval_ms: *interval_ms,
@@ -435,15 +509,22 @@ pub(crate) fn recorded_action(report: &WireReport) -> &str {
     }
 }
 
-fn finished(report: &WireReport, traits: Option<&AgentTraits>) -> OperationRecord {
+/// The entry of an operation that has ended.
+fn finished_record(report: &WireReport, traits: Option<&AgentTraits>) -> OperationRecord {
     let WireReport { node, operation, call, outcome, started_s, ran_ms, queued_ms } = report;
-    let mut record = pending(node, operation, *started_s);
+    let mut record = pending_record(node, operation, *started_s);
     recorded_action(report).clone_into(&mut record.operation);
-    let runs = ["start", "monitor", "promote", "demote", "migrate_from"];
-    if let Some(traits) = traits.filter(|_| runs.contains(&record.operation.as_str())) {
+
+    // With these digests, a later plan decides how to apply changed parameters to the resource.
+    let may_be_active = matches!(
+        record.operation.as_str(),
+        "start" | "monitor" | "promote" | "demote" | "migrate_from"
+    );
+    if may_be_active && let Some(traits) = traits {
         record.restart = traits.restart_digest(&operation.params, operation.interval_ms);
         record.secure = traits.secure_digest(&operation.params, operation.interval_ms);
     }
+
     record.result = Some(OperationResult {
         call: *call,
         code: outcome.code,

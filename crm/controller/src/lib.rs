@@ -5,8 +5,10 @@
 //! election needs no rounds of its own. The DC records the members in the CIB, requests a transition, and
 //! sends its actions to the members' executors.
 //!
-//! `machine` implements the duties of every member. The DC is a separate machine (`dc`) that runs on the
-//! elected member; `role` tracks that role.
+//! [`Controller`] is a pure state machine: it takes [`Input`]s and returns [`Effect`]s. This file
+//! defines those, and the [`Message`]s between controllers. `machine` implements the duties of
+//! every member. The DC is a separate machine (`dc`) that runs on the elected member; `role` tracks
+//! that role.
 //!
 //! Invariants:
 //! - the DC requests a plan only when its own earlier writes are in the CIB, the previous transition starts
@@ -97,7 +99,7 @@ pub enum IncarnationState {
     Alive,
     /// The node has not sent its join message yet.
     Unknown,
-    /// The daemon was restarted, and its resources may still be running.
+    /// A later incarnation has replaced this one, whose resources may still be running.
     Succeeded,
     /// The incarnation has ended, and so have all its resources.
     Over,
@@ -196,7 +198,9 @@ impl Default for Options {
     }
 }
 
-/// The messages between controllers.
+/// The messages between controllers. All are broadcast; `to` names the member that has to act.
+///
+/// A `tag` is a transition key, which identifies one action of one transition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
     /// Sent by every member in every view.
@@ -305,22 +309,26 @@ pub enum Message {
     GuestFenced { node: String },
     /// The watchdogs of the sender and of absent nodes.
     Watchdogs(Vec<Announcement>),
-    /// The DC says which of two nodes should lose a split.
+    /// In a two-node cluster, the DC proposes which node should lose a split, and why.
     Precedence { view: u64, yielding: Option<(NodeId, Yielding)> },
-    /// Acknowledges the view's [`Message::Precedence`] with this number.
+    /// Acknowledges a [`Message::Precedence`]; `number` counts the proposals in the view.
     PrecedenceSeen { view: u64, number: u32 },
-    /// The disks of the sender and of absent nodes.
+    /// The SBD disks and reservation keys of the sender and of absent nodes.
     Disks(Vec<DiskAnnouncement>),
-    /// The open migrations that the sender knows.
+    /// The unfinished migrations from or to remote nodes that the sender knows of.
     Migrations(Vec<RemoteMigration>),
 }
 
 impl Message {
-    /// The delivery guarantee. A migration affects a node other than the one that executes it, so it starts
-    /// only once all members have the message. Otherwise, members that lose contact with both nodes would
-    /// fence the source without probing the target. Likewise, a resource started on a remote node keeps
-    /// running if its connection host is fenced. A watchdog is disarmed, or a key registered again, only once all
-    /// members know of that.
+    /// The delivery guarantee that the message needs.
+    ///
+    /// These messages are delivered only once all members have them (safe delivery):
+    /// - a migration, because it also affects its target. Otherwise, members that lose contact
+    ///   with both nodes would fence the source without probing the target;
+    /// - an operation that may activate a resource on a remote node, because the resource keeps
+    ///   running if the connection host is fenced;
+    /// - announcements of watchdogs and disks, because a node may disarm its watchdog, or register
+    ///   its reservation key again, only once all members know of it.
     pub fn guarantee(&self) -> Guarantee {
         match self {
             Message::Execute { operation, .. }
@@ -347,7 +355,7 @@ pub struct Hello {
     pub is_dc: bool,
     /// Whether the member's previous partition was quorate.
     pub was_quorate: bool,
-    /// Whether the member has been in a cluster that no longer waited for its nodes.
+    /// Whether the member's cluster had finished starting, so that `dc-deadtime` no longer applies.
     pub started: bool,
     /// Distinguishes this daemon from earlier ones on the same node.
     pub incarnation: Incarnation,
@@ -370,7 +378,8 @@ pub struct Hello {
     pub inherited: bool,
     /// The remote nodes that the member is connected to.
     pub connected: Vec<String>,
-    /// Start parameters of resources on remote nodes. Sent by one member of each transitional set.
+    /// Start parameters of resources on remote nodes, by node and resource. Of the members that
+    /// come from the same view, usually only the lowest sends them.
     pub started_remotely: BTreeMap<String, BTreeMap<String, StartedWith>>,
 }
 
@@ -417,23 +426,24 @@ pub struct WireReport {
     pub queued_ms: u64,
 }
 
-/// A missing node that may also have quorum, and fence this partition.
+/// A missing node that may also have quorum, and race to fence this partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rival {
-    /// Whether its id is lower than that of every member.
+    /// Whether the rival's node id is lower than that of every member.
     pub has_lowest_id: bool,
-    /// The `priority-fencing-delay` that it applies to this partition.
+    /// The `priority-fencing-delay` that the rival applies to this partition.
     pub delay_ms: u64,
-    /// How much longer it waits before it fences, if a device has falsely read it as off.
+    /// The rest of the grace period, if a fence device has cut it short by reporting the rival as
+    /// off. Should that report be false, the rival waits this much longer before it fences.
     pub grace_left: Duration,
-    /// This node's turn; `None` if the two have not agreed on one.
+    /// Whether this node fences first or last; `None` if the two have no agreement.
     pub turn: Option<Turn>,
 }
 
 /// The result of a fencing operation, as the controller needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fenced {
-    /// This controller's tickets that the operation answers.
+    /// The tickets of this controller's [`Effect::Fence`] requests that the operation answers.
     pub tickets: Vec<u64>,
     pub target: String,
     pub action: FenceAction,
@@ -447,12 +457,12 @@ pub struct Fenced {
     pub outdated: bool,
     /// The device has only powered the node off, and it is not booting yet.
     pub is_left_off: bool,
-    /// What a success rests on.
+    /// The evidence that the node is down, if the operation succeeded.
     pub proof: Proof,
 }
 
 impl Fenced {
-    /// Whether the operation has succeeded, and was no unfencing.
+    /// Whether the operation has isolated its target: it succeeded, and was not an unfencing.
     pub(crate) fn has_cut_off(&self) -> bool {
         self.error.is_none() && self.action.cuts_off()
     }
@@ -491,26 +501,28 @@ pub enum Input {
     View(View),
     /// The next view lacks these members, which fell silent at this time.
     Silent { nodes: Vec<NodeId>, since: Instant },
-    /// The one of two nodes that should lose a race, if any. The DC proposes that to both.
+    /// In a two-node cluster, the node that should lose a fence race, if any. The DC proposes it
+    /// with [`Message::Precedence`].
     Yielding(Option<(NodeId, Yielding)>),
-    /// A ring was installed, whose views may wait for a witness.
+    /// A ring was installed. Its view may follow later, because it waits for the witness's vote.
     RingInstalled { ring: u64 },
-    /// The previous daemon of this node was alone with quorum, and knew these nodes to be down. Follows a view in
-    /// which this one is alone with quorum too, and has met no other node before.
+    /// The previous daemon on this host was the last member, had quorum, and knew these nodes to be
+    /// down. Follows a view in which the new daemon is also alone and quorate, provided that it has
+    /// met no other node before.
     Resumed { down: Vec<NodeId> },
     /// A remote node that the cluster has no record of was added to the configuration.
     RemoteAdded { node: String },
     /// These nodes are not members, but are in contact with all members.
     Joining(Vec<NodeId>),
-    /// How much longer than [`Setup::grace_period`] to wait where only fencing protects the resources. Zero until
-    /// it is given.
+    /// The time that is added to [`Setup::grace_period`] if no resource can be recovered without
+    /// fencing. Initially zero.
     GraceExtension(Duration),
     /// Whether any resource may be recovered without fencing (`requires=quorum`). Precedes a view that lacks
     /// quorum or has lost a member.
     Unprotected(bool),
     /// The new value of [`Setup::watchdog`].
     Watchdog(Option<Duration>),
-    /// What this node has to announce.
+    /// This node's SBD disks and reservation keys, to be announced to the members.
     Disks(common_disks::SharedDisks),
     /// This node has found that another partition has fenced it, for this reason.
     FencedUnawares(String),
@@ -691,7 +703,8 @@ pub enum Effect {
     },
     /// [`Controller::watchdog`] or [`Controller::disks`] has changed for some node.
     Announced,
-    /// A join message has named remote nodes that are up.
+    /// A join message has named connected remote nodes, so [`Controller::remote_nodes`] may have
+    /// changed.
     RemotesTold,
     /// All members of a quorate view have learned that this node has no watchdog.
     WatchdogWithdrawn,

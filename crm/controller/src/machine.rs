@@ -1,4 +1,14 @@
-//! The duties of every member: join, elect the DC, execute its requests, maintain the history, and leave.
+//! The part of the controller that runs on every member: it joins each view, elects the DC,
+//! executes the DC's requests, records their results in the history, and shuts the node down.
+//!
+//! In each view a member goes through these steps:
+//! 1. [`Input::View`]: the DC is unknown again;
+//! 2. [`Input::Synced`]: all members hold the same CIB, so this one broadcasts its [`Hello`];
+//! 3. every member's `Hello` has been delivered: each member computes the same DC, and publishes
+//!    its history in the CIB.
+//!
+//! A broadcast is also delivered to its sender, so all members handle the same messages in the
+//! same order. On the DC, the inputs that affect plans are forwarded to [`Dc`].
 
 mod announcing;
 mod migrating;
@@ -44,27 +54,31 @@ pub struct Controller {
     role: Role,
     history: History,
     /// The histories of the remote nodes that this node is connected to.
-    histories: BTreeMap<String, History>,
-    /// The CIB's history of a remote node whose connection has just moved here.
-    recorded: Option<(String, BTreeMap<String, ResourceRecord>)>,
+    remote_histories: BTreeMap<String, History>,
+    /// The name and the CIB's history of a remote node whose connection is moving here. Kept from
+    /// [`Input::RemoteHistory`] until the migration of the connection reports its result.
+    incoming_history: Option<(String, BTreeMap<String, ResourceRecord>)>,
     limiter: FenceLimiter,
     migrations: Migrations,
     remote_migrations: RemoteMigrations,
     /// Start time of each node's latest operation, by that node's clock.
     latest_s: BTreeMap<NodeId, u64>,
     /// The metadata of the agents on this node.
-    agents: BTreeMap<Agent, AgentTraits>,
+    agent_traits: BTreeMap<Agent, AgentTraits>,
     /// Operations that the local executor has not finished, by tag.
     busy: BTreeMap<String, InFlightOperation>,
     /// The number of plans that this node requested in earlier terms as DC.
     plans: u32,
-    leaving: Option<Instant>,
+    /// Set once this node is shutting down: the end of `shutdown-escalation`, when it leaves even
+    /// if resources still run. [`NEVER`] once the driver has been told to leave.
+    shutdown_deadline: Option<Instant>,
     /// Timer for the members that have not joined in this view.
-    joining: Option<Joining>,
+    join_timer: Option<Joining>,
     /// The time at which this node acts on its loss of quorum.
-    quorum_lost: Option<Instant>,
-    /// That time before the current view brought quorum, which may yet be withheld.
-    cancelled_quorum_lost: Option<Instant>,
+    quorum_deadline: Option<Instant>,
+    /// The deadline that was cancelled when the current view brought quorum. It is restored by
+    /// [`Input::QuorumWithheld`].
+    cancelled_quorum_deadline: Option<Instant>,
     effects: VecDeque<Effect>,
 }
 
@@ -76,19 +90,19 @@ impl Controller {
             cluster: Cluster::new(setup),
             role: Role::Joining,
             history: History::default(),
-            histories: BTreeMap::new(),
-            recorded: None,
+            remote_histories: BTreeMap::new(),
+            incoming_history: None,
             limiter: FenceLimiter::default(),
             migrations: Migrations::default(),
             remote_migrations: RemoteMigrations::default(),
             latest_s: BTreeMap::new(),
-            agents: BTreeMap::new(),
+            agent_traits: BTreeMap::new(),
             busy: BTreeMap::new(),
             plans: 0,
-            leaving: None,
-            joining: None,
-            quorum_lost: None,
-            cancelled_quorum_lost: None,
+            shutdown_deadline: None,
+            join_timer: None,
+            quorum_deadline: None,
+            cancelled_quorum_deadline: None,
             effects: VecDeque::new(),
         }
     }
@@ -100,8 +114,8 @@ impl Controller {
             Input::View(view) => self.view_changed(now, view),
             Input::QuorumWithheld => {
                 self.cluster.withhold_quorum();
-                self.quorum_lost = self.cancelled_quorum_lost.take();
-                self.watch_quorum(now);
+                self.quorum_deadline = self.cancelled_quorum_deadline.take();
+                self.update_quorum_deadline(now);
             }
             Input::Silent { nodes, since } => {
                 self.cluster.silent_since.extend(nodes.into_iter().map(|node| (node, since)));
@@ -133,12 +147,12 @@ impl Controller {
                     self.notify_dc(now, dc::Input::RecordNodes);
                 }
             }
-            Input::Delivered { sender, message } => self.delivered(now, sender, message),
+            Input::Delivered { sender, message } => self.handle_message(now, sender, message),
             Input::Synced { seen } => {
                 self.cluster.synced = Some(seen);
                 if self.role.is_joining() {
                     // The join timeout starts now, because members cannot join before the CIB is in sync.
-                    self.joining = Some(Joining::new(now));
+                    self.join_timer = Some(Joining::new(now));
                 }
                 self.announce();
                 self.tell_migrations();
@@ -161,10 +175,12 @@ impl Controller {
             }
             Input::RemoteAdded { node } => self.cluster.remotes.added(&node),
             Input::RemoteStartState { node, standby } => self.remote_starts_in(node, standby),
-            Input::RemoteHistory { node, resources } => self.recorded = Some((node, resources)),
+            Input::RemoteHistory { node, resources } => {
+                self.incoming_history = Some((node, resources));
+            }
             Input::HistoryEdited { remote, resources } => self.history_edited(remote, &resources),
             Input::Metadata { agent, text } => {
-                self.agents.insert(agent, AgentTraits::from_metadata(&text));
+                self.agent_traits.insert(agent, AgentTraits::from_metadata(&text));
             }
             Input::PoweredOff { target } if mutant(Mutant::ReadingProves) => {
                 let fenced = crate::Fenced {
@@ -178,34 +194,38 @@ impl Controller {
                     is_left_off: true,
                     proof: crm_graph::Proof::Device,
                 };
-                self.fenced(now, fenced);
+                self.handle_fence_result(now, fenced);
             }
             Input::PoweredOff { target } => {
-                let node = self.cluster.node_id(&target);
-                if let Some(node) = node.filter(|node| self.cluster.powered_off(*node)) {
+                if let Some(node) = self.cluster.node_id(&target)
+                    && self.cluster.powered_off(node)
+                {
                     self.notify_dc(now, dc::Input::DeclaredLost(node, Reason::PowerOff));
                 }
             }
-            Input::Fenced(fenced) => self.fenced(now, fenced),
+            Input::Fenced(fenced) => self.handle_fence_result(now, fenced),
             Input::Load(load) => self.note_load(load),
             Input::Shutdown => self.shutdown(now),
         }
+
         self.report_remote_nodes();
         self.advance_dc(now);
     }
 
     /// Handles expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
-        self.hurry_members(now);
-        self.end_without_quorum(now);
-        if self.leaving.is_some_and(|deadline| deadline <= now) {
+        self.check_join_timeout(now);
+        self.reboot_if_quorum_is_lost(now);
+
+        if self.shutdown_deadline.is_some_and(|deadline| deadline <= now) {
             self.log(
                 Level::Error,
                 "resources did not stop within shutdown-escalation: leaving the cluster anyway",
             );
-            self.leaving = Some(NEVER);
+            self.shutdown_deadline = Some(NEVER);
             self.effects.push_back(Effect::LeaveAnyway);
         }
+
         self.advance_dc(now);
     }
 
@@ -219,9 +239,9 @@ impl Controller {
             Role::Dc(dc) => dc.poll_timeout(self.cluster.local_name()),
             Role::Joining | Role::FormerDc(_) | Role::Member(_) => None,
         };
-        let leaving = self.leaving.filter(|deadline| *deadline < NEVER);
-        let joining = self.joining.map(|joining| joining.report_at());
-        [dc, leaving, joining, self.quorum_lost].into_iter().flatten().min()
+        let leaving = self.shutdown_deadline.filter(|deadline| *deadline < NEVER);
+        let joining = self.join_timer.map(|joining| joining.report_at());
+        [dc, leaving, joining, self.quorum_deadline].into_iter().flatten().min()
     }
 
     /// The DC, if it is known.
@@ -258,14 +278,14 @@ impl Controller {
         nodes.into_iter().map(|node| (self.cluster.name(node).to_owned(), left_ms)).collect()
     }
 
-    /// Nodes whose fencing was confirmed, each with the earliest time at which a member can have seen it
-    /// again, in milliseconds since the epoch.
+    /// The nodes whose fencing was confirmed. If a member may have seen a node again since, it
+    /// comes with the earliest time of that, in milliseconds since the epoch.
     pub fn fenced_nodes(&self) -> Vec<(String, Option<u64>)> {
-        let all = self.cluster.confirmed();
-        all.map(|(node, since_ms)| (self.cluster.name(node).to_owned(), since_ms)).collect()
+        let fenced = self.cluster.fenced_nodes();
+        fenced.map(|(node, since_ms)| (self.cluster.name(node).to_owned(), since_ms)).collect()
     }
 
-    /// On the DC, the nodes whose fence will be repeated, each with the time.
+    /// On the DC, the nodes whose failed fence will be retried, each with the time of the retry.
     pub fn postponed_fences(&self) -> Vec<(&str, Instant)> {
         match &self.role {
             Role::Dc(dc) => dc.fences.postponed().collect(),
@@ -287,7 +307,7 @@ impl Controller {
     pub fn blocked_shutdown_nodes(&self) -> Vec<(String, String)> {
         let named =
             |(node, why): (&NodeId, &String)| (self.cluster.name(*node).to_owned(), why.clone());
-        self.cluster.detained.iter().map(named).collect()
+        self.cluster.blocked_shutdowns.iter().map(named).collect()
     }
 
     /// Describes the condition that blocks all starts and recovery.
@@ -300,7 +320,8 @@ impl Controller {
         self.cluster.remotes.connected()
     }
 
-    /// Whether a remote node has answered, and not been lost since. Its connection host may have been.
+    /// Whether a remote node has answered, and has not been lost since. This stays true if only its
+    /// connection host is lost.
     pub fn is_remote_up(&self, node: &str) -> bool {
         self.cluster.remotes.fate(node).is_connected()
     }
@@ -312,7 +333,7 @@ impl Controller {
 
     /// Whether this node is shutting down, and all absent nodes have left gracefully before it.
     pub fn leaves_last(&self) -> bool {
-        self.leaving.is_some() && self.cluster.lost().next().is_none()
+        self.shutdown_deadline.is_some() && self.cluster.lost().next().is_none()
     }
 
     /// The state of this incarnation of a member.
@@ -330,7 +351,7 @@ impl Controller {
         self.cluster.is_protected_by_fencing()
     }
 
-    /// This node's turn in a race of two nodes.
+    /// In a two-node cluster, whether this node fences first or last after a split.
     pub fn turn(&self) -> Option<crm_graph::Turn> {
         self.cluster.precedence.turn()
     }
@@ -367,15 +388,19 @@ impl Controller {
         }
     }
 
-    /// Records the local load. Peers only need to know whether this node should be throttled; the first value
-    /// is part of the join message.
+    /// Broadcasts the local load if the change affects how the DC throttles this node. While the
+    /// node is joining, its first load is only stored, for the join message.
     fn note_load(&mut self, load: Load) {
-        let (local, options) = (self.local(), &self.cluster.options);
-        let told = self.cluster.loads.get(&local).copied();
-        let matters = |load: Load| (load.cores, load.limit, load.is_high(options));
+        let local = self.local();
         if self.role.is_joining() {
             self.cluster.loads.entry(local).or_insert(load);
-        } else if told.map(matters) != Some(matters(load)) {
+            return;
+        }
+
+        let options = &self.cluster.options;
+        let throttling = |load: Load| (load.cores, load.limit, load.is_high(options));
+        let announced = self.cluster.loads.get(&local).copied();
+        if announced.map(throttling) != Some(throttling(load)) {
             self.broadcast(Message::Load(load));
         }
     }
@@ -383,21 +408,26 @@ impl Controller {
     fn view_changed(&mut self, now: Instant, view: View) {
         let cluster = &mut self.cluster;
         let has_same_members = view.members == cluster.view.members;
+        // Quorum was lost although no member left, so the vote of a witness or of a vote-only node
+        // is missing.
         if has_same_members && cluster.view.quorate && !view.quorate {
             cluster.lose_voter(now);
         }
 
+        // Only the quorum has changed, which needs no new election.
         if view.id == cluster.view.id && has_same_members {
             cluster.set_view(now, view);
-            self.watch_quorum(now);
+            self.update_quorum_deadline(now);
             if matches!(self.role, Role::Dc(_)) {
                 self.notify_dc(now, dc::Input::QuorumChanged);
             }
             return;
         }
+
         self.limiter.new_view(cluster.was_apart(&view));
         let Difference { lost, newcomers, returned } = cluster.enter(now, view);
         self.migrations.joined(&newcomers);
+
         for (node, missed) in returned {
             let name = self.cluster.name(node);
             let text = format!("{name} rejoined after {:.1} s", missed.as_secs_f64());
@@ -407,72 +437,89 @@ impl Controller {
             let name = self.cluster.name(*node);
             self.log(Level::Notice, format!("lost: {name} left the membership"));
         }
-        self.watch_quorum(now);
-        self.joining = Some(Joining::new(now));
+
+        self.update_quorum_deadline(now);
+        self.join_timer = Some(Joining::new(now));
+
+        // A newcomer may have rebooted, so queued migrations to it end like those to a lost node.
         for node in lost.iter().chain(&newcomers) {
             let node = self.cluster.name(*node).to_owned();
             self.effects.push_back(Effect::Execute(crm_executor::Input::TargetLost { node }));
         }
+
         self.role.change(Event::NewView);
         self.notify_dc(now, dc::Input::Lost(lost));
     }
 
-    /// Logs members that are slow to join, and finally evicts them.
-    fn hurry_members(&mut self, now: Instant) {
-        let Some(joining) = &mut self.joining else { return };
+    /// Logs the members that are slow to join, and evicts them once the join timeout has expired.
+    ///
+    /// Before the election, a member is late if its join message is missing. After the election,
+    /// it is late if it has not published its history.
+    fn check_join_timeout(&mut self, now: Instant) {
+        let Some(joining) = &mut self.join_timer else { return };
         let Options { hello_timeout_ms, publishing_ms, .. } = self.cluster.options;
-        let elected = !self.role.is_joining();
-        let limit = Duration::from_millis(if elected { publishing_ms } else { hello_timeout_ms });
+        let has_dc = !self.role.is_joining();
+        let limit = Duration::from_millis(if has_dc { publishing_ms } else { hello_timeout_ms });
         let Some(overdue) = joining.overdue(now, limit) else { return };
+
         // Until the CIB is in sync, the store logs the reason for the delay.
         if self.cluster.synced.is_none() {
             return;
         }
+
         let cluster = &self.cluster;
-        let (late, what): (Vec<NodeId>, &str) = match elected {
-            false => (cluster.silent().collect(), "sent its join message"),
-            true => (cluster.unpublished().collect(), "published its history"),
+        let late: Vec<NodeId> = if has_dc {
+            cluster.unpublished().collect()
+        } else {
+            cluster.members_without_hello().collect()
         };
         if late.is_empty() {
-            self.joining = None;
+            self.join_timer = None;
             return;
         }
-        let names: Vec<&str> = late.iter().map(|id| cluster.name(*id)).collect();
-        let (names, seconds) = (names.join(", "), overdue.waited.as_secs());
+
+        // Only one member requests the eviction: the DC, or else the lowest node that has joined.
+        let is_evictor = has_dc || cluster.hellos.keys().next() == Some(&self.local());
         let since_s = cluster.wall_s(overdue.began);
-        // Only one of the joined members reports: the DC, if there is one.
-        let speaks = elected || cluster.hellos.keys().next() == Some(&self.local());
+
+        let names: Vec<&str> = late.iter().map(|id| cluster.name(*id)).collect();
+        let names = names.join(", ");
+        let step = if has_dc { "published its history" } else { "sent its join message" };
+        let seconds = overdue.waited.as_secs();
         let text = format!(
-            "scheduling and recovery are blocked: {names} has not {what} in {seconds} s, and will be \
+            "scheduling and recovery are blocked: {names} has not {step} in {seconds} s, and will be \
              evicted after {} s",
             limit.as_secs()
         );
         self.log(Level::Warning, text);
-        if speaks && overdue.expelled {
+
+        if is_evictor && overdue.expelled {
             let view = self.cluster.view.id;
             for node in late {
-                let reason = format!("it has not {what} in {seconds} s");
-                let greeted = elected;
-                self.broadcast(Message::Expel { node, view, since_s, reason, greeted });
+                let reason = format!("it has not {step} in {seconds} s");
+                self.broadcast(Message::Expel { node, view, since_s, reason, greeted: has_dc });
             }
         }
     }
 
     /// Handles the eviction of a member that has missed the join timeout.
-    fn expel(&mut self, node: NodeId, since_s: u64, reason: &str, greeted: bool) {
+    fn expel(&mut self, node: NodeId, since_s: u64, reason: &str, had_sent_hello: bool) {
         // The member may have joined before the eviction was delivered.
-        let late = match greeted {
-            true => !self.cluster.published.contains(&node),
-            false => !self.cluster.hellos.contains_key(&node),
+        let has_caught_up = if had_sent_hello {
+            self.cluster.published.contains(&node)
+        } else {
+            self.cluster.hellos.contains_key(&node)
         };
-        if !late {
+        if has_caught_up {
             return;
         }
+
         if node == self.local() {
             let text = format!("this node timed out joining the cluster: {reason}");
             self.effects.push_back(Effect::Fail(text));
             return;
         }
+
         let name = self.cluster.name(node);
         let text = format!("evicting {name} from the cluster: {reason}");
         self.log(Level::Error, text);
@@ -481,37 +528,49 @@ impl Controller {
 
     /// With `no-quorum-policy=fence`, reboots this host once it has lost quorum and the grace period for
     /// stopping resources has expired. Nodes that were shut down do not count as lost.
-    fn end_without_quorum(&mut self, now: Instant) {
-        if self.quorum_lost.is_none_or(|at| at > now) {
+    fn reboot_if_quorum_is_lost(&mut self, now: Instant) {
+        if self.quorum_deadline.is_none_or(|at| at > now) {
             return;
         }
         if self.cluster.synced.is_none() {
             // Only the synced CIB shows which nodes were shut down.
-            self.quorum_lost = Some(now + QUORUM_PAUSE_MIN);
+            self.quorum_deadline = Some(now + QUORUM_PAUSE_MIN);
             return;
         }
-        self.quorum_lost = None;
-        let ends = self.cluster.options.ends_without_quorum && self.leaving.is_none();
-        if ends && self.cluster.lost().next().is_some() {
+        self.quorum_deadline = None;
+
+        let must_reboot =
+            self.cluster.options.ends_without_quorum && self.shutdown_deadline.is_none();
+        if must_reboot && self.cluster.lost().next().is_some() {
             let reason = "this node has lost quorum, and no-quorum-policy is fence";
             self.effects.push_back(Effect::Panic(reason.to_owned()));
         }
     }
 
-    /// Handles a possible change of quorum.
-    fn watch_quorum(&mut self, now: Instant) {
+    /// Starts the grace period when quorum is lost, and cancels it when quorum returns.
+    fn update_quorum_deadline(&mut self, now: Instant) {
         if self.cluster.view.quorate {
-            self.cancelled_quorum_lost = self.quorum_lost.take();
+            self.cancelled_quorum_deadline = self.quorum_deadline.take();
         } else if self.cluster.was_quorate {
             let pause = self.cluster.grace_period().max(QUORUM_PAUSE_MIN);
-            self.quorum_lost = Some(now + pause);
+            self.quorum_deadline = Some(now + pause);
         }
     }
 
     /// Sends the join message once the CIB is in sync. This node's writes in this view precede the join
     /// message and thus the election, so they cannot undo the new DC's writes.
     fn send_hello(&mut self, now: Instant) {
-        let (cluster, local) = (&self.cluster, self.local());
+        let cluster = &self.cluster;
+        let local = self.local();
+
+        // The lowest node of each transitional set sends the start parameters of remote resources.
+        // If the previous view ended before all members had joined, that node may know less than
+        // the others, so all of them send.
+        let lowest = cluster.view.transitional_members.iter().min();
+        let is_sent_by_peer = lowest.is_some_and(|node| *node != local) && cluster.all_sent_hello;
+        let started_remotely =
+            if is_sent_by_peer { BTreeMap::new() } else { cluster.remotes.start_params() };
+
         let hello = Hello {
             view: cluster.view.id,
             is_dc: self.role.dc_mut().is_some(),
@@ -526,58 +585,55 @@ impl Controller {
             load: cluster.loads.get(&local).copied(),
             watchdog: cluster.setup.watchdog,
             inherited: !cluster.setup.left_running.is_empty(),
-            connected: self.histories.keys().cloned().collect(),
-            started_remotely: match cluster.view.transitional_members.iter().min() {
-                // The designated sender may have joined last and know less than the others.
-                Some(teller) if *teller != local && cluster.all_sent_hello => BTreeMap::new(),
-                _ => cluster.remotes.told(),
-            },
+            connected: self.remote_histories.keys().cloned().collect(),
+            started_remotely,
         };
         self.broadcast(Message::Hello(Box::new(hello)));
     }
 
-    fn delivered(&mut self, now: Instant, sender: NodeId, message: Message) {
+    /// Handles a broadcast. Every member receives it, even if it is addressed `to` one of them.
+    fn handle_message(&mut self, now: Instant, sender: NodeId, message: Message) {
         let local = self.local();
         let from_dc = self.dc() == Some(sender);
         match message {
-            Message::Hello(hello) => self.greeted(now, sender, *hello),
+            Message::Hello(hello) => self.handle_hello(now, sender, *hello),
             Message::Execute { to, operation, remote, instance } => {
                 if let Some(node) = &remote {
                     self.cluster.remotes.ordered(node, &operation);
                 }
                 self.note_migration(to, remote.as_deref(), &operation);
-                // Reject a request that was sent before a membership change and delivered after it: it is
-                // missing from this node's join message, from which the DC learns the in-flight operations.
-                if to == local && !from_dc {
-                    self.broadcast(Message::Refused { tag: operation.tag });
-                } else if to == local {
-                    self.execute(now, operation, remote, instance);
+                if to != local {
+                    return;
                 }
-            }
-            Message::Cancel { to, tag, .. } if to == local && !from_dc => {
-                self.broadcast(Message::Refused { tag });
-            }
-            Message::Cancel { to, remote, tag, .. }
-                if to == local && self.history_of(remote.as_deref()).is_none() =>
-            {
-                self.broadcast(Message::Refused { tag });
+
+                if from_dc {
+                    self.execute(now, operation, remote, instance);
+                } else {
+                    // The request was sent before a membership change and delivered after it. The
+                    // DC learns the in-flight operations from the join messages, and this node's
+                    // join message does not list it.
+                    self.broadcast(Message::Refused { tag: operation.tag });
+                }
             }
             Message::Cancel { to, remote, resource, action, interval_ms, tag } => {
-                if to == local {
-                    let name = remote.as_deref().unwrap_or(self.cluster.local_name());
-                    let cancel = InFlightOperation::cancel(
-                        tag.clone(),
-                        name,
-                        &resource,
-                        &action,
-                        interval_ms,
-                    );
-                    self.busy.insert(tag.clone(), cancel);
-                    let input = crm_executor::Input::Cancel { resource, action, interval_ms, tag };
-                    self.effects.push_back(order(remote, input));
+                if to != local {
+                    return;
                 }
+                // There is no history of a remote node that this member is not connected to.
+                if !from_dc || self.history_of(remote.as_deref()).is_none() {
+                    self.broadcast(Message::Refused { tag });
+                    return;
+                }
+
+                let name = remote.as_deref().unwrap_or(self.cluster.local_name());
+                let cancel =
+                    InFlightOperation::cancel(tag.clone(), name, &resource, &action, interval_ms);
+                self.busy.insert(tag.clone(), cancel);
+
+                let input = crm_executor::Input::Cancel { resource, action, interval_ms, tag };
+                self.effects.push_back(to_executor(remote, input));
             }
-            Message::Result { report } => self.result(now, sender, report),
+            Message::Result { report } => self.handle_result(now, sender, report),
             Message::Acknowledged { tag } => {
                 self.cluster.no_longer_busy(sender, &tag);
                 self.notify_dc(now, dc::Input::Acknowledged { tag });
@@ -586,13 +642,14 @@ impl Controller {
             Message::RemoteLost { node } => {
                 self.cluster.remotes.lost(&node, sender);
                 if let Some(hello) = self.cluster.hellos.get_mut(&sender) {
-                    hello.busy.retain(|what| what.node != node);
+                    hello.busy.retain(|operation| operation.node != node);
                 }
                 self.notify_dc(now, dc::Input::RemoteLost { node });
             }
             Message::GuestFenced { node } if from_dc => self.guest_fenced(&node),
             Message::GuestFenced { .. } => {}
             Message::Forget { to, remote, resource, tag } => {
+                // Without a transition key, the request is a client's cleanup.
                 if tag.is_none() {
                     let node = remote.clone().unwrap_or_else(|| self.cluster.name(to).to_owned());
                     let resource = resource.clone();
@@ -604,8 +661,10 @@ impl Controller {
             }
             Message::Watchdogs(all) => self.watchdogs_announced(now, sender, all),
             Message::Disks(all) => self.disks_announced(sender, all),
-            Message::Migrations(all) => {
-                all.into_iter().for_each(|told| self.remote_migrations.learn(told))
+            Message::Migrations(migrations) => {
+                for migration in migrations {
+                    self.remote_migrations.learn(migration);
+                }
             }
             Message::Precedence { view, yielding } => {
                 if view == self.cluster.view.id {
@@ -622,7 +681,7 @@ impl Controller {
             Message::LeaveGranted { to } => {
                 // A grant from an earlier DC came with a write that may not have been applied.
                 if to == local && from_dc {
-                    self.leaving = Some(NEVER);
+                    self.shutdown_deadline = Some(NEVER);
                     self.effects.push_back(Effect::Leave);
                 }
             }
@@ -641,37 +700,32 @@ impl Controller {
             Message::Load(load) => _ = self.cluster.loads.insert(sender, load),
             Message::ForgetFailure { to, remote, resource } => {
                 if to == local {
-                    let node = remote.clone().unwrap_or_else(|| local.to_string());
-                    let history = self.history_of(remote.as_deref());
-                    let update = history.and_then(|known| known.forget_failure(node, resource));
-                    self.effects.extend(update.map(|update| Effect::Cib(vec![update])));
+                    self.forget_failure(remote, resource);
                 }
             }
             Message::FailResource { to, remote, resource, reason } => {
                 if to == local {
-                    let history = self.history_of(remote.as_deref());
-                    let failure = history.and_then(|known| known.simulate_failure(&resource));
-                    let fail = |operation| crm_executor::Input::Fail { operation, reason };
-                    self.effects.extend(failure.map(|failure| order(remote, fail(failure))));
+                    self.inject_failure(remote, &resource, reason);
                 }
             }
             Message::Detained(nodes) => {
                 if from_dc {
-                    self.detained(nodes);
+                    self.set_blocked_shutdowns(nodes);
                 }
             }
-            Message::Absences(stories) if from_dc => {
-                let known = std::mem::replace(&mut self.cluster.absences, stories);
+            Message::Absences(absences) if from_dc => {
+                let previous = std::mem::replace(&mut self.cluster.absences, absences);
                 let cluster = &self.cluster;
-                let news = outages::news(&known, &cluster.absences, cluster.local_name());
-                self.effects.extend(news.into_iter().map(Effect::Absence));
+                let new = outages::news(&previous, &cluster.absences, cluster.local_name());
+                self.effects.extend(new.into_iter().map(Effect::Absence));
             }
-            Message::Absences(stories) => self.notify_dc(now, dc::Input::Absences(stories)),
+            // A former DC hands over its outage timelines.
+            Message::Absences(absences) => self.notify_dc(now, dc::Input::Absences(absences)),
             Message::HistoryPublished { view } => {
                 if view == self.cluster.view.id {
                     self.cluster.published.insert(sender);
-                    // Writes before this message are now in the CIB too, but a partition without quorum may
-                    // have its CIB discarded.
+                    // This node's earlier writes, including its start state, are now in the CIB.
+                    // Without quorum the start state is kept, because that CIB may be discarded.
                     if sender == local && self.cluster.view.quorate {
                         self.cluster.setup.start_standby = None;
                     }
@@ -680,28 +734,53 @@ impl Controller {
         }
     }
 
+    /// Deletes the last failure of a resource from the history of this node or of a remote node.
+    fn forget_failure(&mut self, remote: Option<String>, resource: String) {
+        let node_id = remote.clone().unwrap_or_else(|| self.local().to_string());
+        let Some(history) = self.history_of(remote.as_deref()) else { return };
+
+        if let Some(update) = history.forget_failure(node_id, resource) {
+            self.effects.push_back(Effect::Cib(vec![update]));
+        }
+    }
+
+    /// Has the executor report a failure of the resource, at an operator's request.
+    fn inject_failure(&mut self, remote: Option<String>, resource: &str, reason: String) {
+        let Some(history) = self.history_of(remote.as_deref()) else { return };
+        let Some(operation) = history.simulate_failure(resource) else { return };
+
+        let input = crm_executor::Input::Fail { operation, reason };
+        self.effects.push_back(to_executor(remote, input));
+    }
+
     /// Handles the DC's list of blocked shutdowns. The affected node logs the reason, because operators look
     /// for it there.
-    fn detained(&mut self, nodes: BTreeMap<NodeId, String>) {
-        let known = std::mem::replace(&mut self.cluster.detained, nodes);
+    fn set_blocked_shutdowns(&mut self, nodes: BTreeMap<NodeId, String>) {
+        let previous = std::mem::replace(&mut self.cluster.blocked_shutdowns, nodes);
+
         let local = self.local();
-        let why = self.cluster.detained.get(&local).filter(|why| known.get(&local) != Some(why));
-        if let Some(why) = why {
+        if let Some(why) = self.cluster.blocked_shutdowns.get(&local)
+            && previous.get(&local) != Some(why)
+        {
             let text = format!("this node cannot leave the cluster yet: {why}");
             self.log(Level::Warning, text);
         }
     }
 
-    fn greeted(&mut self, now: Instant, sender: NodeId, hello: Hello) {
+    /// Merges a member's join message into the cluster state. The last one completes the election.
+    fn handle_hello(&mut self, now: Instant, sender: NodeId, hello: Hello) {
         if hello.view != self.cluster.view.id {
             return;
         }
-        self.note_time(sender, hello.latest_s);
+
+        self.note_operation_time(sender, hello.latest_s);
+
         let watchdog = Announcement { node: sender, view: hello.view, within: hello.watchdog };
         let has_other_disks = self.cluster.announcements.joined(sender, &self.cluster.view);
         if self.cluster.announcements.announced(watchdog) || has_other_disks {
             self.effects.push_back(Effect::Announced);
         }
+
         self.cluster.remotes.greeted(sender, &hello);
         if !hello.connected.is_empty() {
             self.effects.push_back(Effect::RemotesTold);
@@ -709,11 +788,15 @@ impl Controller {
         if sender != self.local() {
             self.migrations.greeted(sender, &hello, &self.cluster.view.members);
         }
+
         self.cluster.learn_missing(now, &hello.missing);
         for (fence, age_s) in &hello.member_fences {
             self.limiter.note(now, fence.clone(), *age_s);
         }
-        self.cluster.loads.extend(hello.load.map(|load| (sender, load)));
+        if let Some(load) = hello.load {
+            self.cluster.loads.insert(sender, load);
+        }
+
         self.cluster.hellos.insert(sender, hello);
         self.try_elect(now);
     }
@@ -729,20 +812,26 @@ impl Controller {
         let at_s = self.cluster.wall_s(now);
         let node = remote.clone().unwrap_or_else(|| self.cluster.local_name().to_owned());
         let Some(history) = self.history_of(remote.as_deref()) else {
-            return self.broadcast(Message::Refused { tag: operation.tag });
+            // The connection to the remote node has ended or moved.
+            self.broadcast(Message::Refused { tag: operation.tag });
+            return;
         };
+
         history.begin(&node, &operation, at_s);
-        let underway = InFlightOperation::of_operation(&operation, &node, instance);
-        self.busy.insert(operation.tag.clone(), underway);
-        let traits = self.agents.get(&operation.agent);
+        let in_flight = InFlightOperation::of_operation(&operation, &node, instance);
+        self.busy.insert(operation.tag.clone(), in_flight);
+
+        // Agents from before OCF 1.1 have this action under the name `reload`.
+        let traits = self.agent_traits.get(&operation.agent);
         if operation.action == "reload-agent" && traits.is_some_and(AgentTraits::has_legacy_reload)
         {
             "reload".clone_into(&mut operation.action);
         }
+
         let connects = operation.action == "start" && operation.agent.is_remote_connection();
         // Plans treat node names as case-insensitive.
-        let is_taken = |name: &String| name.eq_ignore_ascii_case(&operation.resource);
-        let input = if connects && self.cluster.setup.nodes.values().any(is_taken) {
+        let is_same_name = |name: &String| name.eq_ignore_ascii_case(&operation.resource);
+        let input = if connects && self.cluster.setup.nodes.values().any(is_same_name) {
             let reason = format!(
                 "a cluster node is also named {}: rename the remote node",
                 operation.resource
@@ -751,15 +840,17 @@ impl Controller {
         } else {
             crm_executor::Input::Execute(operation)
         };
-        self.effects.push_back(order(remote, input));
+        self.effects.push_back(to_executor(remote, input));
     }
 
     /// Handles a result from a node's executor.
-    fn result(&mut self, now: Instant, sender: NodeId, report: Box<WireReport>) {
+    fn handle_result(&mut self, now: Instant, sender: NodeId, report: Box<WireReport>) {
         let WireReport { node, operation, outcome, .. } = &*report;
-        self.note_time(sender, report.started_s);
+        self.note_operation_time(sender, report.started_s);
         self.cluster.no_longer_busy(sender, &operation.tag);
-        if self.cluster.node_id(node).is_some() {
+
+        let is_cluster_node = self.cluster.node_id(node).is_some();
+        if is_cluster_node {
             self.migrations.reported(sender, &report);
         } else {
             self.cluster.remotes.ended(&report);
@@ -770,8 +861,9 @@ impl Controller {
         if let Some(change) = Connected::by(&report) {
             self.note_connection(sender, &report, change);
         }
-        let good = succeeded(&report);
-        if !good && !is_probe(operation) && outcome.status != Status::Cancelled {
+
+        let is_expected = succeeded(&report);
+        if !is_expected && !is_probe(operation) && outcome.status != Status::Cancelled {
             let why = if outcome.reason.is_empty() { "no reason given" } else { &outcome.reason };
             let text = format!(
                 "{} of {} on {node} failed with code {}: {why}",
@@ -780,61 +872,85 @@ impl Controller {
             let subject = Subject::operation(node, operation);
             self.effects.push_back(Effect::LogAbout(Level::Warning, text, subject));
         }
-        if !good {
+        if !is_expected {
             self.limiter.failed_again(node, &operation.resource);
         }
 
-        let doubts = self.remote_migrations.reported(&report);
+        let to_reprobe = self.remote_migrations.reported(&report);
         self.notify_dc(now, dc::Input::Result(report));
-        self.doubt(now, doubts);
+        self.reprobe_targets(now, to_reprobe);
     }
 
-    fn note_time(&mut self, node: NodeId, at_s: u64) {
+    fn note_operation_time(&mut self, node: NodeId, at_s: u64) {
         let latest = self.latest_s.entry(node).or_default();
         *latest = at_s.max(*latest);
     }
 
     fn cib_changed(&mut self, now: Instant, change: CibChange) {
-        // Until the DC is known, this state has yet to be published anyway.
+        // A client has changed entries that the cluster maintains, so they are written again. While
+        // this node is joining, the election will write them anyway.
         if change.maintained_changed && !self.role.is_joining() {
             self.cluster.published.clear();
-            self.joining = self.role.dc_mut().map(|_| Joining::new(now));
+            // Only the DC times the members' publishing.
+            let is_dc = self.role.dc_mut().is_some();
+            self.join_timer = is_dc.then(|| Joining::new(now));
             self.publish_history();
             self.notify_dc(now, dc::Input::RecordNodes);
         }
+
         self.notify_dc(now, dc::Input::CibChanged(change));
     }
 
     /// Completes the election as soon as the DC of this view is certain.
     fn try_elect(&mut self, now: Instant) {
-        let elected = self.cluster.elect().filter(|_| self.role.is_joining());
-        let Some(elected) = elected else { return };
-        self.joining = None;
+        if !self.role.is_joining() {
+            return;
+        }
+        let Some(elected) = self.cluster.elect() else { return };
+
+        self.join_timer = None;
         self.review_migrations();
         self.publish_history();
         self.probe_left_running();
-        let restarted = self.cluster.learn_from_greetings();
-        if elected != self.local() {
-            if let Some(dc) = self.role.change(Event::OtherElected(elected)) {
-                self.plans = dc.plans;
-                let name = self.cluster.name(elected);
-                self.log(Level::Notice, format!("handing over the DC role to {name}"));
-                if self.cluster.was_quorate {
-                    self.broadcast(dc.absences.into_message());
-                }
-                self.effects.push_back(Effect::Dc(false));
-            }
-            return;
+        let restarted = self.cluster.learn_from_hellos();
+
+        if elected == self.local() {
+            self.become_dc(now, restarted);
+        } else {
+            self.follow_dc(elected);
         }
-        if self.role.dc_mut().is_none() {
+    }
+
+    /// Takes or keeps the DC role. `restarted` are the members whose daemons have restarted.
+    fn become_dc(&mut self, now: Instant, restarted: Vec<NodeId>) {
+        let was_dc = self.role.dc_mut().is_some();
+        if !was_dc {
             self.log(Level::Notice, "this node is the DC");
         }
+
+        // A node that was the DC keeps its state, and ignores the new one.
         let new = Dc::new(&self.cluster.setup, self.plans);
         self.role.change(Event::Elected(Box::new(new)));
-        self.joining = Some(Joining::new(now));
+
+        // The join timer now waits for the members' histories.
+        self.join_timer = Some(Joining::new(now));
         self.notify_dc(now, dc::Input::Elected { restarted });
     }
 
+    /// Accepts another member as the DC, and hands the role over if this node had it.
+    fn follow_dc(&mut self, elected: NodeId) {
+        let Some(former) = self.role.change(Event::OtherElected(elected)) else { return };
+
+        self.plans = former.plans;
+        let name = self.cluster.name(elected);
+        self.log(Level::Notice, format!("handing over the DC role to {name}"));
+        if self.cluster.was_quorate {
+            self.broadcast(former.absences.into_message());
+        }
+        self.effects.push_back(Effect::Dc(false));
+    }
+
+    /// Applies `fencing-reaction` when this node learns that it was fenced, but is still running.
     fn react_to_own_fence(&mut self, reason: String) {
         self.effects.push_back(if self.cluster.options.panics {
             Effect::Panic(format!("{reason} (fencing-reaction=panic)"))
@@ -844,15 +960,16 @@ impl Controller {
     }
 
     /// Handles the end of a fencing operation, regardless of its requester.
-    fn fenced(&mut self, now: Instant, fenced: Fenced) {
-        let own = fenced.target == self.cluster.local_name()
+    fn handle_fence_result(&mut self, now: Instant, fenced: Fenced) {
+        let is_this_daemon = fenced.target == self.cluster.local_name()
             && fenced.incarnation == Some(self.cluster.setup.incarnation);
-        if fenced.has_cut_off() && own {
+        if fenced.has_cut_off() && is_this_daemon {
             let client = &fenced.client;
             let reason =
                 format!("this node was fenced on behalf of {client}, but is still running");
             return self.react_to_own_fence(reason);
         }
+
         let is_remote = self.cluster.node_id(&fenced.target).is_none();
         let is_remote_down = is_remote && self.cluster.remotes.fence_ended(&fenced);
         if is_remote_down {
@@ -860,38 +977,47 @@ impl Controller {
         }
 
         let member_down = self.cluster.note_fence(&fenced);
-        let mut doubts = Vec::new();
-        for (target, resource) in
-            member_down.map(|node| self.migrations.end(node)).unwrap_or_default()
-        {
-            doubts.push((self.cluster.name(target).to_owned(), resource));
+
+        // A migration from the fenced node may have reached its target without a recorded result,
+        // so the resource is probed there again.
+        let mut to_reprobe = Vec::new();
+        if let Some(source) = member_down {
+            for (target, resource) in self.migrations.end(source) {
+                to_reprobe.push((self.cluster.name(target).to_owned(), resource));
+            }
         }
         if is_remote_down || member_down.is_some() {
-            doubts.extend(
+            to_reprobe.extend(
                 self.remote_migrations.abandon(|migration| migration.source == fenced.target),
             );
         }
-        self.doubt(now, doubts);
+        self.reprobe_targets(now, to_reprobe);
+
         self.notify_dc(now, dc::Input::Fenced(fenced));
     }
 
+    /// Begins a graceful shutdown by setting the node attribute `shutdown`. The DC then stops or
+    /// moves this node's resources, and answers with [`Message::LeaveGranted`].
     fn shutdown(&mut self, now: Instant) {
-        if self.leaving.is_some() {
+        if self.shutdown_deadline.is_some() {
             return;
         }
+
         let setup = &self.cluster.setup;
         if self.cluster.view.members.is_empty() && setup.left_running.is_empty() {
             self.log(
                 Level::Notice,
                 "leaving: this node was not a member yet and runs no resources",
             );
-            self.leaving = Some(NEVER);
+            self.shutdown_deadline = Some(NEVER);
             self.effects.push_back(Effect::Leave);
             return;
         }
+
         let escalation = Duration::from_millis(self.cluster.options.shutdown_escalation_ms);
-        self.leaving = Some(now + escalation);
+        self.shutdown_deadline = Some(now + escalation);
         self.log(Level::Notice, "leaving: stopping or moving resources first");
+
         let at = self.cluster.wall_s(now).to_string();
         let update = crm_attributes::Update::set(self.cluster.local_name(), "shutdown", &at);
         self.effects.push_back(Effect::Attributes(vec![update]));
@@ -899,7 +1025,7 @@ impl Controller {
 }
 
 /// A command for the executor of this node or of a remote node.
-fn order(remote: Option<String>, input: crm_executor::Input) -> Effect {
+fn to_executor(remote: Option<String>, input: crm_executor::Input) -> Effect {
     match remote {
         None => Effect::Execute(input),
         Some(node) => Effect::ExecuteRemotely { node, input },

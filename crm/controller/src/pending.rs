@@ -1,4 +1,4 @@
-//! In-flight operations, from any transition.
+//! The DC's table of in-flight operations, from any transition.
 //!
 //! An aborted transition leaves its operations in flight, and the next one is planned immediately. If it
 //! contains an action that matches such an operation, that action takes over the result (it *adopts* the
@@ -17,7 +17,7 @@ use crate::history::Tag;
 
 /// An operation that runs longer than this is mostly waiting. It no longer counts towards its node's limit,
 /// so that slow starts do not delay the recovery of other resources.
-const BUSY: Duration = Duration::from_secs(5);
+const COUNTS_AS_BUSY_FOR: Duration = Duration::from_secs(5);
 
 /// The DC's record of an in-flight operation.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct PendingOperation {
     pub(crate) deadline: Instant,
     /// The action of the current transition that waits for its result.
     pub(crate) action: Option<u32>,
-    /// Requested by an earlier transition or another DC.
+    /// Whether an earlier transition or another DC requested the operation.
     carried: bool,
     /// The time at which the DC learned of the operation.
     since: Instant,
@@ -49,9 +49,15 @@ impl PendingOperations {
         deadline: Instant,
         action: u32,
     ) {
-        let (tag, action) = (what.tag.clone(), Some(action));
-        let operation = PendingOperation { to, what, deadline, action, carried: false, since: now };
-        self.0.insert(tag, operation);
+        let operation = PendingOperation {
+            to,
+            what,
+            deadline,
+            action: Some(action),
+            carried: false,
+            since: now,
+        };
+        self.0.insert(operation.what.tag.clone(), operation);
     }
 
     /// Records an in-flight operation reported by a member, unless it is already known.
@@ -78,33 +84,42 @@ impl PendingOperations {
     }
 
     /// Removes and returns the operations on lost nodes, which will never be answered.
-    pub(crate) fn lost(&mut self, nodes: &[NodeId]) -> Vec<PendingOperation> {
-        self.0.extract_if(.., |_, operation| nodes.contains(&operation.to)).map(|f| f.1).collect()
+    pub(crate) fn remove_on_members(&mut self, nodes: &[NodeId]) -> Vec<PendingOperation> {
+        self.remove_where(|operation| nodes.contains(&operation.to))
     }
 
     /// Drops the in-flight operations on this remote node. Returns whether there were any.
-    pub(crate) fn unanswered(&mut self, remote: &str) -> bool {
-        self.0.extract_if(.., |_, operation| operation.what.node == remote).count() > 0
+    pub(crate) fn remove_on_remote(&mut self, remote: &str) -> bool {
+        !self.remove_where(|operation| operation.what.node == remote).is_empty()
     }
 
-    /// In a new view, each member has reported its in-flight operations. Returns all others: their results
-    /// were lost, or they will never start.
-    pub(crate) fn forgotten<'a>(
+    /// Removes and returns the operations that their members did not list in their join messages:
+    /// the results were lost, or the operations will never start. `in_flight_on` returns a member's
+    /// list.
+    pub(crate) fn remove_unlisted<'a>(
         &mut self,
-        busy: impl Fn(NodeId) -> Option<&'a [InFlightOperation]>,
+        in_flight_on: impl Fn(NodeId) -> Option<&'a [InFlightOperation]>,
     ) -> Vec<PendingOperation> {
-        let unknown = |tag: &str, operation: &PendingOperation| {
-            busy(operation.to).is_some_and(|all| all.iter().all(|what| what.tag != tag))
-        };
-        self.0.extract_if(.., |tag, operation| unknown(tag, operation)).map(|f| f.1).collect()
+        self.remove_where(|operation| {
+            let Some(listed) = in_flight_on(operation.to) else { return false };
+            !listed.iter().any(|other| other.tag == operation.what.tag)
+        })
     }
 
     /// Removes and returns the operations that have timed out.
-    pub(crate) fn late(&mut self, now: Instant) -> Vec<PendingOperation> {
-        self.0.extract_if(.., |_, operation| operation.deadline <= now).map(|f| f.1).collect()
+    pub(crate) fn remove_overdue(&mut self, now: Instant) -> Vec<PendingOperation> {
+        self.remove_where(|operation| operation.deadline <= now)
     }
 
-    /// Detaches from the finished transition; its operations continue.
+    fn remove_where(
+        &mut self,
+        matches: impl Fn(&PendingOperation) -> bool,
+    ) -> Vec<PendingOperation> {
+        let removed = self.0.extract_if(.., |_, operation| matches(operation));
+        removed.map(|(_, operation)| operation).collect()
+    }
+
+    /// Detaches all operations from their aborted transition. They keep running.
     pub(crate) fn release(&mut self) {
         for operation in self.0.values_mut() {
             operation.action = None;
@@ -112,22 +127,18 @@ impl PendingOperations {
         }
     }
 
-    /// Finds the actions of a new transition that are already in flight. An action that follows another one
-    /// on the same resource does not qualify, and must be executed again.
+    /// Attaches in-flight operations to the matching actions of a new transition, and returns the
+    /// ids of those actions. An action that follows another change of the same resource does not
+    /// qualify, and must be executed again.
     pub(crate) fn adopt(&mut self, transition: &Transition) -> Vec<u32> {
         if self.0.is_empty() {
             return Vec::new();
         }
+
         let index = Index::new(transition);
         let mut adopted = Vec::new();
         for operation in self.0.values_mut() {
-            let candidates = index.by_resource.get(operation.what.resource.as_str());
-            let fits = |ix: &&usize| {
-                let action = &transition.synapses[**ix].action;
-                is_same(&operation.what, action) && index.comes_first(**ix, &operation.what)
-            };
-            let Some(ix) = candidates.and_then(|list| list.iter().find(fits)) else { continue };
-            let id = transition.synapses[*ix].action.id;
+            let Some(id) = index.matching_action(&operation.what) else { continue };
             if !adopted.contains(&id) {
                 operation.action = Some(id);
                 adopted.push(id);
@@ -138,28 +149,41 @@ impl PendingOperations {
 
     /// Detaches operations with a start delay from their transition. Returns the actions that count as done.
     pub(crate) fn release_delayed(&mut self) -> Vec<u32> {
-        let delayed = self.0.values_mut().filter(|operation| operation.what.is_delayed());
-        delayed.filter_map(|operation| operation.action.take()).collect()
+        let mut done = Vec::new();
+        for operation in self.0.values_mut() {
+            if operation.what.is_delayed()
+                && let Some(id) = operation.action.take()
+            {
+                done.push(id);
+            }
+        }
+        done
     }
 
-    /// Per node name, the number of operations that count towards its limit, and the time at which the next
-    /// one stops counting. Remote connection attempts are counted separately (`true`).
+    /// The operations that count towards each node's action limit.
+    ///
+    /// The key is the node's name, and whether the operations connect to remote nodes, which are
+    /// counted separately. The value is their number, and the time at which the first of them stops
+    /// counting.
     pub(crate) fn busy(&self, now: Instant) -> BTreeMap<(&str, bool), (usize, Instant)> {
         let mut busy = BTreeMap::new();
-        for operation in self.0.values().filter(|operation| !operation.what.is_delayed()) {
-            let until = operation.since + BUSY;
-            if now < until {
-                let kind = (&*operation.what.node, operation.what.connects());
-                let (count, first) = busy.entry(kind).or_insert((0, until));
-                (*count, *first) = (*count + 1, until.min(*first));
+        for operation in self.0.values() {
+            let counts_until = operation.since + COUNTS_AS_BUSY_FOR;
+            if operation.what.is_delayed() || counts_until <= now {
+                continue;
             }
+
+            let key = (&*operation.what.node, operation.what.connects());
+            let (count, first_end) = busy.entry(key).or_insert((0, counts_until));
+            *count += 1;
+            *first_end = counts_until.min(*first_end);
         }
         busy
     }
 
-    /// When all operations have run for so long that they are mostly waiting.
+    /// The time from which no operation counts towards a limit any more; see [`COUNTS_AS_BUSY_FOR`].
     pub(crate) fn all_waiting_at(&self) -> Option<Instant> {
-        self.0.values().map(|operation| operation.since + BUSY).max()
+        self.0.values().map(|operation| operation.since + COUNTS_AS_BUSY_FOR).max()
     }
 
     /// Both nodes of each in-flight live migration.
@@ -176,37 +200,44 @@ impl PendingOperations {
     pub(crate) fn holds(&self, action: &Action) -> bool {
         // A resource that arrives on a node after its shutdown would run there unnoticed.
         if &*action.operation == "do_shutdown" {
-            let leaving = action.on_node.as_deref();
-            return self
-                .0
-                .values()
-                .any(|f| f.what.arrives_on().is_some_and(|n| Some(n) == leaving));
+            let Some(leaving) = action.on_node.as_deref() else { return false };
+            return self.0.values().any(|operation| operation.what.arrives_on() == Some(leaving));
         }
-        let waits_for = |f: &PendingOperation| {
-            let earlier = f.carried && f.action != Some(action.id) && !f.what.is_delayed();
-            (earlier && concerns(&f.what, action)) || crosses(&f.what, action)
-        };
-        !mutant(Mutant::NoLanes) && self.0.values().any(waits_for)
+        if mutant(Mutant::NoLanes) {
+            return false;
+        }
+
+        self.0.values().any(|operation| {
+            let is_adopted = operation.action == Some(action.id);
+            let is_earlier = operation.carried && !is_adopted && !operation.what.is_delayed();
+            (is_earlier && concerns_same_resource(&operation.what, action))
+                || conflicts_over_connection(&operation.what, action)
+        })
     }
 
-    /// The number of in-flight operations that the current transition does not count itself.
-    pub(crate) fn apart(&self) -> usize {
-        self.0.values().filter(|f| f.action.is_none() && !f.what.is_delayed()).count()
+    /// The number of operations that belong to no action of the current transition, except those
+    /// with a start delay.
+    pub(crate) fn count_unattached(&self) -> usize {
+        let unattached = self.0.values().filter(|operation| operation.action.is_none());
+        unattached.filter(|operation| !operation.what.is_delayed()).count()
     }
 
+    /// Whether nothing is in flight, except operations with a start delay, which nothing waits for.
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.values().all(|f| f.what.is_delayed())
+        self.0.values().all(|operation| operation.what.is_delayed())
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.0.values().map(|f| f.deadline).min()
+        self.0.values().map(|operation| operation.deadline).min()
     }
 }
 
-/// An index of a transition.
+/// Looks up positions in a transition's list of synapses.
 struct Index<'a> {
     transition: &'a Transition,
+    /// By resource id.
     by_resource: BTreeMap<&'a str, Vec<usize>>,
+    /// By action id.
     by_action: BTreeMap<u32, usize>,
 }
 
@@ -223,19 +254,34 @@ impl<'a> Index<'a> {
         Index { transition, by_resource, by_action }
     }
 
-    /// Whether no earlier action changes the same resource.
+    /// The id of the first action that may adopt the operation.
+    fn matching_action(&self, what: &InFlightOperation) -> Option<u32> {
+        for &ix in self.by_resource.get(what.resource.as_str())? {
+            let action = &self.transition.synapses[ix].action;
+            if is_same_operation(what, action) && self.comes_first(ix, what) {
+                return Some(action.id);
+            }
+        }
+        None
+    }
+
+    /// Whether none of the actions that the synapse at `ix` depends on, directly or not, changes
+    /// the operation's resource.
     fn comes_first(&self, ix: usize, what: &InFlightOperation) -> bool {
-        let (mut seen, mut todo) = (BTreeSet::new(), vec![ix]);
-        while let Some(at) = todo.pop() {
-            for input in &self.transition.synapses[at].inputs {
-                let Some(before) = self.by_action.get(input).filter(|b| seen.insert(**b)) else {
+        let mut seen = BTreeSet::new();
+        let mut todo = vec![ix];
+        while let Some(current) = todo.pop() {
+            for input in &self.transition.synapses[current].inputs {
+                let Some(&before) = self.by_action.get(input) else { continue };
+                if !seen.insert(before) {
                     continue;
-                };
-                let action = &self.transition.synapses[*before].action;
-                if concerns(what, action) && changes(action) {
+                }
+
+                let action = &self.transition.synapses[before].action;
+                if concerns_same_resource(what, action) && changes_resource(action) {
                     return false;
                 }
-                todo.push(*before);
+                todo.push(before);
             }
         }
         true
@@ -243,55 +289,76 @@ impl<'a> Index<'a> {
 }
 
 /// Whether the action changes the resource or its recorded state.
-fn changes(action: &Action) -> bool {
+fn changes_resource(action: &Action) -> bool {
     !matches!(&*action.operation, "monitor" | "notify" | "cancel" | "clear_failcount")
 }
 
 /// Whether the action matches an in-flight operation, including the expected result.
-fn is_same(what: &InFlightOperation, action: &Action) -> bool {
+fn is_same_operation(what: &InFlightOperation, action: &Action) -> bool {
     // Notifications differ in their content, which changes with the plan.
     let kind = match &*action.operation {
         "notify" => return false,
         "lrm_delete" => "delete",
         kind => kind,
     };
-    let there = action.on_node.as_deref() == Some(&*what.node);
-    let expected = action.attribute("CRM_meta_op_target_rc").and_then(|rc| rc.parse().ok());
-    let target_rc = Tag::parse(&what.tag).map(|tag| tag.target_rc);
-    kind == what.action
-        && there
-        && target_rc == Some(expected.unwrap_or(0))
-        && InFlightOperation::of_action(action, String::new())
-            .is_some_and(|new| new.interval_ms == what.interval_ms && new.digest == what.digest)
+    if kind != what.action || action.on_node.as_deref() != Some(&*what.node) {
+        return false;
+    }
+
+    let planned_rc = action.attribute("CRM_meta_op_target_rc").and_then(|rc| rc.parse().ok());
+    let requested_rc = Tag::parse(&what.tag).map(|tag| tag.target_rc);
+    if requested_rc != Some(planned_rc.unwrap_or(0)) {
+        return false;
+    }
+
+    InFlightOperation::of_action(action, String::new())
+        .is_some_and(|new| new.interval_ms == what.interval_ms && new.digest == what.digest)
 }
 
-/// Whether one of the two changes the connection to a remote node while the other runs on that node. The plan
-/// orders some of these cases, but not those that depend on the connection host.
-fn crosses(what: &InFlightOperation, action: &Action) -> bool {
-    let changes = |name: &str| matches!(name, "start" | "stop" | "migrate_to" | "migrate_from");
-    let connection = action.resource.as_ref().filter(|r| {
-        (&*r.class, r.provider.as_deref(), &*r.agent) == ("ocf", Some("pacemaker"), "remote")
-    });
-    let is_affected = |node: &str| {
-        node == what.node || (what.arrives_on() == Some(node) && &*action.operation == "stop")
-    };
-    let connects = connection.is_some_and(|r| is_affected(&r.id)) && changes(&action.operation);
-    let connected = action.on_node.as_deref() == Some(&*what.resource)
-        && changes(&what.action)
-        && what.is_connection();
-    (connects && !what.is_delayed()) || connected
+/// Whether the operation changes a remote connection that the action needs, or the other way round.
+/// The plan orders some of these cases, but not those that depend on the connection host.
+fn conflicts_over_connection(what: &InFlightOperation, action: &Action) -> bool {
+    let starts_or_ends =
+        |name: &str| matches!(name, "start" | "stop" | "migrate_to" | "migrate_from");
+
+    // The operation changes the connection to the action's node. A connection resource has the
+    // name of its remote node.
+    if what.is_connection()
+        && starts_or_ends(&what.action)
+        && action.on_node.as_deref() == Some(&*what.resource)
+    {
+        return true;
+    }
+
+    // The action changes the connection to the operation's node, or closes the one to the target
+    // of its migration.
+    let Some(resource) = &action.resource else { return false };
+    let is_connection = (&*resource.class, resource.provider.as_deref(), &*resource.agent)
+        == ("ocf", Some("pacemaker"), "remote");
+    if !is_connection || !starts_or_ends(&action.operation) || what.is_delayed() {
+        return false;
+    }
+
+    let remote = &*resource.id;
+    remote == what.node || (what.arrives_on() == Some(remote) && &*action.operation == "stop")
 }
 
 /// Whether an action concerns the same resource as an in-flight operation. Instances of an anonymous clone
 /// are independent, except that the number of promoted ones is limited.
-fn concerns(what: &InFlightOperation, action: &Action) -> bool {
-    let Some(resource) = action.resource.as_ref().filter(|r| *r.id == *what.resource) else {
+fn concerns_same_resource(what: &InFlightOperation, action: &Action) -> bool {
+    let Some(resource) = &action.resource else { return false };
+    if *resource.id != *what.resource {
         return false;
-    };
-    let there = action.on_node.as_deref() == Some(&*what.node);
-    let both_promote = what.action == "promote" && *action.operation == *"promote";
-    let apart = what.instance && resource.long_id.is_some();
-    there || both_promote || !(apart || what.is_local())
+    }
+
+    let is_same_node = action.on_node.as_deref() == Some(&*what.node);
+    let both_promote = what.action == "promote" && &*action.operation == "promote";
+    if is_same_node || both_promote {
+        return true;
+    }
+
+    let are_clone_instances = what.instance && resource.long_id.is_some();
+    !are_clone_instances && !what.is_local()
 }
 
 #[cfg(test)]
@@ -369,7 +436,7 @@ mod tests {
         other.attributes.push(("ip".into(), "2".into()));
         assert!(pending.adopt(&plan(&[(&other, &[])])).is_empty());
         assert!(pending.holds(&stop) && pending.holds(&other));
-        assert_eq!(pending.apart(), 1);
+        assert_eq!(pending.count_unattached(), 1);
     }
 
     #[test]
@@ -379,7 +446,11 @@ mod tests {
         monitor.attributes.push(("CRM_meta_start_delay".into(), "60000".into()));
         let mut pending = in_flight(&monitor);
         assert!(!pending.holds(&action(2, "stop", "n1", false)));
-        assert!(pending.is_empty() && pending.apart() == 0 && pending.busy(Instant(0)).is_empty());
+        assert!(
+            pending.is_empty()
+                && pending.count_unattached() == 0
+                && pending.busy(Instant(0)).is_empty()
+        );
         assert_eq!(pending.adopt(&plan(&[(&monitor, &[])])), [1], "it is not requested again");
         assert_eq!(pending.release_delayed(), [1]);
         assert_eq!(pending.release_delayed(), [0; 0]);

@@ -78,7 +78,7 @@ impl Remotes {
     }
 
     /// The start parameters that one member of each transitional set broadcasts.
-    pub(crate) fn told(&self) -> BTreeMap<String, BTreeMap<String, StartedWith>> {
+    pub(crate) fn start_params(&self) -> BTreeMap<String, BTreeMap<String, StartedWith>> {
         let known = self.started.iter().filter(|(_, started)| !started.all().is_empty());
         known.map(|(node, started)| (node.clone(), started.all().clone())).collect()
     }

@@ -1,5 +1,15 @@
-//! Executes one transition graph: tracks ready actions, dependencies and completion. Independent of nodes and
-//! messages.
+//! Tracks the execution of one transition graph: which actions are ready, running and finished.
+//! It knows nothing about nodes and messages; the DC takes the ready actions and reports their ends.
+//!
+//! A *synapse* is an action together with its inputs, the actions that it waits for. It *fires*
+//! once all inputs have completed. The action then moves from `waiting` to `running`, and from
+//! there to `completed` or `failed`.
+//!
+//! A transition can end early in three ways:
+//! - [`Execution::abort`]: no further action starts;
+//! - [`Execution::interrupt`]: the same, but with `no-quorum-policy=freeze` in effect, resources
+//!   that it has stopped are started again first;
+//! - [`Execution::only_connect`]: only connections to remote nodes start, and a new plan follows.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +25,7 @@ use crate::post_notify::{self, Awaited};
 pub(crate) struct Execution {
     /// The synapses are sorted by priority.
     pub(crate) transition: Transition,
-    /// Synapses that have not fired, by index.
+    /// Synapses that have not fired, by index. The other sets contain action ids.
     waiting: BTreeSet<usize>,
     completed: BTreeSet<u32>,
     /// In-flight actions.
@@ -43,17 +53,21 @@ impl Execution {
     pub(crate) fn new(mut transition: Transition, input: Option<String>) -> Execution {
         transition.synapses.sort_by_key(|synapse| Reverse(synapse.priority));
         let waiting = (0..transition.synapses.len()).collect();
-        let actions = transition.synapses.iter().map(|synapse| &synapse.action);
-        let fences = actions.filter(|action| {
-            &*action.operation == "stonith"
-                && action.fence.as_ref().is_none_or(|fence| fence.action.cuts_off())
-        });
-        let fence_targets = fences.filter_map(|fence| fence.on_node.clone()).collect();
 
-        let actions = transition.synapses.iter().map(|synapse| &synapse.action);
-        let reconnects =
-            actions.filter(|action| action.attribute("CRM_meta_in_background").is_some());
-        let reconnects = reconnects.map(|action| action.id).collect();
+        let mut fence_targets = BTreeSet::new();
+        let mut reconnects = BTreeSet::new();
+        for Synapse { action, .. } in &transition.synapses {
+            // An unfencing is a `stonith` action too, but does not cut the node off.
+            let is_fence = &*action.operation == "stonith"
+                && action.fence.as_ref().is_none_or(|fence| fence.action.cuts_off());
+            if is_fence && let Some(target) = &action.on_node {
+                fence_targets.insert(target.clone());
+            }
+            if action.attribute("CRM_meta_in_background").is_some() {
+                reconnects.insert(action.id);
+            }
+        }
+
         Execution {
             reconnects,
             transition,
@@ -71,69 +85,86 @@ impl Execution {
         }
     }
 
-    /// Lets stops and demotions proceed without waiting for those on nodes that are `out_of_reach`: this
-    /// partition is about to be fenced, and cannot execute those. All other actions, especially starts, still
-    /// wait. Returns the dropped dependencies.
-    pub(crate) fn abandon(&mut self, out_of_reach: impl Fn(&Action) -> bool) -> Vec<String> {
-        let ends = |a: &Action| {
-            a.kind == ActionKind::Resource && matches!(&*a.operation, "stop" | "demote" | "notify")
-        };
+    /// Lets stops and demotions proceed without waiting for those on unreachable nodes: this
+    /// partition is about to be fenced, and cannot execute those. All other actions, especially
+    /// starts, still wait. Returns the dropped dependencies, for the log.
+    pub(crate) fn skip_unreachable_stops(
+        &mut self,
+        is_unreachable: impl Fn(&Action) -> bool,
+    ) -> Vec<String> {
         let outside = &self.transition.outside;
-        let beyond = outside.iter().map(|o| &o.action).filter(|a| ends(a) && out_of_reach(a));
-        let beyond: BTreeMap<u32, &Action> = beyond.map(|a| (a.id, a)).collect();
-        if beyond.is_empty() {
+        let unreachable: BTreeMap<u32, &Action> = outside
+            .iter()
+            .map(|outside| &outside.action)
+            .filter(|action| is_part_of_stop(action) && is_unreachable(action))
+            .map(|action| (action.id, action))
+            .collect();
+        if unreachable.is_empty() {
             return Vec::new();
         }
-        // Starts depend on the same pseudo-actions, so those are left as they are; a stop gets the
-        // inputs of the pseudo-action instead.
+
+        // A stop may depend on an unreachable action through pseudo-actions. Starts depend on the
+        // same pseudo-actions, so those cannot be changed. The stop gets their inputs instead.
         let synapses = &mut self.transition.synapses;
-        let planned = synapses.iter().map(|s| (&s.action, &s.inputs));
-        let pseudo: BTreeMap<u32, Vec<u32>> = planned
-            .chain(outside.iter().map(|o| (&o.action, &o.inputs)))
+        let planned = synapses.iter().map(|synapse| (&synapse.action, &synapse.inputs));
+        let pseudo_inputs: BTreeMap<u32, Vec<u32>> = planned
+            .chain(outside.iter().map(|outside| (&outside.action, &outside.inputs)))
             .filter(|(action, _)| action.kind == ActionKind::Pseudo)
             .map(|(action, inputs)| (action.id, inputs.clone()))
             .collect();
-        let mut released = BTreeSet::new();
-        for synapse in synapses.iter_mut().filter(|s| ends(&s.action)) {
+
+        let mut dropped = BTreeSet::new();
+        for synapse in synapses.iter_mut().filter(|synapse| is_part_of_stop(&synapse.action)) {
             let mut todo = std::mem::take(&mut synapse.inputs);
             let mut seen = BTreeSet::new();
             while let Some(id) = todo.pop() {
                 if !seen.insert(id) {
                     continue;
                 }
-                match (pseudo.get(&id), beyond.get(&id)) {
-                    (Some(inputs), _) => todo.extend(inputs),
-                    (None, Some(action)) => _ = released.insert(words(action)),
-                    (None, None) => synapse.inputs.push(id),
+
+                if let Some(inputs) = pseudo_inputs.get(&id) {
+                    todo.extend(inputs);
+                } else if let Some(action) = unreachable.get(&id) {
+                    dropped.insert(describe_action(action));
+                } else {
+                    synapse.inputs.push(id);
                 }
             }
         }
-        released.into_iter().collect()
+        dropped.into_iter().collect()
     }
 
+    fn actions(&self) -> impl Iterator<Item = &Action> {
+        self.transition.synapses.iter().map(|synapse| &synapse.action)
+    }
+
+    /// Whether the plan fences this node.
     pub(crate) fn fences(&self, node: &str) -> bool {
         self.fence_targets.contains(node)
     }
 
     /// The number of actions, excluding pseudo-actions.
     pub(crate) fn planned(&self) -> u32 {
-        let actions = self.transition.synapses.iter().map(|s| &s.action);
-        count(actions.filter(|action| action.kind != ActionKind::Pseudo).count())
+        count(self.actions().filter(|action| action.kind != ActionKind::Pseudo).count())
     }
 
     /// How the transition ended.
     pub(crate) fn outcome(&self) -> Outcome {
-        match (&self.aborted, self.waiting.is_empty() && self.running.is_empty()) {
-            (_, true) => Outcome::Complete,
-            (Some(_), false) => Outcome::Stopped,
-            (None, false) => Outcome::Terminated,
+        if self.waiting.is_empty() && self.running.is_empty() {
+            Outcome::Complete
+        } else if self.aborted.is_some() {
+            Outcome::Stopped
+        } else {
+            Outcome::Terminated
         }
     }
 
     /// The transition's result, in the log format that other programs match on.
     pub(crate) fn summary(&self) -> String {
-        let (done, pending, left) = (self.completed.len(), self.running.len(), self.waiting.len());
-        let (skipped, incomplete) = if self.aborted.is_some() { (left, 0) } else { (0, left) };
+        let done = self.completed.len();
+        let pending = self.running.len();
+        let skipped = if self.aborted.is_some() { self.waiting.len() } else { 0 };
+        let incomplete = self.waiting.len() - skipped;
         format!(
             "crmd: Transition {} (Complete={done}, Pending={pending}, Fired=0, Skipped={skipped}, \
              Incomplete={incomplete}, Source={}): {}",
@@ -145,13 +176,12 @@ impl Execution {
 
     /// The actions that have been started and have not ended.
     pub(crate) fn running(&self) -> impl Iterator<Item = &Action> {
-        let actions = self.transition.synapses.iter().map(|synapse| &synapse.action);
-        actions.filter(|action| self.running.contains(&action.id))
+        self.actions().filter(|action| self.running.contains(&action.id))
     }
 
     /// The action with this number.
     pub(crate) fn action(&self, id: u32) -> Option<&Action> {
-        self.transition.synapses.iter().map(|s| &s.action).find(|a| a.id == id)
+        self.actions().find(|action| action.id == id)
     }
 
     /// Takes the next ready action, the first of the highest priority. Pseudo-actions complete immediately
@@ -169,11 +199,14 @@ impl Execution {
             return None;
         }
 
+        // An interrupted transition only runs the actions that its unfinished restarts need.
         let mut essential = None;
         if self.interrupted.is_some() {
-            essential = Some(self.transition.awaited_by(self.open_restarts()));
+            essential = Some(self.transition.awaited_by(self.unfinished_restarts()));
         }
-        // The end of an operation that the plan does not expect aborts it at once.
+
+        // The result of an operation outside this transition would abort it at once. A frozen
+        // partition could then not restart what it has stopped, so its stops wait for those results.
         let may_interrupt_service = !self.transition.is_frozen || others == 0;
 
         loop {
@@ -209,15 +242,14 @@ impl Execution {
     /// Whether a node would shut down before its probes have ended. Anything that they find must be stopped
     /// first: an operator may have cleared the node's history in the meantime.
     fn leaves_unprobed(&self, action: &Action) -> bool {
-        let probes = |a: &Action| {
-            a.kind == ActionKind::Resource
-                && a.key.ends_with("_monitor_0")
-                && a.on_node == action.on_node
-                && !self.completed.contains(&a.id)
-        };
-        action.kind == ActionKind::Cluster
-            && &*action.operation == "do_shutdown"
-            && self.transition.synapses.iter().any(|synapse| probes(&synapse.action))
+        if action.kind != ActionKind::Cluster || &*action.operation != "do_shutdown" {
+            return false;
+        }
+
+        self.actions().any(|other| {
+            let is_probe = other.kind == ActionKind::Resource && other.key.ends_with("_monitor_0");
+            is_probe && other.on_node == action.on_node && !self.completed.contains(&other.id)
+        })
     }
 
     /// The names of the nodes that have reached the migration limit. `migrating` has both nodes of each
@@ -229,11 +261,14 @@ impl Execution {
     ) -> Vec<String> {
         let limit = self.transition.migration_limit.and_then(|l| usize::try_from(l).ok());
         let Some(limit) = limit else { return Vec::new() };
-        let arriving = self.waiting.iter().map(|ix| &self.transition.synapses[*ix]);
-        let arriving = arriving.filter(|synapse| {
-            &*synapse.action.operation == "migrate_from" && self.is_ready(synapse)
-        });
-        let arriving = arriving.flat_map(|synapse| migrates_between(&synapse.action));
+
+        let arriving = self
+            .not_started()
+            .filter(|synapse| {
+                &*synapse.action.operation == "migrate_from" && self.is_ready(synapse)
+            })
+            .flat_map(|synapse| migrates_between(&synapse.action));
+
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         for node in migrating.chain(arriving) {
             *counts.entry(node).or_default() += 1;
@@ -258,17 +293,22 @@ impl Execution {
     /// Whether an action is a pre-notification for operations that all began in an earlier transition, which
     /// has already sent it.
     pub(crate) fn announces_adopted(&self, action: &Action) -> bool {
-        let about = action.attribute("CRM_meta_notify_operation");
         if self.adopted.is_empty() || action.attribute("CRM_meta_notify_type") != Some("pre") {
             return false;
         }
-        // Every action of a clone carries the clone's notification lists.
-        let list = format!("CRM_meta_notify_{}_resource", about.unwrap_or_default());
-        let announced = action.attribute(&list).unwrap_or_default();
+
+        // The list names the instances that the notification is about. Every action of a clone
+        // carries the clone's lists, so an equal list identifies the same clone.
+        let operation = action.attribute("CRM_meta_notify_operation");
+        let list = format!("CRM_meta_notify_{}_resource", operation.unwrap_or_default());
+        let instances = action.attribute(&list).unwrap_or_default();
+
+        let is_announced = |other: &&Action| {
+            Some(&*other.operation) == operation && other.attribute(&list) == Some(instances)
+        };
         let adopted = self.adopted.iter().filter_map(|id| self.action(*id));
-        let adopted = adopted.filter(|other| Some(&*other.operation) == about);
-        let begun = adopted.filter(|other| other.attribute(&list) == Some(announced)).count();
-        begun > 0 && begun == announced.split_whitespace().count()
+        let begun = adopted.filter(is_announced).count();
+        begun > 0 && begun == instances.split_whitespace().count()
     }
 
     /// Marks the action as successful.
@@ -284,17 +324,25 @@ impl Execution {
         self.failed.insert(id);
     }
 
-    /// The post-notifications that only wait for operations that have begun, each with those that
-    /// are still running.
+    /// The unsent post-notifications whose operations have all begun, so that they are due even if
+    /// the transition is aborted. Each comes with the result of [`Execution::awaited`].
     pub(crate) fn owed_notifications(&self) -> Vec<(&Action, BTreeMap<Awaited, bool>)> {
-        let synapses = &self.transition.synapses;
-        let waiting = self.waiting.iter().map(|ix| &synapses[*ix]);
-        let mut posts = waiting.filter(|s| post_notify::key(&s.action).is_some()).peekable();
-        if self.lost_track || posts.peek().is_none() {
+        let is_post_notification = |synapse: &&Synapse| post_notify::key(&synapse.action).is_some();
+        let unsent: Vec<&Synapse> = self.not_started().filter(is_post_notification).collect();
+        if self.lost_track || unsent.is_empty() {
             return Vec::new();
         }
+
+        let synapses = &self.transition.synapses;
         let by_id = synapses.iter().map(|synapse| (synapse.action.id, synapse)).collect();
-        posts.filter_map(|post| Some((&post.action, self.awaited(post, &by_id)?))).collect()
+
+        let mut owed = Vec::new();
+        for notification in unsent {
+            if let Some(awaited) = self.awaited(notification, &by_id) {
+                owed.push((&notification.action, awaited));
+            }
+        }
+        owed
     }
 
     /// The running operations that a synapse depends on through pseudo-actions, each with whether it
@@ -305,20 +353,27 @@ impl Execution {
         synapse: &Synapse,
         by_id: &BTreeMap<u32, &Synapse>,
     ) -> Option<BTreeMap<Awaited, bool>> {
-        let (mut awaited, mut seen, mut todo) = (BTreeMap::new(), BTreeSet::new(), vec![synapse]);
-        while let Some(then) = todo.pop() {
-            let may_fail = then.priority >= INFINITY;
-            for id in then.inputs.iter().filter(|id| !self.completed.contains(id)) {
-                let first = *by_id.get(id)?;
-                let Action { kind, operation, on_node, resource, .. } = &first.action;
+        let mut awaited = BTreeMap::new();
+        let mut seen = BTreeSet::new();
+        let mut todo = vec![synapse];
+
+        while let Some(dependent) = todo.pop() {
+            let may_fail = dependent.priority >= INFINITY;
+            for id in dependent.inputs.iter().filter(|id| !self.completed.contains(id)) {
+                let input = *by_id.get(id)?;
+                let Action { kind, operation, on_node, resource, .. } = &input.action;
                 match kind {
                     ActionKind::Pseudo if &**operation != "stonith" => {
-                        todo.extend(seen.insert(*id).then_some(first));
+                        if seen.insert(*id) {
+                            todo.push(input);
+                        }
                     }
                     ActionKind::Resource if may_fail && self.failed.contains(id) => {}
                     ActionKind::Resource if self.running.contains(id) => {
-                        let (node, resource) = (on_node.as_deref()?, &resource.as_ref()?.id);
+                        let node = on_node.as_deref()?;
+                        let resource = &resource.as_ref()?.id;
                         let key = (node.to_owned(), resource.to_string(), operation.to_string());
+                        // The operation may only fail if every dependent allows it.
                         *awaited.entry(key).or_insert(true) &= may_fail;
                     }
                     _ => return None,
@@ -331,15 +386,19 @@ impl Execution {
     /// Whether an action ends the monitors of a resource that stays active, and no action starts
     /// them again. That is the case if an instance is demoted and promoted on the same node.
     pub(crate) fn leaves_unmonitored(&self) -> bool {
-        let (mut ended, mut covered) = (BTreeSet::new(), BTreeSet::new());
-        for action in self.transition.synapses.iter().map(|synapse| &synapse.action) {
+        // Both sets contain pairs of a resource and a node. An entry of `covered` gets a new
+        // monitor, or needs none.
+        let mut ended = BTreeSet::new();
+        let mut covered = BTreeSet::new();
+
+        for action in self.actions() {
             let Some(resource) = &action.resource else { continue };
-            let place = (&*resource.id, action.on_node.as_deref());
+            let instance = (&*resource.id, action.on_node.as_deref());
             let recurs = action.attribute("CRM_meta_interval").is_some_and(|ms| ms != "0");
             match &*action.operation {
-                "start" | "stop" | "migrate_to" => _ = covered.insert(place),
-                "monitor" if recurs => _ = covered.insert(place),
-                operation if ends_monitors(operation) => _ = ended.insert(place),
+                "start" | "stop" | "migrate_to" => _ = covered.insert(instance),
+                "monitor" if recurs => _ = covered.insert(instance),
+                operation if ends_monitors(operation) => _ = ended.insert(instance),
                 _ => {}
             }
         }
@@ -349,7 +408,7 @@ impl Execution {
     /// Whether an action deletes a resource's history, as after a change of its agent. Only the next plan can
     /// probe the resource again.
     pub(crate) fn deletes_history(&self) -> bool {
-        self.transition.synapses.iter().any(|synapse| &*synapse.action.operation == "delete")
+        self.actions().any(|action| &*action.operation == "delete")
     }
 
     /// Starts no further actions; the first reason is kept.
@@ -357,29 +416,30 @@ impl Execution {
         self.aborted.get_or_insert_with(|| reason.to_owned());
     }
 
-    /// Aborts the transition, for a reason that could as well have arisen a moment later.
+    /// Aborts the transition for a reason that is not urgent, so that the abort may be deferred.
     ///
-    /// No plan of a frozen partition starts an inactive resource, because another partition may run it. Only this
-    /// transition knows that it has stopped the resource itself, so it first completes those moves and restarts.
+    /// In a frozen partition (`no-quorum-policy=freeze`), no plan starts an inactive resource,
+    /// because another partition may run it. Only this transition knows that it has stopped the
+    /// resource itself, so it first completes its moves and restarts.
     pub(crate) fn interrupt(&mut self, reason: &str) {
-        if self.open_restarts().is_empty() {
+        if self.unfinished_restarts().is_empty() {
             self.abort(reason);
         } else {
             self.interrupted.get_or_insert_with(|| reason.to_owned());
         }
     }
 
-    /// Aborts an interrupted transition once its restarts have begun, or cannot. `others` is as for
-    /// [`Execution::is_over`].
-    pub(crate) fn abort_if_restarted(&mut self, others: bool) {
+    /// Aborts an interrupted transition once its restarts have all begun, or can no longer begin.
+    /// `others_in_flight` is as for [`Execution::is_over`].
+    pub(crate) fn abort_if_restarted(&mut self, others_in_flight: bool) {
         let Some(reason) = self.interrupted.clone() else { return };
-        if self.open_restarts().is_empty() || self.is_over(others) {
+        if self.unfinished_restarts().is_empty() || self.is_over(others_in_flight) {
             self.abort(&reason);
         }
     }
 
     /// In a frozen partition, the waiting starts and promotions whose stop or demotion has begun.
-    fn open_restarts(&self) -> Vec<u32> {
+    fn unfinished_restarts(&self) -> Vec<u32> {
         if !self.transition.is_frozen {
             return Vec::new();
         }
@@ -414,29 +474,32 @@ impl Execution {
     }
 
     /// Returns the reason to replan once no more remote nodes can be connected, or immediately if `at_once`.
-    pub(crate) fn connected(&mut self, at_once: bool) -> Option<String> {
-        let is_ready = |ix: &usize| {
-            let synapse = &self.transition.synapses[*ix];
-            connects(&synapse.action) && self.is_ready(synapse)
-        };
-        let is_connecting = |id: &u32| self.action(*id).is_some_and(connects);
-        let waits = !at_once
-            && self.connecting.is_some()
-            && (self.running.iter().any(is_connecting) || self.waiting.iter().any(is_ready));
-        if waits { None } else { self.connecting.take() }
+    pub(crate) fn take_replan_reason(&mut self, at_once: bool) -> Option<String> {
+        if !at_once && self.connecting.is_some() && self.has_connections_to_make() {
+            return None;
+        }
+        self.connecting.take()
     }
 
-    /// Whether the transition was aborted, or is finished: no operations are in flight or ready, and no
-    /// replan for remote nodes is pending. `others` is true if other operations are in flight, which ready
-    /// actions may be waiting for.
-    pub(crate) fn is_over(&self, others: bool) -> bool {
+    /// Whether a connection to a remote node is being made, or is ready to be made.
+    fn has_connections_to_make(&self) -> bool {
+        self.running().any(connects)
+            || self.not_started().any(|synapse| connects(&synapse.action) && self.is_ready(synapse))
+    }
+
+    /// Whether the transition was aborted, or can make no more progress. `others_in_flight` is true
+    /// if there is work outside this transition, which ready actions may be waiting for.
+    pub(crate) fn is_over(&self, others_in_flight: bool) -> bool {
         if self.aborted.is_some() {
             return true;
         }
         if !self.running.is_empty() || self.connecting.is_some() {
             return false;
         }
-        !others || !self.not_started().any(|synapse| self.is_ready(synapse))
+
+        let may_continue =
+            others_in_flight && self.not_started().any(|synapse| self.is_ready(synapse));
+        !may_continue
     }
 
     /// Whether nothing else can happen until a remote node that is down answers, or its attempt fails.
@@ -457,18 +520,24 @@ impl Execution {
         if self.aborted.is_some() {
             return Vec::new();
         }
-        let synapses = self.waiting.iter().map(|ix| &self.transition.synapses[*ix]);
-        let real = synapses.filter(|s| s.action.kind != ActionKind::Pseudo);
-        let stuck = real.map(|synapse| {
-            let missing = synapse.inputs.iter().filter(|id| !self.completed.contains(id));
-            let missing: Vec<String> =
-                missing.filter_map(|id| self.action(*id)).map(words).collect();
-            match missing.is_empty() {
-                true => words(&synapse.action),
-                false => format!("{} (waits for {})", words(&synapse.action), missing.join(", ")),
-            }
-        });
-        stuck.take(SHOWN).collect()
+
+        self.not_started()
+            .filter(|synapse| synapse.action.kind != ActionKind::Pseudo)
+            .take(SHOWN)
+            .map(|synapse| self.describe_stuck(synapse))
+            .collect()
+    }
+
+    fn describe_stuck(&self, synapse: &Synapse) -> String {
+        let unfinished = synapse.inputs.iter().filter(|id| !self.completed.contains(id));
+        let unfinished: Vec<String> =
+            unfinished.filter_map(|id| self.action(*id)).map(describe_action).collect();
+
+        let action = describe_action(&synapse.action);
+        if unfinished.is_empty() {
+            return action;
+        }
+        format!("{action} (waits for {})", unfinished.join(", "))
     }
 
     /// The synapses that have not fired.
@@ -480,6 +549,12 @@ impl Execution {
     pub(crate) fn left(&self) -> u32 {
         count(self.waiting.len())
     }
+}
+
+/// Whether the action is one of those that stopping a resource may involve.
+fn is_part_of_stop(action: &Action) -> bool {
+    action.kind == ActionKind::Resource
+        && matches!(&*action.operation, "stop" | "demote" | "notify")
 }
 
 /// For a stop or demotion, the operation that restores the service.
@@ -512,7 +587,7 @@ pub(crate) fn connects(action: &Action) -> bool {
 }
 
 /// An action as it is named in log lines.
-pub(crate) fn words(action: &Action) -> String {
+pub(crate) fn describe_action(action: &Action) -> String {
     match action.on_node.as_deref() {
         Some(node) => format!("{} on {node}", action.key),
         None => action.key.clone(),
@@ -603,16 +678,16 @@ pub(crate) mod tests {
         assert_eq!(take(&mut execution), [1]);
         execution.complete(1);
         execution.only_connect("far is connected");
-        assert_eq!(execution.connected(false), None, "another one can be");
+        assert_eq!(execution.take_replan_reason(false), None, "another one can be");
         assert_eq!(take(&mut execution), [2], "it may be connected already");
-        assert_eq!(execution.connected(false), None);
+        assert_eq!(execution.take_replan_reason(false), None);
         execution.complete(2);
         assert_eq!(take(&mut execution), [3]);
-        assert_eq!(execution.connected(false), None, "it is being connected");
+        assert_eq!(execution.take_replan_reason(false), None, "it is being connected");
         execution.complete(3);
         assert!(take(&mut execution).is_empty(), "nothing else is started");
         assert!(!execution.is_over(false), "a new plan is still to be wanted");
-        assert_eq!(execution.connected(false).as_deref(), Some("far is connected"));
+        assert_eq!(execution.take_replan_reason(false).as_deref(), Some("far is connected"));
     }
 
     #[test]
@@ -708,10 +783,11 @@ pub(crate) mod tests {
         ];
         let transition = Transition { synapses, outside, ..Transition::default() };
         let mut execution = Execution::new(transition, None);
-        assert!(execution.abandon(|_| false).is_empty(), "the node is in reach");
+        assert!(execution.skip_unreachable_stops(|_| false).is_empty(), "the node is in reach");
         assert!(take(&mut execution).is_empty(), "everything waits for it");
 
-        let released = execution.abandon(|action| action.on_node.as_deref() == Some("n3"));
+        let released =
+            execution.skip_unreachable_stops(|action| action.on_node.as_deref() == Some("n3"));
         assert_eq!(released, ["r9_start_0 on n3"]);
         assert_eq!(take(&mut execution), [1], "the order among local stops is kept");
         execution.complete(1);

@@ -8,7 +8,7 @@ use crm_graph::{Action, ActionKind};
 use super::Dc;
 use crate::Effect;
 use crate::cluster::Cluster;
-use crate::transition::{Execution, words};
+use crate::transition::{Execution, describe_action};
 
 /// Maximum number of actions named in a message.
 const NAMED_MAX: usize = 3;
@@ -19,7 +19,10 @@ impl Dc {
         let mut actions = execution.transition.synapses.iter().map(|synapse| &synapse.action);
         let reason = actions.find_map(|action| {
             let count = self.retries.keeps_failing(action)?;
-            Some(format!("{} has failed {count} times in a row and will be retried", words(action)))
+            Some(format!(
+                "{} has failed {count} times in a row and will be retried",
+                describe_action(action)
+            ))
         });
         // Keep an earlier "incomplete" reason: it probably still holds, and is updated when this transition
         // ends.
@@ -67,7 +70,8 @@ fn incomplete(execution: &Execution) -> Option<String> {
 }
 
 fn list(actions: &[&Action]) -> String {
-    let named: Vec<String> = actions.iter().take(NAMED_MAX).map(|action| words(action)).collect();
+    let named: Vec<String> =
+        actions.iter().take(NAMED_MAX).map(|action| describe_action(action)).collect();
     match actions.len() - named.len() {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),

@@ -28,13 +28,13 @@ impl Dc {
     pub(super) fn review_background(&mut self, now: Instant, cluster: &Cluster) {
         let before = std::mem::replace(&mut self.background, Background::No);
         let Some(execution) = &self.execution else { return };
-        if !execution.only_reconnects() || self.pending.apart() > 0 {
+        if !execution.only_reconnects() || self.pending.count_unattached() > 0 {
             return;
         }
 
         // What would follow the end of the transition must not wait for the attempts either.
         if execution.leaves_unmonitored() || execution.deletes_history() {
-            return self.want("only remote nodes that are down are awaited");
+            return self.abort_and_replan("only remote nodes that are down are awaited");
         }
         if before == Background::No {
             self.schedule_recheck(now, cluster, execution.transition.recheck_by);
@@ -57,14 +57,14 @@ impl Dc {
         match change {
             // The node must be probed before anything else is done there.
             Connected::New => {
-                self.pending.unanswered(node);
+                self.pending.remove_on_remote(node);
                 self.retries.forget(Some(node), None);
                 self.connecting.expect_probes(node, cluster.remotes.started_on(node).into_keys());
-                self.share_plan(now, &format!("remote node {node} is connected"));
+                self.replan_debounced(now, &format!("remote node {node} is connected"));
             }
             // A migration has completed: restart the previous connection host's recurring monitors.
             Connected::Ended if cluster.remotes.router(node).is_some() => {
-                self.want(&format!("the connection to remote node {node} has moved"));
+                self.abort_and_replan(&format!("the connection to remote node {node} has moved"));
             }
             Connected::Moved | Connected::Ended => {}
         }
@@ -72,13 +72,13 @@ impl Dc {
 
     /// Requests a debounced plan after a remote node was connected or probed, because more such events may
     /// follow.
-    pub(super) fn share_plan(&mut self, now: Instant, reason: &str) {
+    pub(super) fn replan_debounced(&mut self, now: Instant, reason: &str) {
         match &mut self.execution {
             Some(execution) if execution.aborted.is_none() => {
                 execution.only_connect(reason);
-                self.connecting.heard(now, self.pace.took());
+                self.connecting.heard(now, self.plan_throttle.took());
             }
-            _ => self.want(reason),
+            _ => self.abort_and_replan(reason),
         }
     }
 
@@ -91,8 +91,9 @@ impl Dc {
         let at_once = is_aborted || self.connecting.is_late(now);
         let waits = !at_once && self.connecting.is_probing(is_connected);
         let execution = self.execution.as_mut().filter(|_| !waits);
-        if let Some(reason) = execution.and_then(|execution| execution.connected(at_once)) {
-            self.want(&reason);
+        if let Some(reason) = execution.and_then(|execution| execution.take_replan_reason(at_once))
+        {
+            self.abort_and_replan(&reason);
         }
         if at_once || self.execution.as_ref().is_none_or(|e| e.aborted.is_some()) {
             self.connecting.end_wait();

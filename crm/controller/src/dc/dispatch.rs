@@ -118,13 +118,13 @@ impl Dc {
                 || self.retries.holds(now, action)
                 || self.fences.holds(action, cluster.options.fencing_attempts)
         };
-        execution.next(self.pending.apart(), is_held)
+        execution.next(self.pending.count_unattached(), is_held)
     }
 
     /// Also sets the timer for the moment at which the first of these nodes has room again.
     fn full_nodes(&mut self, now: Instant, cluster: &Cluster) -> Vec<FullNode> {
         let mut full_nodes = Vec::new();
-        self.room_at = None;
+        self.throttled_until = None;
 
         for ((name, of_connections), (count, room_at)) in self.pending.busy(now) {
             let Some(limit) = limit_of(cluster, name, of_connections) else { continue };
@@ -132,8 +132,8 @@ impl Dc {
                 continue;
             }
             full_nodes.push(FullNode { name: name.to_owned(), of_connections });
-            if self.room_at.is_none_or(|earliest| room_at < earliest) {
-                self.room_at = Some(room_at);
+            if self.throttled_until.is_none_or(|earliest| room_at < earliest) {
+                self.throttled_until = Some(room_at);
             }
         }
         full_nodes
@@ -199,10 +199,10 @@ impl Dc {
         self.effects.extend(fail_counts::clear(action));
 
         let Some(node) = action.on_node.as_deref() else { return };
-        let Some(to) = cluster.carrier(node) else { return };
+        let Some(to) = cluster.executing_member(node) else { return };
         let Some(resource) = &action.resource else { return };
         let resource = resource.id.to_string();
-        self.cleared.insert((node.to_owned(), resource.clone()));
+        self.cleared_failures.insert((node.to_owned(), resource.clone()));
         self.broadcast(Message::ForgetFailure { to, remote: remote_of(cluster, action), resource });
     }
 
@@ -215,7 +215,7 @@ impl Dc {
         batch: &mut Batch,
     ) -> Option<()> {
         // The plan also names a connection host, but the connection may have moved since.
-        let to = cluster.carrier(action.on_node.as_deref()?)?;
+        let to = cluster.executing_member(action.on_node.as_deref()?)?;
         let remote = remote_of(cluster, action);
         let reply_by = now + Duration::from_millis(cluster.options.cluster_delay_ms);
 

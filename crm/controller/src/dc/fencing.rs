@@ -40,11 +40,11 @@ impl Dc {
             self.record_down(cluster, target, fenced.proof);
             // The node's in-flight operations have ended with it.
             let ended = match cluster.node_id(target) {
-                Some(id) => !self.pending.lost(&[id]).is_empty(),
-                None => self.pending.unanswered(target),
+                Some(id) => !self.pending.remove_on_members(&[id]).is_empty(),
+                None => self.pending.remove_on_remote(target),
             };
             if ended {
-                self.want("a node was fenced");
+                self.abort_and_replan("a node was fenced");
             }
             self.absences.fenced(now, cluster, target);
         } else if fenced.error.is_none() && !restarted {
@@ -75,7 +75,7 @@ impl Dc {
     /// fenced.
     pub(super) fn guest_fenced(&mut self, cluster: &Cluster, guest: &str) {
         self.record_down(cluster, guest, Proof::GuestStopped);
-        self.pending.unanswered(guest);
+        self.pending.remove_on_remote(guest);
         self.broadcast(Message::GuestFenced { node: guest.to_owned() });
         let text = format!("guest node {guest} is down {}", Proof::GuestStopped.phrase());
         let subject = Subject::fence(guest, FenceAction::Off);
@@ -121,10 +121,10 @@ impl Dc {
     ) {
         let Fenced { ref target, action, .. } = *fenced;
         if action == FenceAction::On {
-            return self.want("a node rejoined before its unfencing was confirmed");
+            return self.abort_and_replan("a node rejoined before its unfencing was confirmed");
         }
         let pause = self.fences.too_late(now, fenced, request);
-        self.want("a node was fenced");
+        self.abort_and_replan("a node was fenced");
         let consequence = match cluster.node_id(target).is_some_and(|id| cluster.is_member(id)) {
             true => ": it stays a member unless it is lost again".to_owned(),
             false if pause.is_zero() => " and was lost again: it will be fenced again".to_owned(),
@@ -157,7 +157,7 @@ impl Dc {
         }
         // A plan that is being made, or has yet to reach its fence, would repeat it.
         if !requested || needs_next_plan || (action.cuts_off() && !was_awaited) {
-            self.want("a node was fenced");
+            self.abort_and_replan("a node was fenced");
         }
         let text = match action {
             FenceAction::On => format!("node {target} is unfenced, confirmed by its devices"),
@@ -201,7 +201,7 @@ impl Dc {
         if let (Some(id), Some(execution)) = (waiting, &mut self.execution) {
             execution.fail(id, &reason);
         }
-        self.want(&reason);
+        self.abort_and_replan(&reason);
         let text = format!("{reason}; {consequence}");
         let subject = Subject::fence(target, action);
         self.effects.push_back(Effect::LogAbout(Level::Error, text, subject));

@@ -43,7 +43,7 @@ impl Dc {
     }
 
     /// Called when results may have been lost, so that no notification waits for them.
-    pub(super) fn lose_track(&mut self) {
+    pub(super) fn stop_awaiting_results(&mut self) {
         self.post_notifications.keep_only_sent();
         self.execution.iter_mut().for_each(|execution| execution.lost_track = true);
     }
@@ -53,7 +53,7 @@ impl Dc {
             if self.notify(now, cluster, &owed.action, &owed.tag).is_some() {
                 self.post_notifications.sent(owed);
                 // An earlier plan would keep listing the operation in its notifications.
-                self.want("the operations of a clone finished");
+                self.abort_and_replan("the operations of a clone finished");
             }
         }
     }
@@ -76,7 +76,7 @@ impl Dc {
         tag: &str,
     ) -> Option<()> {
         let node = action.on_node.as_deref()?;
-        let to = cluster.carrier(node).filter(|to| cluster.is_member(*to))?;
+        let to = cluster.executing_member(node).filter(|to| cluster.is_member(*to))?;
         let operation = operation(action, tag.to_owned())?;
         let instance = action.resource.as_ref()?.long_id.is_some();
         let what = InFlightOperation::of_operation(&operation, node, instance);

@@ -18,24 +18,24 @@ use crate::{Effect, Level, Message};
 
 impl Dc {
     pub(super) fn request_plan(&mut self, now: Instant, cluster: &Cluster) {
-        self.effects.extend(self.awaiting.update(now, cluster));
-        if self.awaiting.timer().is_none() {
+        self.effects.extend(self.missing_nodes.update(now, cluster));
+        if self.missing_nodes.timer().is_none() {
             self.effects.extend(self.absences.waited(now, cluster));
         }
         self.effects.extend(self.absences.news().map(Effect::Broadcast));
-        let waits = self.awaiting.timer().is_some()
+        let waits = self.missing_nodes.timer().is_some()
             || self.execution.is_some()
             || self.wait_until.is_some();
         if waits || !cluster.is_history_complete() {
-            self.pace.hold();
+            self.plan_throttle.hold();
             return;
         }
-        self.pace.set_delay(Duration::from_millis(cluster.options.transition_delay_ms));
-        let Some(reason) = self.pace.begin(now) else { return };
+        self.plan_throttle.set_delay(Duration::from_millis(cluster.options.transition_delay_ms));
+        let Some(reason) = self.plan_throttle.begin(now) else { return };
         self.plans += 1;
         let plan = self.plans;
         self.log(Level::Info, format!("plan {plan}: {reason}"));
-        self.reason = reason;
+        self.plan_reason = reason;
         self.effects.push_back(Effect::Schedule { plan });
     }
 
@@ -47,13 +47,14 @@ impl Dc {
         result: Result<Transition, String>,
         input: Option<String>,
     ) {
-        if !self.pace.is_planning() || self.plans != plan || !self.pace.end(now) {
+        if !self.plan_throttle.is_planning() || self.plans != plan || !self.plan_throttle.end(now) {
             return;
         }
         // During a stream of changes that affect no resource, compressing inputs would take most of the time.
         let idle = result.as_ref().is_ok_and(|plan| plan.synapses.is_empty());
-        let input = input.filter(|_| !(idle && self.idle) || self.pace.is_for_event());
-        self.idle = idle;
+        let input = input
+            .filter(|_| !(idle && self.was_last_plan_empty) || self.plan_throttle.is_for_event());
+        self.was_last_plan_empty = idle;
         if let Some(path) = &input {
             // Other programs match on this log line.
             let text = format!("pengine: Calculated transition {plan}, saving inputs in {path}");
@@ -83,7 +84,7 @@ impl Dc {
         let mut execution = Execution::new(transition, input);
         self.effects.push_back(Effect::Note(Note::Begun {
             id: TransitionId { number: plan, dc: self.uuid.clone() },
-            reason: self.reason.clone(),
+            reason: self.plan_reason.clone(),
             planned: execution.planned(),
             input: execution.input.clone(),
         }));
@@ -127,8 +128,8 @@ impl Dc {
         let found = transition.detained.iter();
         let found = found.filter_map(|(name, why)| Some((cluster.node_id(name)?, why.to_string())));
         let found: BTreeMap<NodeId, String> = found.collect();
-        if found != self.detained {
-            self.detained.clone_from(&found);
+        if found != self.blocked_shutdowns {
+            self.blocked_shutdowns.clone_from(&found);
             self.broadcast(Message::Detained(found));
         }
     }
@@ -141,7 +142,7 @@ impl Dc {
             return;
         }
         let here = |name: &str| cluster.node_id(name).is_some_and(|id| cluster.is_member(id));
-        let released = execution.abandon(|action| {
+        let released = execution.skip_unreachable_stops(|action| {
             let node = action.router_node.as_deref().or(action.on_node.as_deref());
             node.is_some_and(|name| !here(name))
         });

@@ -25,7 +25,7 @@ impl Dc {
         // The probes of a remote node that has just been connected share one plan.
         let is_unplanned_probe = pending.is_none() && is_probe(operation);
         if is_unplanned_probe && self.connecting.found(node, &operation.resource) {
-            self.share_plan(now, &finished(report));
+            self.replan_debounced(now, &finished(report));
             return;
         }
 
@@ -51,14 +51,14 @@ impl Dc {
         if !is_success {
             // As after any other change, retry fencing that has exhausted its attempts.
             self.fences.try_again(now, cluster.options.fencing_attempts);
-            self.want_for(&unexpected(report), Cause::Event);
+            self.interrupt_and_replan(&unexpected(report), Cause::Event);
         }
 
         // A failed start bans its node until the stop replaces it in the history, even if it has been cleared.
         if operation.action == "stop"
-            && self.cleared.remove(&(node.clone(), operation.resource.clone()))
+            && self.cleared_failures.remove(&(node.clone(), operation.resource.clone()))
         {
-            self.want_for(&finished(report), Cause::Event);
+            self.interrupt_and_replan(&finished(report), Cause::Event);
         }
 
         if let Some(text) = backoff_warning {
@@ -77,7 +77,7 @@ impl Dc {
         let Some(pending) = self.pending.end(tag) else { return };
         match (pending.action, &mut self.execution) {
             (Some(id), Some(execution)) => execution.complete(id),
-            _ => self.want("an action outside the current transition completed"),
+            _ => self.abort_and_replan("an action outside the current transition completed"),
         }
     }
 
@@ -110,7 +110,7 @@ impl Dc {
             None => report.operation.interval_ms == 0,
         };
         if outdates_plan {
-            self.want(&finished(report));
+            self.abort_and_replan(&finished(report));
         }
     }
 

@@ -4,7 +4,7 @@ use crm_executor::Operation;
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId};
 
-use super::{Controller, order};
+use super::{Controller, to_executor};
 use crate::in_flight::migrates_to;
 use crate::remote_migrations::{Doubt, MigrationStage, RemoteMigration};
 use crate::{Message, dc};
@@ -22,9 +22,10 @@ impl Controller {
         if target_id.is_none() {
             self.cluster.remotes.expect(target, operation);
         }
-        if self.cluster.carrier(target) == Some(self.local()) {
+        if self.cluster.executing_member(target) == Some(self.local()) {
             let expect = crm_executor::Input::Expect(operation.clone());
-            self.effects.push_back(order(target_id.is_none().then(|| target.to_owned()), expect));
+            self.effects
+                .push_back(to_executor(target_id.is_none().then(|| target.to_owned()), expect));
         }
 
         if let (None, Some(target)) = (remote, target_id) {
@@ -79,7 +80,7 @@ impl Controller {
     }
 
     /// Has the targets probed again. Their histories are also discarded at once, because there may be no DC.
-    pub(super) fn doubt(&mut self, now: Instant, doubts: Vec<Doubt>) {
+    pub(super) fn reprobe_targets(&mut self, now: Instant, doubts: Vec<Doubt>) {
         for doubt in doubts {
             self.discard(&doubt);
             let (node, resource) = doubt;

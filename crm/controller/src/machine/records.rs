@@ -7,7 +7,7 @@ use cib_model::write::{RemotePresence, ResourceRecord, Update};
 use crm_executor::{Operation, Status};
 use membership_base::Instant;
 
-use super::{Controller, order, probe};
+use super::{Controller, probe, to_executor};
 use crate::history::History;
 use crate::remotes::Connected;
 use crate::{Effect, Message, WireReport};
@@ -17,7 +17,7 @@ impl Controller {
     pub(super) fn history_of(&mut self, remote: Option<&str>) -> Option<&mut History> {
         match remote {
             None => Some(&mut self.history),
-            Some(node) => self.histories.get_mut(node),
+            Some(node) => self.remote_histories.get_mut(node),
         }
     }
 
@@ -64,7 +64,7 @@ impl Controller {
             call: report.call,
             outcome: report.outcome,
         };
-        let traits = self.agents.get(&wire.operation.agent).cloned();
+        let traits = self.agent_traits.get(&wire.operation.agent).cloned();
         let history = self.history_of(remote);
         let mut updates = history
             .map(|history| history.record(&node, &wire, traits.as_ref()))
@@ -110,7 +110,7 @@ impl Controller {
             Update::ForgetAll { node: node.id.clone(), keep_locks },
             self.history.clone().into_update(node),
         ]));
-        for (node, history) in &self.histories {
+        for (node, history) in &self.remote_histories {
             self.effects.push_back(Effect::Cib(vec![
                 Update::ForgetAll { node: node.clone(), keep_locks },
                 Update::Remote(node.clone(), RemotePresence::Connected),
@@ -125,7 +125,7 @@ impl Controller {
     pub(super) fn probe_left_running(&mut self) {
         for (resource, agent) in std::mem::take(&mut self.cluster.setup.left_running) {
             self.effects
-                .push_back(order(None, crm_executor::Input::Execute(probe(resource, agent))));
+                .push_back(to_executor(None, crm_executor::Input::Execute(probe(resource, agent))));
         }
     }
 
@@ -142,7 +142,7 @@ impl Controller {
         };
         let history = match &remote {
             None => Some(&mut self.history),
-            Some(name) => self.histories.get_mut(name),
+            Some(name) => self.remote_histories.get_mut(name),
         };
         let Some(history) = history else {
             tag.into_iter().for_each(|tag| self.broadcast(Message::Refused { tag }));
@@ -160,10 +160,10 @@ impl Controller {
             updates.extend(in_flight.map(|history| history.into_update(node.clone())));
             if tag.is_none() {
                 let input = crm_executor::Input::Refresh { resource: name.clone() };
-                self.effects.push_back(order(remote.clone(), input));
+                self.effects.push_back(to_executor(remote.clone(), input));
             }
             let input = crm_executor::Input::Forget { resource: name };
-            self.effects.push_back(order(remote.clone(), input));
+            self.effects.push_back(to_executor(remote.clone(), input));
         }
         if !updates.is_empty() {
             self.effects.push_back(Effect::Cib(updates));
@@ -188,7 +188,7 @@ impl Controller {
         let deleted = history.resources().filter(|resource| !edited.contains_key(*resource));
         for resource in deleted.cloned().collect::<Vec<_>>() {
             self.effects
-                .push_back(order(remote.clone(), crm_executor::Input::Refresh { resource }));
+                .push_back(to_executor(remote.clone(), crm_executor::Input::Refresh { resource }));
         }
     }
 
@@ -197,7 +197,7 @@ impl Controller {
     /// notification.
     pub(super) fn renotify(&mut self, resource: &str) {
         let own = (self.cluster.identity(self.local()), &mut self.history);
-        let histories = self.histories.iter_mut();
+        let histories = self.remote_histories.iter_mut();
         let remote = histories.map(|(node, history)| (self.cluster.identity_of(node), history));
         let updates: Vec<Update> = std::iter::once(own)
             .chain(remote)

@@ -4,7 +4,7 @@ use cib_model::write::{RemotePresence, Update};
 use crm_executor::{Operation, code};
 use membership_base::NodeId;
 
-use super::{Controller, PROBE_TIMEOUT_MS, order, probe};
+use super::{Controller, PROBE_TIMEOUT_MS, probe, to_executor};
 use crate::fate::InCib;
 use crate::history::{FENCE_HELD, History};
 use crate::remotes::Connected;
@@ -33,10 +33,13 @@ impl Controller {
                     let mut operation = probe(id.clone(), with.agent.clone());
                     operation.timeout_ms += self.migration_left_ms(node, id);
                     operation.params = self.cluster.remotes.placement(node);
-                    probes.push(order(Some(name.clone()), crm_executor::Input::Execute(operation)));
+                    probes.push(to_executor(
+                        Some(name.clone()),
+                        crm_executor::Input::Execute(operation),
+                    ));
                 }
                 self.busy.retain(|_, what| what.node != node);
-                self.histories.insert(name.clone(), History::default());
+                self.remote_histories.insert(name.clone(), History::default());
                 self.effects.push_back(Effect::Connected { node: name.clone(), started, calls: 0 });
                 self.effects.extend(probes);
                 let keep_locks = self.cluster.options.shutdown_lock;
@@ -44,11 +47,11 @@ impl Controller {
                 vec![forget, Update::Remote(name, RemotePresence::Connected)]
             }
             Connected::Moved => {
-                let recorded = self.recorded.take().filter(|(known, _)| known == node);
+                let recorded = self.incoming_history.take().filter(|(known, _)| known == node);
                 let recorded = recorded.map(|(_, resources)| resources).unwrap_or_default();
                 let (history, updates) = History::taken_over(node, recorded);
                 let calls = history.last_call();
-                self.histories.insert(name.clone(), history);
+                self.remote_histories.insert(name.clone(), history);
                 self.effects.push_back(Effect::Connected { node: name, started, calls });
                 updates
             }
@@ -119,7 +122,7 @@ impl Controller {
 
     /// Drops the state of a remote node after a disconnect. Returns whether it was connected here.
     pub(super) fn disconnect(&mut self, node: &str) -> bool {
-        let was_connected = self.histories.remove(node).is_some();
+        let was_connected = self.remote_histories.remove(node).is_some();
         if was_connected {
             self.busy.retain(|_, what| what.node != node);
             self.effects.push_back(Effect::Disconnected { node: node.to_owned() });
@@ -152,15 +155,16 @@ impl Controller {
                 operation.params.push((FENCE_HELD.to_owned(), "true".to_owned()));
                 // A recurring monitor would replace this failure with one that causes fencing.
                 let forget = crm_executor::Input::Forget { resource: node.to_owned() };
-                self.effects.push_back(order(None, forget));
+                self.effects.push_back(to_executor(None, forget));
             } else if maintenance {
                 let (action, timeout_ms) = ("stop".to_owned(), PROBE_TIMEOUT_MS);
                 let stop = Operation { action, timeout_ms, ..operation };
-                self.effects.push_back(order(None, crm_executor::Input::Execute(stop)));
+                self.effects.push_back(to_executor(None, crm_executor::Input::Execute(stop)));
                 return self.log(Level::Notice, format!("lost the connection to {node}: {reason}"));
             }
             let reason = format!("lost the connection to {node}: {reason}");
-            self.effects.push_back(order(None, crm_executor::Input::Fail { operation, reason }));
+            self.effects
+                .push_back(to_executor(None, crm_executor::Input::Fail { operation, reason }));
         }
     }
 
@@ -181,7 +185,7 @@ impl Controller {
 
     /// Handles the confirmed fencing of a remote node.
     pub(super) fn remote_fenced(&mut self, node: &str, proof: crate::Proof) {
-        if self.histories.contains_key(node) {
+        if self.remote_histories.contains_key(node) {
             self.remote_lost(node, "it was fenced", false, false);
             // Order this after this node's earlier writes.
             let fenced = Update::Remote(node.to_owned(), fate::remote_presence_after(proof));
