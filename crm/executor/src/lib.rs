@@ -10,7 +10,7 @@
 //!   its first run and every later change of its result; any other run is an [`Effect::Unchanged`] or
 //!   [`Effect::Tolerated`]);
 //! - a run that exceeds its timeout is killed once, and reported as timed out however its process exits. For a
-//!   built-in agent, time in which the host holds it up does not count, within [`Operation::allowance`];
+//!   built-in agent, delays from an overloaded host extend the timeout, by at most [`Operation::allowance`];
 //! - a resource's start parameters are persisted before its agent is called, and are used for its stop;
 //! - an agent with an invalid name is never called;
 //! - a stop that the agent refuses fails only if the resource may be active (`activity.rs`).
@@ -43,8 +43,8 @@ pub mod code {
     };
 }
 
-/// See [`Operation::allowance`].
-const ALLOWANCE: Duration = Duration::from_secs(120);
+/// The most by which overload extends a timeout; see [`Operation::allowance`].
+const OVERLOAD_ALLOWANCE: Duration = Duration::from_secs(120);
 
 /// Identifies an agent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -77,7 +77,8 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Whether a node probes on its own account, so that the transition key names no DC.
+    /// Whether this is a probe that a node has started itself, outside any transition. Its
+    /// transition key then ends with an empty DC id.
     pub fn is_unplanned_probe(&self) -> bool {
         self.action == "monitor" && self.interval_ms == 0 && self.tag.trim_end().ends_with(':')
     }
@@ -87,14 +88,15 @@ impl Operation {
         matches!(self.action.as_str(), "start" | "promote" | "migrate_from")
     }
 
-    /// How much later than its timeout a run may end, if an overloaded host holds it up. Other agents than the
-    /// built-in ones keep Pacemaker's timeouts.
+    /// The most by which an overloaded host can extend this operation's timeout. It is zero except
+    /// for built-in agents: all others keep Pacemaker's timeouts.
     pub fn allowance(&self) -> Duration {
         let is_built_in = self.agent.provider.as_deref() == Some(environment::NATIVE_PROVIDER);
-        if is_built_in { ALLOWANCE } else { Duration::ZERO }
+        if is_built_in { OVERLOAD_ALLOWANCE } else { Duration::ZERO }
     }
 
-    /// The longest time from the request until the end of a run that waits for no other, in milliseconds.
+    /// The longest time from the request to the result, in milliseconds, not counting any wait
+    /// behind other operations of the resource.
     pub fn limit_ms(&self) -> u64 {
         let allowance_ms = self.allowance().as_secs() * 1000;
         self.timeout_ms.saturating_add(self.start_delay_ms).saturating_add(allowance_ms)
@@ -159,7 +161,7 @@ impl Outcome {
         Outcome { status: Status::Done, code, reason: String::new(), output: String::new() }
     }
 
-    /// What the host lacks, if the agent failed only for that reason.
+    /// The prerequisite that the host is missing, if the agent gave that as the cause of its failure.
     pub fn lack(&self) -> Option<Lack> {
         if self.status != Status::Done || self.code == code::OK {
             return None;
@@ -212,7 +214,8 @@ pub enum Input {
     Refresh { resource: String },
     /// A run has ended.
     Finished { run: RunId, outcome: Outcome },
-    /// The resource's agent has spent this time waiting for a processor, or for a disk that is only slow.
+    /// The resource's agent has spent this time waiting for a processor, or for a slow but working
+    /// disk. Its timeout is extended by that time; see [`Operation::allowance`].
     HeldUp { resource: String, time: Duration },
     /// Announces an inbound migration: the resource may arrive with this operation's parameters.
     Expect(Operation),
@@ -227,8 +230,8 @@ pub enum Input {
     /// An external event suggests a failure. Run the affected recurring monitors immediately, rate-limited to
     /// one such run per monitor every two seconds.
     CheckNow(Suspect),
-    /// The definition with which a resource is starting has been withdrawn. End that start now, as its timeout
-    /// would later.
+    /// The definition with which the resource is starting was rolled back. Kill the start now
+    /// instead of waiting for its timeout.
     AbortStart { resource: String },
     /// Report this operation as failed without calling an agent.
     Fail { operation: Operation, reason: String },
@@ -258,7 +261,7 @@ pub enum Effect {
     Report(Report),
     /// A recurring operation returned the same result as before.
     Unchanged(Report),
-    /// A recurring monitor has failed, and is repeated instead of being reported; see
+    /// A recurring monitor has failed, and is retried before the failure is reported; see
     /// [`Executor::allow_retries`].
     Tolerated(Report),
     /// A recurring operation that has reported before will not run again. The report has its last exit
@@ -278,6 +281,6 @@ pub enum Effect {
     },
 }
 
-/// Key of a recurring operation.
+/// Identifies a recurring operation: resource, action and interval in milliseconds.
 type RecurringKey = (String, String, u64);
 type RecurringTable = BTreeMap<RecurringKey, queue::Recurring>;

@@ -1,4 +1,12 @@
-//! Per-resource operation queues.
+//! The executor's state machine: one queue of operations for each resource.
+//!
+//! A requested operation waits in its resource's queue as a [`Job`], and becomes the queue's
+//! current [`Run`] when its agent is called. A recurring operation also has a [`Recurring`] entry,
+//! which queues a new job after each interval.
+//!
+//! A run that exceeds its timeout is killed. If its processes have not exited after
+//! [`KILL_GRACE`], the run is *abandoned*: it is reported as timed out, so that the queue can
+//! continue, and [`Survivors`] keeps track of its processes.
 
 mod emergency_stop;
 mod events;
@@ -12,7 +20,9 @@ use membership_base::Instant;
 
 use crate::activity::Activity;
 use crate::started::{Started, StartedWith, finds};
-use crate::{Effect, Input, Operation, Outcome, RecurringTable, Report, RunId, Status, code};
+use crate::{
+    Effect, Input, Operation, Outcome, RecurringKey, RecurringTable, Report, RunId, Status, code,
+};
 
 use emergency_stop::EmergencyStop;
 use retries::Retries;
@@ -25,28 +35,33 @@ const KILL_GRACE: Duration = Duration::from_secs(5);
 /// The `migrate_to` parameter that names the target node.
 const MIGRATE_TARGET: &str = "CRM_meta_migrate_target";
 
+/// A recurring operation, from its request until it is cancelled.
 #[derive(Clone, Debug)]
 pub(crate) struct Recurring {
     operation: Operation,
+    /// The call id, which all its runs share.
     call: u32,
     /// Time of the next run; `None` while queued or running.
     due: Option<Instant>,
+    /// The status and exit code that were last reported; `None` before the first report.
     last: Option<(Status, i32)>,
-    /// Whether the last run may have started too early to observe an event.
-    again: bool,
+    /// An event suggests a failure, which a run that has already begun may miss.
+    needs_recheck: bool,
     /// Rate limit: events do not trigger a run before this time.
-    rests_until: Instant,
+    rate_limited_until: Instant,
     retries: Retries,
 }
 
+/// An operation in a resource's queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Job {
     operation: Operation,
     call: u32,
     queued_at: Instant,
+    /// The end of the operation's start delay.
     not_before: Instant,
     /// A probe whose parameters differ from the start parameters. Its result counts only if it finds the
-    /// resource.
+    /// resource running; otherwise it is repeated with the start parameters.
     tentative: bool,
 }
 
@@ -59,6 +74,7 @@ pub(crate) struct Run {
     deadline: Instant,
     /// How far overload has moved the deadline.
     extension: Duration,
+    /// A kill was requested. From then on, `deadline` is the end of [`KILL_GRACE`].
     timed_out: bool,
     /// The deadline was brought forward by [`Input::AbortStart`].
     is_aborted: bool,
@@ -69,13 +85,16 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Returns the id of the run to kill early, unless a kill was already requested.
+    /// Marks the run as killed, and starts [`KILL_GRACE`]. Returns its id for [`Effect::Kill`],
+    /// unless a kill was already requested.
     pub(crate) fn request_kill(&mut self, now: Instant) -> Option<RunId> {
-        let begun = std::mem::replace(&mut self.timed_out, true);
-        (!begun).then(|| {
-            self.deadline = now + KILL_GRACE;
-            self.id
-        })
+        if self.timed_out {
+            return None;
+        }
+
+        self.timed_out = true;
+        self.deadline = now + KILL_GRACE;
+        Some(self.id)
     }
 }
 
@@ -86,10 +105,18 @@ pub(crate) struct ResourceQueue {
 }
 
 impl ResourceQueue {
-    /// The jobs eligible to run next. A delayed recurring operation does not block the jobs behind it.
+    /// The jobs eligible to run next: all up to and including the first one-shot operation. So a
+    /// recurring operation with a start delay can be overtaken, but a one-shot operation cannot.
     fn candidates(&self) -> impl Iterator<Item = &Job> {
-        let once = self.waiting.iter().position(|job| job.operation.interval_ms == 0);
-        self.waiting.iter().take(once.map_or(usize::MAX, |at| at + 1))
+        let first_one_shot = self.waiting.iter().position(|job| job.operation.interval_ms == 0);
+        self.waiting.iter().take(first_one_shot.map_or(usize::MAX, |at| at + 1))
+    }
+
+    /// Removes and returns the waiting jobs that match.
+    fn remove_waiting(&mut self, matches: impl Fn(&Job) -> bool) -> VecDeque<Job> {
+        let (removed, kept) = self.waiting.drain(..).partition(matches);
+        self.waiting = kept;
+        removed
     }
 }
 
@@ -101,13 +128,17 @@ pub struct Executor {
     pub(crate) started: Started,
     activity: Activity,
     pub(crate) effects: VecDeque<Effect>,
+    /// The last call id. Each requested operation gets one.
     pub(crate) calls: u32,
+    /// The last [`RunId`]. Each call of an agent gets one.
     runs: u64,
     survivors: Survivors,
-    pub(crate) ending: Option<EmergencyStop>,
+    /// Set by [`Input::StopAll`]. From then on, all requests are ignored.
+    pub(crate) emergency_stop: Option<EmergencyStop>,
     /// See [`Executor::set_stop_timeouts`].
     stop_timeouts: BTreeMap<String, u64>,
-    /// The agents run on a remote node. A run that does not end then says nothing about its processes.
+    /// The agents run on a remote node. If a run does not end, the cause may then be the network
+    /// rather than hung processes.
     is_remote: bool,
     /// See [`Executor::allow_for_network`].
     network_delay: Duration,
@@ -139,17 +170,17 @@ impl Executor {
         match input {
             Input::Finished { run, outcome } => self.finished(now, run, outcome),
             Input::HeldUp { resource, time } => self.extend_deadline(&resource, time),
-            _ if self.ending.is_some() => {}
+            _ if self.emergency_stop.is_some() => {}
             Input::Execute(operation) => self.execute(now, operation),
             Input::Cancel { resource, action, interval_ms, tag } => {
                 self.cancel(now, (resource, action, interval_ms), tag);
             }
-            Input::Forget { resource } => self.end_recurring(now, |key| key.0 == resource),
+            Input::Forget { resource } => self.end_recurring_of(now, &resource),
             Input::Refresh { resource } => self.started.refresh(resource),
             Input::Expect(migration) => {
                 if let Some(with) = self.started.expect(&migration) {
-                    let (resource, with) = (migration.resource, Some(with));
-                    self.effects.push_back(Effect::Keep { resource, with });
+                    let resource = migration.resource;
+                    self.effects.push_back(Effect::Keep { resource, with: Some(with) });
                 }
             }
             Input::TargetLost { node } => self.end_migrations(now, &node),
@@ -182,13 +213,12 @@ impl Executor {
 
     /// When [`Executor::handle_timeout`] should be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let resource_queues = self.resource_queues.values().filter_map(|resource_queue| {
-            match &resource_queue.current {
-                Some(current) => Some(self.survivors.cutoff(current).unwrap_or(current.deadline)),
-                None => resource_queue.candidates().map(|job| job.not_before).min(),
-            }
+        let queues = self.resource_queues.values().filter_map(|queue| match &queue.current {
+            Some(run) => Some(self.survivors.cutoff(run).unwrap_or(run.deadline)),
+            None => queue.candidates().map(|job| job.not_before).min(),
         });
-        resource_queues.chain(self.recurring.values().filter_map(|r| r.due)).min()
+        let recurring = self.recurring.values().filter_map(|recurring| recurring.due);
+        queues.chain(recurring).min()
     }
 
     /// Whether this executor may have anything running: a started resource, an inbound migration or an agent.
@@ -204,26 +234,33 @@ impl Executor {
     /// Operations that were requested and not reported yet, except recurring ones after their first
     /// report.
     pub fn pending(&self) -> impl Iterator<Item = &Operation> {
-        self.resource_queues
-            .values()
-            .flat_map(|resource_queue| {
-                resource_queue.current.iter().map(|f| &f.job).chain(&resource_queue.waiting)
-            })
-            .map(|job| &job.operation)
-            .filter(|op| {
-                op.interval_ms == 0
-                    || self.recurring.get(&recurring_key(op)).is_some_and(|r| r.last.is_none())
-            })
+        let jobs = self.resource_queues.values().flat_map(|queue| {
+            let running = queue.current.iter().map(|run| &run.job);
+            running.chain(&queue.waiting)
+        });
+        jobs.map(|job| &job.operation).filter(|operation| self.is_unreported(operation))
+    }
+
+    /// Whether the requester of a queued or running operation still waits for its result.
+    fn is_unreported(&self, operation: &Operation) -> bool {
+        if operation.interval_ms == 0 {
+            return true;
+        }
+        let recurring = self.recurring.get(&recurring_key(operation));
+        recurring.is_some_and(|recurring| recurring.last.is_none())
     }
 
     fn execute(&mut self, now: Instant, operation: Operation) {
         self.calls += 1;
         let call = self.calls;
+
         // Monitors would find the resource gone, or in another role, and report a failure.
         if ends_monitors(&operation.action) {
-            self.end_recurring(now, |key| key.0 == operation.resource);
+            self.end_recurring_of(now, &operation.resource);
         }
+
         if operation.interval_ms > 0 {
+            // The request replaces an earlier one for the same action and interval.
             let key = recurring_key(&operation);
             self.end_recurring(now, |known| *known == key);
             let recurring = Recurring {
@@ -231,41 +268,49 @@ impl Executor {
                 call,
                 due: None,
                 last: None,
-                again: false,
-                rests_until: now,
+                needs_recheck: false,
+                rate_limited_until: now,
                 retries: Retries::default(),
             };
             self.recurring.insert(key, recurring);
         }
+
         self.enqueue(now, operation, call);
+    }
+
+    fn end_recurring_of(&mut self, now: Instant, resource: &str) {
+        self.end_recurring(now, |(of, _, _)| of == resource);
     }
 
     /// Cancels recurring operations. One that has not reported yet is reported now, because its requester is
     /// still waiting.
-    fn end_recurring(&mut self, now: Instant, ends: impl Fn(&(String, String, u64)) -> bool) {
-        let ended: Vec<_> = self.recurring.extract_if(.., |key, _| ends(key)).collect();
+    fn end_recurring(&mut self, now: Instant, matches: impl Fn(&RecurringKey) -> bool) {
+        let ended: Vec<_> = self.recurring.extract_if(.., |key, _| matches(key)).collect();
         for (key, Recurring { operation, call, last, .. }) in ended {
-            if let Some(resource_queue) = self.resource_queues.get_mut(&key.0) {
-                resource_queue.waiting.retain(|job| recurring_key(&job.operation) != key);
+            let (resource, _, _) = &key;
+            if let Some(queue) = self.resource_queues.get_mut(resource) {
+                queue.waiting.retain(|job| recurring_key(&job.operation) != key);
             }
-            let outcome = match last {
-                Some((_, code)) => Outcome::broken(Status::Cancelled, code, ""),
-                None => {
-                    let reason = "cancelled before its first result";
-                    Outcome::broken(Status::Cancelled, code::ERROR, reason)
-                }
+
+            let report = |code, reason: &str| Report {
+                operation,
+                call,
+                outcome: Outcome::broken(Status::Cancelled, code, reason),
+                started: now,
+                ran: Duration::ZERO,
+                queued: Duration::ZERO,
             };
-            let (ran, queued) = (Duration::ZERO, Duration::ZERO);
-            let report = Report { operation, call, outcome, started: now, ran, queued };
-            let effect = if last.is_some() { Effect::Retired } else { Effect::Report };
-            self.effects.push_back(effect(report));
+            self.effects.push_back(match last {
+                Some((_, code)) => Effect::Retired(report(code, "")),
+                None => Effect::Report(report(code::ERROR, "cancelled before its first result")),
+            });
         }
     }
 
     pub(crate) fn enqueue(&mut self, now: Instant, operation: Operation, call: u32) {
         let not_before = now + Duration::from_millis(operation.start_delay_ms);
-        let resource_queue = self.resource_queues.entry(operation.resource.clone()).or_default();
-        resource_queue.waiting.push_back(Job {
+        let queue = self.resource_queues.entry(operation.resource.clone()).or_default();
+        queue.waiting.push_back(Job {
             operation,
             call,
             queued_at: now,
@@ -274,29 +319,38 @@ impl Executor {
         });
     }
 
-    fn cancel(&mut self, now: Instant, key: (String, String, u64), tag: String) {
-        let mut known = self.recurring.get(&key).map(|r| r.operation.clone());
-        self.end_recurring(now, |known| *known == key);
-        if let Some(resource_queue) = self.resource_queues.get_mut(&key.0) {
-            let ends = |job: &Job| recurring_key(&job.operation) == key;
-            let (ended, kept) = resource_queue.waiting.drain(..).partition(ends);
-            resource_queue.waiting = kept;
-            if key.2 > 0
-                && let Some(current) =
-                    resource_queue.current.as_mut().filter(|current| ends(&current.job))
+    /// Cancels a recurring operation, or a one-shot operation that has not begun.
+    fn cancel(&mut self, now: Instant, key: RecurringKey, tag: String) {
+        let (resource, _, interval_ms) = &key;
+        let mut cancelled = self.recurring.get(&key).map(|recurring| recurring.operation.clone());
+        self.end_recurring(now, |other| *other == key);
+
+        if let Some(queue) = self.resource_queues.get_mut(resource) {
+            let is_target = |job: &Job| recurring_key(&job.operation) == key;
+            let removed = queue.remove_waiting(is_target);
+
+            // If a recurring operation is running, the cancellation is confirmed after that run.
+            if *interval_ms > 0
+                && let Some(run) = &mut queue.current
+                && is_target(&run.job)
             {
-                current.cancels.push(tag);
+                run.cancels.push(tag);
                 return;
             }
-            let ended: VecDeque<Job> = ended;
-            for job in ended.into_iter().filter(|job| job.operation.interval_ms == 0) {
-                known = Some(job.operation.clone());
-                self.unbegun(now, job, Status::Cancelled, "cancelled before it started");
+
+            for job in removed {
+                if job.operation.interval_ms == 0 {
+                    cancelled = Some(job.operation.clone());
+                    let reason = "cancelled before it started";
+                    self.report_not_started(now, job, Status::Cancelled, reason);
+                }
             }
         }
-        self.effects.push_back(Effect::Cancelled { operation: known, tag });
+
+        self.effects.push_back(Effect::Cancelled { operation: cancelled, tag });
     }
 
+    /// Adds the time that an overloaded host has cost a run to its timeout.
     fn extend_deadline(&mut self, resource: &str, time: Duration) {
         let queue = self.resource_queues.get_mut(resource);
         let Some(run) = queue.and_then(|queue| queue.current.as_mut()) else { return };
@@ -306,7 +360,7 @@ impl Executor {
         let is_cancelled =
             operation.interval_ms > 0 && !self.recurring.contains_key(&recurring_key(operation));
         // After an emergency stop the peers fence this node, however busy it is.
-        if run.timed_out || run.is_aborted || is_cancelled || self.ending.is_some() {
+        if run.timed_out || run.is_aborted || is_cancelled || self.emergency_stop.is_some() {
             return;
         }
 
@@ -320,7 +374,8 @@ impl Executor {
         let Some(run) = queue.and_then(|queue| queue.current.as_mut()) else { return };
         let operation = &run.job.operation;
 
-        // The start may yet succeed, and these reactions to a failure cost more than waiting does.
+        // The start may yet succeed. If its failure would cause more than a restart (`on-fail`),
+        // waiting for it is the smaller cost.
         let has_severe_reaction = operation.has_own_failure_policy();
         if operation.action == "start" && !run.timed_out && !has_severe_reaction {
             run.is_aborted = true;
@@ -329,7 +384,7 @@ impl Executor {
     }
 
     /// Reports an operation whose agent is not going to be called.
-    fn unbegun(&mut self, now: Instant, job: Job, status: Status, reason: &str) {
+    fn report_not_started(&mut self, now: Instant, job: Job, status: Status, reason: &str) {
         let Job { operation, call, queued_at, .. } = job;
         self.effects.push_back(Effect::Report(Report {
             operation,
@@ -341,60 +396,63 @@ impl Executor {
         }));
     }
 
-    /// Queued migrations were requested while the target was present and expecting them. When the target
-    /// returns, it may have rebooted and no longer expect them.
+    /// Fails the queued migrations to a lost node. They were requested while the target expected
+    /// them. When it returns, it may have rebooted and no longer expect them.
     fn end_migrations(&mut self, now: Instant, target: &str) {
-        let goes_there = |operation: &Operation| {
-            let to = operation.params.iter().find(|(name, _)| name == MIGRATE_TARGET);
-            operation.action == "migrate_to" && to.is_some_and(|(_, node)| node == target)
+        let goes_to_target = |job: &Job| {
+            let to = job.operation.params.iter().find(|(name, _)| name == MIGRATE_TARGET);
+            job.operation.action == "migrate_to" && to.is_some_and(|(_, node)| node == target)
         };
-        let mut all: Vec<Job> = Vec::new();
-        for resource_queue in self.resource_queues.values_mut() {
-            let (ended, kept) =
-                resource_queue.waiting.drain(..).partition(|j| goes_there(&j.operation));
-            resource_queue.waiting = kept;
-            all.extend::<VecDeque<Job>>(ended);
+        let mut migrations = Vec::new();
+        for queue in self.resource_queues.values_mut() {
+            migrations.extend(queue.remove_waiting(goes_to_target));
         }
+
         let reason = format!("{target} was lost before the migration to it began");
-        all.into_iter().for_each(|job| self.unbegun(now, job, Status::Error, &reason));
+        for job in migrations {
+            self.report_not_started(now, job, Status::Error, &reason);
+        }
     }
 
+    /// Does all work that is due. Called after every input and every timeout.
     pub(crate) fn advance(&mut self, now: Instant) {
-        let due: Vec<_> = self
-            .recurring
-            .iter()
-            .filter(|(_, r)| r.due.is_some_and(|due| due <= now))
-            .map(|(key, _)| key.clone())
-            .collect();
-        for key in due {
-            let recurring = self.recurring.get_mut(&key).expect("the key was just listed");
-            recurring.due = None;
-            let (mut operation, call) = (recurring.operation.clone(), recurring.call);
-            operation.start_delay_ms = 0;
+        self.enqueue_due_recurring(now);
+
+        let resources: Vec<String> = self.resource_queues.keys().cloned().collect();
+        for resource in resources {
+            self.expire(now, &resource);
+            self.launch(now, &resource);
+        }
+
+        self.resource_queues
+            .retain(|_, queue| queue.current.is_some() || !queue.waiting.is_empty());
+        if self.emergency_stop.is_some() && self.resource_queues.is_empty() {
+            self.continue_emergency_stop(now);
+        }
+    }
+
+    fn enqueue_due_recurring(&mut self, now: Instant) {
+        let mut due = Vec::new();
+        for recurring in self.recurring.values_mut() {
+            if recurring.due.is_some_and(|at| at <= now) {
+                recurring.due = None;
+                // The start delay applies only to the first run.
+                let operation = Operation { start_delay_ms: 0, ..recurring.operation.clone() };
+                due.push((operation, recurring.call));
+            }
+        }
+
+        for (operation, call) in due {
             self.enqueue(now, operation, call);
         }
-        let names: Vec<String> = self.resource_queues.keys().cloned().collect();
-        for name in names {
-            self.expire(now, &name);
-            self.launch(now, &name);
-        }
-        self.resource_queues.retain(|_, resource_queue| {
-            resource_queue.current.is_some() || !resource_queue.waiting.is_empty()
-        });
-        if self.ending.is_some() && self.resource_queues.is_empty() {
-            self.go_on_ending(now);
-        }
     }
 
-    /// Kills a run that has exceeded its timeout.
+    /// Kills the resource's run if it has exceeded its timeout, and abandons it if it does not exit.
     fn expire(&mut self, now: Instant, name: &str) {
-        let Some(current) = self
-            .resource_queues
-            .get_mut(name)
-            .and_then(|resource_queue| resource_queue.current.as_mut())
-        else {
-            return;
-        };
+        let queue = self.resource_queues.get_mut(name);
+        let Some(current) = queue.and_then(|queue| queue.current.as_mut()) else { return };
+
+        // A run that is stuck behind unkillable processes of an earlier one has an earlier deadline.
         let cutoff = self.survivors.cutoff(current);
         if cutoff.unwrap_or(current.deadline) > now {
             return;
@@ -402,6 +460,7 @@ impl Executor {
 
         if let Some(run) = current.request_kill(now) {
             self.effects.push_back(Effect::Kill { run });
+            // Only such a stuck run is abandoned without the grace period.
             if cutoff.is_none() {
                 return;
             }
@@ -409,7 +468,7 @@ impl Executor {
 
         let run = current.id;
         let operation = current.job.operation.clone();
-        let what = match (cutoff, self.is_remote) {
+        let problem = match (cutoff, self.is_remote) {
             (Some(_), false) => {
                 "hangs, and processes of an earlier operation survived SIGKILL; check for hung storage"
             }
@@ -423,33 +482,38 @@ impl Executor {
                 "timed out, and the remote node does not answer; check its daemon and network"
             }
         };
-        current.abandoned = Some(format!("{} of {name} {what}", operation.action));
-        // Another attempt at a probe would hang too.
+        current.abandoned = Some(format!("{} of {name} {problem}", operation.action));
+        // Do not repeat a tentative probe: it would hang too.
         current.job.tentative = false;
 
         self.finished(now, run, Outcome::done(code::ERROR));
         self.survivors.add(run, &operation);
     }
 
+    /// Calls the agent for the resource's next job, unless one is running or none is due.
     fn launch(&mut self, now: Instant, name: &str) {
-        let Some(resource_queue) = self.resource_queues.get_mut(name) else { return };
-        if resource_queue.current.is_some() {
+        let Some(queue) = self.resource_queues.get_mut(name) else { return };
+        if queue.current.is_some() {
             return;
         }
-        let next = resource_queue.candidates().position(|job| job.not_before <= now);
-        let Some(mut job) = next.and_then(|at| resource_queue.waiting.remove(at)) else { return };
+        let next = queue.candidates().position(|job| job.not_before <= now);
+        let Some(mut job) = next.and_then(|at| queue.waiting.remove(at)) else { return };
+
+        // An operation on a running resource gets the parameters that the resource was started
+        // with, except for a tentative probe. If the agent must not be called, `prepared` is
+        // the outcome to report instead.
+        job.tentative = self.started.is_tentative(&job.operation);
+        let mut prepared =
+            if job.tentative { Ok(None) } else { self.started.prepare(&mut job.operation) };
+        if let Some(flaw) = job.operation.agent.flaw() {
+            prepared = Err(Outcome::broken(Status::NotInstalled, code::NOT_INSTALLED, flaw));
+        }
+
         self.runs += 1;
         let run = RunId(self.runs);
-        job.tentative = self.started.is_tentative(&job.operation);
-        let prepared =
-            if job.tentative { Ok(None) } else { self.started.prepare(&mut job.operation) };
-        let prepared = match job.operation.agent.flaw() {
-            Some(flaw) => Err(Outcome::broken(Status::NotInstalled, code::NOT_INSTALLED, flaw)),
-            None => prepared,
-        };
         let operation = job.operation.clone();
         self.activity.begins(&operation);
-        resource_queue.current = Some(Run {
+        queue.current = Some(Run {
             id: run,
             deadline: now + Duration::from_millis(operation.timeout_ms.max(1)) + self.network_delay,
             job,
@@ -460,6 +524,7 @@ impl Executor {
             abandoned: None,
             cancels: Vec::new(),
         });
+
         match prepared {
             Ok(keep) => {
                 // Without this record, the resource could not be stopped after a parameter change.
@@ -476,97 +541,136 @@ impl Executor {
         }
     }
 
-    fn finished(&mut self, now: Instant, run: RunId, outcome: Outcome) {
-        self.survivors.exited(run);
-        let Some(resource_queue) = self
-            .resource_queues
-            .values_mut()
-            .find(|l| l.current.as_ref().is_some_and(|f| f.id == run))
-        else {
+    /// Handles the end of a run, and reports its result.
+    fn finished(&mut self, now: Instant, id: RunId, outcome: Outcome) {
+        self.survivors.exited(id);
+
+        // A run that exits after it was abandoned is in no queue, and has been reported already.
+        let has_run =
+            |queue: &&mut ResourceQueue| queue.current.as_ref().is_some_and(|run| run.id == id);
+        let Some(queue) = self.resource_queues.values_mut().find(has_run) else { return };
+        let run = queue.current.take().expect("the queue was found by its run");
+
+        if run.job.tentative && (run.timed_out || !finds(&outcome)) {
+            // The resource may still be running with its start parameters, so probe with those.
+            queue.waiting.push_front(run.job);
             return;
-        };
-        let current = resource_queue.current.take().expect("the queue was found by its run");
-        if current.job.tentative && (current.timed_out || !finds(&outcome)) {
-            // The resource may still be running with its start parameters.
-            return resource_queue.waiting.push_front(current.job);
         }
-        let Job { operation, call, queued_at, .. } = current.job;
-        let is_abandoned = current.abandoned.is_some();
-        let outcome = if let Some(reason) = current.abandoned {
-            Outcome::broken(Status::TimedOut, code::ERROR, reason)
-        } else if current.is_aborted {
+
+        let outcome = match self.timeout_reason(&run) {
+            None => outcome,
+            Some(reason) => {
+                let output = if run.abandoned.is_some() { String::new() } else { outcome.output };
+                Outcome { output, ..Outcome::broken(Status::TimedOut, code::ERROR, reason) }
+            }
+        };
+        let outcome = self.record_outcome(&run, outcome);
+
+        // The result of a cancelled operation is no longer wanted.
+        let Job { operation, call, queued_at, .. } = run.job;
+        if !run.cancels.is_empty() {
+            for tag in run.cancels {
+                let operation = Some(operation.clone());
+                self.effects.push_back(Effect::Cancelled { operation, tag });
+            }
+            return;
+        }
+
+        let report = Report {
+            operation,
+            call,
+            outcome,
+            started: run.started,
+            ran: now - run.started,
+            queued: run.started - queued_at,
+        };
+        if report.operation.interval_ms > 0 {
+            self.report_recurring(now, report, run.abandoned.is_some());
+        } else {
+            self.effects.push_back(Effect::Report(report));
+        }
+    }
+
+    /// The reason to report a run as timed out whatever its agent returned, if there is one.
+    fn timeout_reason(&self, run: &Run) -> Option<String> {
+        let Operation { action, resource, timeout_ms, .. } = &run.job.operation;
+
+        if let Some(reason) = &run.abandoned {
+            return Some(reason.clone());
+        }
+        if run.is_aborted {
             let reason = "the start was cancelled, because its definition was rolled back";
-            Outcome { output: outcome.output, ..Outcome::broken(Status::TimedOut, 1, reason) }
-        } else if current.timed_out {
-            let mut reason = format!(
-                "{} of {} did not complete within {} ms",
-                operation.action, operation.resource, operation.timeout_ms
-            );
-            if let seconds @ 1.. = current.extension.as_secs() {
+            return Some(reason.to_owned());
+        }
+        if run.timed_out {
+            let mut reason =
+                format!("{action} of {resource} did not complete within {timeout_ms} ms");
+            let seconds = run.extension.as_secs();
+            if seconds > 0 {
                 reason += &format!(", and {seconds} s more for the overloaded host");
             }
-            Outcome { output: outcome.output, ..Outcome::broken(Status::TimedOut, 1, reason) }
-        } else if matches!(operation.action.as_str(), "stop" | "demote")
-            && self.survivors.may_activate(&operation.resource)
-        {
+            return Some(reason);
+        }
+        if matches!(action.as_str(), "stop" | "demote") && self.survivors.may_activate(resource) {
             let reason =
                 "an earlier agent could not be terminated and may still activate the resource";
-            Outcome { output: outcome.output, ..Outcome::broken(Status::TimedOut, 1, reason) }
-        } else {
-            outcome
-        };
-        let outcome = self.activity.ended(&operation, outcome);
-        self.survivors.note_result(&operation, &outcome);
-        if operation.action == "stop" && (outcome.status, outcome.code) == (Status::Done, code::OK)
+            return Some(reason.to_owned());
+        }
+        None
+    }
+
+    /// Updates what is known about the run's resource. Returns the outcome to report, in which a
+    /// refused stop of an inactive resource has become a success.
+    fn record_outcome(&mut self, run: &Run, outcome: Outcome) -> Outcome {
+        let operation = &run.job.operation;
+        let outcome = self.activity.ended(operation, outcome);
+        self.survivors.note_result(operation, &outcome);
+
+        // After a successful stop, the cluster starts the resource elsewhere.
+        if operation.action == "stop" && outcome.status == Status::Done && outcome.code == code::OK
         {
-            // On this result, the resource is started elsewhere.
-            let agent_left = current.timed_out || self.survivors.may_activate(&operation.resource);
+            let agent_left = run.timed_out || self.survivors.may_activate(&operation.resource);
             assert!(
                 !agent_left && !self.activity.may_be_active(&operation.resource),
                 "{} would be reported as stopped although it may be active",
                 operation.resource
             );
         }
-        if let Some(with) = self.started.ended(&operation, &outcome) {
+
+        if let Some(with) = self.started.ended(operation, &outcome) {
             let resource = operation.resource.clone();
             self.effects.push_back(Effect::Keep { resource, with });
         }
-        if !current.cancels.is_empty() {
-            for tag in current.cancels {
-                let operation = Some(operation.clone());
-                self.effects.push_back(Effect::Cancelled { operation, tag });
-            }
+        outcome
+    }
+
+    /// Schedules the next run of a recurring operation, and reports this one.
+    fn report_recurring(&mut self, now: Instant, report: Report, is_abandoned: bool) {
+        // The operation may have been cancelled or replaced during the run.
+        let Some(recurring) = self.recurring.get_mut(&recurring_key(&report.operation)) else {
+            return;
+        };
+        if recurring.call != report.call {
             return;
         }
-        let mut effect: fn(Report) -> Effect = Effect::Report;
-        if operation.interval_ms > 0 {
-            let key = recurring_key(&operation);
-            let Some(recurring) = self.recurring.get_mut(&key).filter(|r| r.call == call) else {
-                return; // replaced or ended by a stop meanwhile
-            };
 
-            let result = (outcome.status, outcome.code);
-            if recurring.tolerates(result, is_abandoned) {
-                recurring.due = Some(now);
-                effect = Effect::Tolerated;
-            } else {
-                recurring.due = Some(now + Duration::from_millis(operation.interval_ms));
-                let before = recurring.last.replace(result);
-                let is_unchanged = before == Some(result);
-                recurring.schedule_recheck(now, before.is_some() && !is_unchanged);
-                if is_unchanged {
-                    effect = Effect::Unchanged;
-                }
-            }
+        let result = (report.outcome.status, report.outcome.code);
+        if recurring.tolerates(result, is_abandoned) {
+            recurring.due = Some(now);
+            self.effects.push_back(Effect::Tolerated(report));
+            return;
         }
-        self.effects.push_back(effect(Report {
-            operation,
-            call,
-            outcome,
-            started: current.started,
-            ran: now - current.started,
-            queued: current.started - queued_at,
-        }));
+
+        recurring.due = Some(now + Duration::from_millis(report.operation.interval_ms));
+        let previous = recurring.last.replace(result);
+        let has_changed = previous.is_some_and(|previous| previous != result);
+        recurring.schedule_recheck(now, has_changed);
+
+        if previous == Some(result) {
+            self.effects.push_back(Effect::Unchanged(report));
+        } else {
+            self.effects.push_back(Effect::Report(report));
+        }
     }
 }
 
@@ -576,7 +680,7 @@ pub fn ends_monitors(action: &str) -> bool {
     moves || matches!(action, "promote" | "demote" | "reload-agent" | "reload")
 }
 
-fn recurring_key(operation: &Operation) -> (String, String, u64) {
+fn recurring_key(operation: &Operation) -> RecurringKey {
     (operation.resource.clone(), operation.action.clone(), operation.interval_ms)
 }
 

@@ -30,7 +30,7 @@ impl Executor {
 
     /// Kills running agents and from then on executes only the stops of started resources.
     pub(crate) fn stop_all(&mut self, now: Instant, added: Vec<(String, String)>) {
-        if self.ending.is_some() {
+        if self.emergency_stop.is_some() {
             return;
         }
         self.recurring.clear();
@@ -41,13 +41,15 @@ impl Executor {
                 self.effects.push_back(Effect::Kill { run });
             }
         }
-        self.ending = Some(EmergencyStop { round: None, added });
+        self.emergency_stop = Some(EmergencyStop { round: None, added });
         self.begin_round(now, 1);
     }
 
     /// At the end of a round, begins the next one or reports the remaining resources.
-    pub(crate) fn go_on_ending(&mut self, now: Instant) {
-        let Some(round) = self.ending.as_ref().and_then(|ending| ending.round) else { return };
+    pub(crate) fn continue_emergency_stop(&mut self, now: Instant) {
+        let Some(round) = self.emergency_stop.as_ref().and_then(|ending| ending.round) else {
+            return;
+        };
         if !self.resource_queues.is_empty() {
             return;
         }
@@ -55,13 +57,13 @@ impl Executor {
             self.begin_round(now, round + 1);
             return self.advance(now);
         }
-        self.ending.iter_mut().for_each(|ending| ending.round = None);
+        self.emergency_stop.iter_mut().for_each(|ending| ending.round = None);
         let left = self.started.here().map(str::to_owned).collect();
         self.effects.push_back(Effect::AllStopped { left });
     }
 
     fn begin_round(&mut self, now: Instant, round: u32) {
-        let Some(ending) = &mut self.ending else { return };
+        let Some(ending) = &mut self.emergency_stop else { return };
         ending.round = Some(round);
         let stops = self.started.iter().map(|(resource, with)| {
             let configured = self.stop_timeouts.get(resource).copied().unwrap_or(0);

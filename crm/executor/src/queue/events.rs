@@ -57,7 +57,7 @@ impl Executor {
         };
         let all = self.recurring.values_mut();
         for recurring in all.filter(|recurring| suspect.includes(&recurring.operation)) {
-            recurring.again = true;
+            recurring.needs_recheck = true;
             recurring.hurry(from);
         }
     }
@@ -66,17 +66,17 @@ impl Executor {
 impl Recurring {
     /// Brings the next run forward, unless one is queued or running.
     fn hurry(&mut self, from: Instant) {
-        let soon = from.max(self.rests_until);
+        let soon = from.max(self.rate_limited_until);
         if self.due.is_some_and(|due| soon < due) {
             self.due = Some(soon);
-            self.rests_until = soon + PAUSE;
+            self.rate_limited_until = soon + PAUSE;
         }
     }
 
     /// Call after each run. If the run may have been too early to observe an event and found no change,
     /// schedules another one.
     pub(super) fn schedule_recheck(&mut self, now: Instant, has_changed: bool) {
-        if std::mem::take(&mut self.again) && !has_changed {
+        if std::mem::take(&mut self.needs_recheck) && !has_changed {
             self.hurry(now + SETTLE);
         }
     }
