@@ -1,5 +1,8 @@
 //! Runs fence agents: options go to standard input, and the exit code is the result.
 //!
+//! An agent has succeeded only if it exits with 0 on its own, before it is told to terminate.
+//! Secrets are masked in every failure reason, because all users can read the fencing history.
+//!
 //! Source: the fence-agents API (`FenceAgentAPI.md` of the fence-agents project).
 
 use std::collections::BTreeSet;
@@ -28,22 +31,23 @@ use crate::{environment, stderr};
 
 /// Signals to stock fence agents that the cluster enforces a timeout, so they disable their own. Pacemaker 2
 /// sets both names.
-const SERVICE: [(&str, &str); 2] =
+const SERVICE_VARIABLES: [(&str, &str); 2] =
     [("PCMK_service", "pacemaker-fenced"), ("HA_service", "pacemaker-fenced")];
 /// The sysfs file with the SMBIOS system UUID.
 const SYSTEM_UUID: &str = "/sys/class/dmi/id/product_uuid";
 /// Part of the failure reason of a killed agent; precedes the agent's last output.
 const KILLED: &str = "was killed before it finished";
 
-/// The time that a BMC's agent gets to log out before it is killed: one slow reply. A BMC has few sessions, and
-/// keeps an abandoned one for a minute. The fencer waits at least 3 s beyond an agent's timeout.
-const LOGOUT_TIME: Duration = Duration::from_secs(2);
+/// The time between SIGTERM and SIGKILL for a BMC's agent, enough for one slow reply to its logout.
+/// A BMC allows few sessions, and keeps an abandoned one for a minute. The fencer waits at least
+/// 3 s beyond an agent's timeout, which covers this time.
+const BMC_LOGOUT_GRACE: Duration = Duration::from_secs(2);
 
 /// The settings of this node. A stand-alone fencer loads them on first use.
 static ENVIRONMENT: OnceLock<Environment> = OnceLock::new();
 
-/// Passes the daemon's settings to agents. `SBD_DEVICE` is omitted unless the daemon watches those disks:
-/// otherwise an unread message would count as successful fencing.
+/// Sets the environment settings that agents get. The caller must omit `SBD_DEVICE` unless the
+/// daemon watches those disks: otherwise a poison pill that nobody reads would count as a fence.
 pub fn use_environment(environment: &Environment) {
     ENVIRONMENT.get_or_init(|| environment.clone());
 }
@@ -75,8 +79,8 @@ pub async fn run_within(
 
 /// The failure of an agent that was killed on timeout, including its last output.
 fn timed_out(agent: &str, timeout_ms: u64, killed: &AgentFailure) -> AgentFailure {
-    let said = killed.reason.split_once(KILLED).map_or("", |(_, said)| said);
-    let reason = format!("{agent} did not respond within {timeout_ms} ms{said}");
+    let output = killed.reason.split_once(KILLED).map_or("", |(_, output)| output);
+    let reason = format!("{agent} did not respond within {timeout_ms} ms{output}");
     AgentFailure { code: None, cause: Cause::TimedOut, reason }
 }
 
@@ -88,7 +92,8 @@ async fn run(
     secrets: &[String],
     mut kill: oneshot::Receiver<()>,
 ) -> Result<String, AgentFailure> {
-    let mut command = command(agent, &mut kill).await?;
+    let mut command = find_agent(agent, &mut kill).await?;
+
     if ENVIRONMENT.get().is_none() {
         use_environment(&environment::read().map_err(|error| error.to_string())?);
     }
@@ -103,16 +108,25 @@ fn prepare(
     options: &mut Vec<(String, String)>,
     settings: &Environment,
 ) {
-    command.envs(crm_executor::environment::INHERITED).envs(SERVICE);
-    let of_sbd = VARIABLES.iter().filter(|variable| variable.name.starts_with("SBD_"));
-    command.envs(of_sbd.filter_map(|variable| Some((variable.name, settings.get(variable.name)?))));
-    if let Some(list) = settings.get("SBD_DEVICE").filter(|_| lacks_sbd_disks(agent, options)) {
+    command.envs(crm_executor::environment::INHERITED).envs(SERVICE_VARIABLES);
+    for variable in VARIABLES.iter().filter(|variable| variable.name.starts_with("SBD_")) {
+        if let Some(value) = settings.get(variable.name) {
+            command.env(variable.name, value);
+        }
+    }
+
+    // The stock `fence_sbd` reads `SBD_DEVICE` only while the `sbd` daemon runs, which Systole
+    // replaces. So the agent gets the disks as an option.
+    if let Some(list) = settings.get("SBD_DEVICE")
+        && lacks_sbd_disks(agent, options)
+    {
         let disks: Vec<String> =
             disks_named(list).iter().map(|disk| disk.display().to_string()).collect();
         options.push(("devices".to_owned(), disks.join(",")));
     }
 }
 
+/// Runs a prepared command, and interprets how it ended.
 async fn call(
     agent: &str,
     command: Command,
@@ -120,24 +134,13 @@ async fn call(
     secrets: &[String],
     kill: oneshot::Receiver<()>,
 ) -> Result<String, AgentFailure> {
-    let given =
+    let option =
         |wanted: &str| options.iter().find(|(name, _)| name == wanted).map(|(_, value)| value);
-    let action = given("action").cloned().unwrap_or_default();
-    let target = given("nodename").map(|node| format!(" of {node}")).unwrap_or_default();
-    let mut input = Vec::new();
-    for (name, value) in options {
-        if value.trim_end().contains('\n') && secrets.contains(&value) {
-            let reason = format!(
-                "the secret {name} has several lines, which a fence agent cannot receive: set it again"
-            );
-            return Err(reason.into());
-        }
-        // A line break would inject another option.
-        let value = value.replace(['\n', '\r'], " ");
-        input.extend_from_slice(format!("{name}={value}\n").as_bytes());
-    }
+    let action = option("action").cloned().unwrap_or_default();
+    let target = option("nodename").map(|node| format!(" of {node}")).unwrap_or_default();
+    let input = standard_input(options, secrets)?;
 
-    let grace = if is_bmc_agent(agent) { LOGOUT_TIME } else { Duration::ZERO };
+    let grace = if is_bmc_agent(agent) { BMC_LOGOUT_GRACE } else { Duration::ZERO };
     let ended = process::run_terminable(command, input, kill, grace)
         .await
         .map_err(|error| format!("the fence agent {agent} cannot be run: {error}"))?;
@@ -147,35 +150,63 @@ async fn call(
     match code {
         Some(0) => Ok(ended.stdout),
         Some(code) => {
-            let said = [&ended.stderr, &ended.stdout].map(|text| stderr::masked(secrets, text));
-            let reason = match said.iter().find_map(|text| complaint(text)) {
+            let errors = stderr::masked(secrets, &ended.stderr);
+            let output = stderr::masked(secrets, &ended.stdout);
+            let reason = match complaint(&errors).or_else(|| complaint(&output)) {
                 Some(line) => shortened(line, EXIT_REASON_MAX).into_owned(),
                 None => format!("{agent} exited with code {code}"),
             };
             let call = format!("{agent} {action}{target}");
-            stderr::log_device(&call, &action, &said[0], &reason);
+            stderr::log_device(&call, &action, &errors, &reason);
+
             let is_rejected = Obstacle::in_output(&ended.stdout) == Some(Obstacle::RejectedLogin);
             let code = if is_rejected { crm_fencer::LOGIN_REJECTED } else { code };
             Err(AgentFailure { code: Some(code), cause: Cause::Refused, reason })
         }
         None => {
-            let said = stderr::masked(secrets, &ended.stderr);
-            let said = complaint(&said).map(|line| shortened(line, EXIT_REASON_MAX));
-            let said = said.map(|line| format!(": {line}")).unwrap_or_default();
-            Err(format!("{agent} {KILLED}{said}").into())
+            let errors = stderr::masked(secrets, &ended.stderr);
+            let reason = match complaint(&errors) {
+                Some(line) => format!("{agent} {KILLED}: {}", shortened(line, EXIT_REASON_MAX)),
+                None => format!("{agent} {KILLED}"),
+            };
+            Err(reason.into())
         }
     }
 }
 
+/// Encodes the options for the agent's standard input, as one `name=value` per line.
+fn standard_input(
+    options: Vec<(String, String)>,
+    secrets: &[String],
+) -> Result<Vec<u8>, AgentFailure> {
+    let mut input = Vec::new();
+    for (name, value) in options {
+        if value.trim_end().contains('\n') && secrets.contains(&value) {
+            let reason = format!(
+                "the secret {name} has several lines, which a fence agent cannot receive: set it again"
+            );
+            return Err(reason.into());
+        }
+
+        // A line break would inject another option.
+        let value = value.replace(['\n', '\r'], " ");
+        input.extend_from_slice(format!("{name}={value}\n").as_bytes());
+    }
+    Ok(input)
+}
+
 /// The installed agent of this name, or else the built-in one.
-async fn command(agent: &str, kill: &mut oneshot::Receiver<()>) -> Result<Command, AgentFailure> {
+async fn find_agent(
+    agent: &str,
+    kill: &mut oneshot::Receiver<()>,
+) -> Result<Command, AgentFailure> {
     let missing = |reason| AgentFailure { code: None, cause: Cause::Missing, reason };
     if !is_agent_name(agent) {
         return Err(missing(format!("'{agent}' is not a valid fence agent name")));
     }
 
-    let own = std::env::var_os("HA_SBIN_DIR").map(PathBuf::from);
-    for directory in own.into_iter().chain(AGENT_DIRS.map(PathBuf::from)) {
+    let sbin_override = std::env::var_os("HA_SBIN_DIR").map(PathBuf::from);
+    for directory in sbin_override.into_iter().chain(AGENT_DIRS.map(PathBuf::from)) {
         let path = directory.join(agent);
         let exists = crate::lookup::exists(&path, kill).await;
         if exists.map_err(|error| format!("{agent} {KILLED}: {error}"))? {
@@ -188,25 +219,30 @@ async fn command(agent: &str, kill: &mut oneshot::Receiver<()>) -> Result<Comman
         command.arg(agent);
         return Ok(command);
     }
-    Err(missing(not_installed(
-        &format!("the fence agent {agent}"),
-        package_of("stonith", None, agent),
-    )))
+
+    let package = package_of("stonith", None, agent);
+    Err(missing(not_installed(&format!("the fence agent {agent}"), package)))
 }
 
 /// Builds the device from an operation on a fence device resource.
 pub(crate) fn device(operation: &Operation) -> Device {
-    let own = |name: &str| !name.starts_with("CRM_meta_") && name != "crm_feature_set";
+    let is_device_param = |name: &str| !name.starts_with("CRM_meta_") && name != "crm_feature_set";
     Device {
         id: operation.resource.clone(),
         agent: operation.agent.name.clone(),
-        params: operation.params.iter().filter(|(name, _)| own(name)).cloned().collect(),
+        params: operation
+            .params
+            .iter()
+            .filter(|(name, _)| is_device_param(name))
+            .cloned()
+            .collect(),
         unfences: false,
         banned: BTreeSet::new(),
     }
 }
 
-/// Runs a device action that has no target, with the device's own timeout and retries.
+/// Runs a device action that has no target, such as `monitor`, with the device's own timeout and
+/// retries. The timeout covers all attempts together.
 pub async fn query(
     device: &Device,
     action: &str,
@@ -217,8 +253,10 @@ pub async fn query(
     let options = device.options(action, None, None);
     let timeout_ms = device.timeout_ms(action).unwrap_or(timeout_ms);
     let until = Instant::now() + Duration::from_millis(timeout_ms);
-    let (agent, tries) = (&device.agent, device.tries(action));
-    let mut number = 1;
+    let agent = &device.agent;
+    let tries = device.tries(action);
+
+    let mut attempt = 1;
     loop {
         let is_timeout = async {
             tokio::select! {
@@ -226,17 +264,23 @@ pub async fn query(
                 () = sleep_until(until) => true,
             }
         };
-        let result =
-            match kill_on(is_timeout, |kill| run(agent, options.clone(), secrets, kill)).await {
-                (Err(failure), Some(true)) => return Err(timed_out(agent, timeout_ms, &failure)),
-                (result @ Err(_), None) => result,
-                (result, _) => return result,
-            };
-        // Another attempt would only bring the account closer to its lock.
-        if result.as_ref().is_err_and(|failure| failure.code == Some(crm_fencer::LOGIN_REJECTED)) {
+        // `was_timeout` is set if the agent had to be killed.
+        let (result, was_timeout) =
+            kill_on(is_timeout, |kill| run(agent, options.clone(), secrets, kill)).await;
+
+        let Err(failure) = &result else { return result };
+        match was_timeout {
+            Some(true) => return Err(timed_out(agent, timeout_ms, failure)),
+            // The caller has killed the agent.
+            Some(false) => return result,
+            None => {}
+        }
+
+        // Repeating a rejected login could lock the device's account.
+        if failure.code == Some(crm_fencer::LOGIN_REJECTED) {
             return result;
         }
-        if number == tries {
+        if attempt == tries {
             info!(
                 "Attempted to execute agent {agent} ({action}) the maximum number of times \
                  ({tries}) for {}",
@@ -244,8 +288,9 @@ pub async fn query(
             );
             return result;
         }
-        number += 1;
-        info!("Attempt {number} to execute {agent} ({action}) for {}", device.id);
+
+        attempt += 1;
+        info!("Attempt {attempt} to execute {agent} ({action}) for {}", device.id);
     }
 }
 

@@ -1,4 +1,9 @@
-//! Runs resource agents as processes: OCF, LSB, and fence devices as resources.
+//! Runs resource agents as processes: OCF, LSB, and fence devices as resources. Operations on
+//! systemd units are passed on to [`systemd`].
+//!
+//! The executor decides when an operation runs and when it has timed out; it ends a run through the
+//! `kill` channel. Secret parameters get their values here, just before the call, and are masked in
+//! the log and in the exit reason.
 //!
 //! The environment and exit codes follow OCF Resource Agent API 1.1, with the additions in Pacemaker
 //! Administration, "OCF Resource Agents".
@@ -32,7 +37,7 @@ use crate::sink::Inputs;
 use crate::{bundles, fence, lookup, stderr, systemd, tasks};
 
 /// Directory for agent state that must not survive a reboot (`HA_RSCTMP`). Usually created by systemd.
-const TEMPORARY: &str = "/run/resource-agents";
+const AGENT_STATE_DIR: &str = "/run/resource-agents";
 
 /// Timeout of a metadata call, which delays the result of the agent's first operation.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,17 +49,19 @@ const SECRETS_TIMEOUT: Duration = Duration::from_secs(15);
 /// doubles.
 const FIRST_REMINDER: Duration = Duration::from_secs(5);
 
-/// The runtime's own limit for a kill is 10 s, and a few containers may be ended in turn.
-const END_COMMANDS_TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for removing the `app run` containers that depend on a stopped resource. The container
+/// runtime takes up to 10 s to kill one, and there may be a few.
+const END_CONTAINERS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs resource agents.
 #[derive(Clone)]
 pub struct Agents {
-    /// Fence devices that are started here; probes find only these.
+    /// The ids of the fence devices that are started on this node. A device has no process, so a
+    /// probe only looks here.
     devices: Arc<Mutex<BTreeSet<String>>>,
     exits: ExitWatcher,
     inputs: Inputs,
-    /// Agents whose metadata was requested.
+    /// Agents whose metadata was requested, so that each is asked only once.
     described: Arc<Mutex<BTreeSet<Agent>>>,
     pub secrets: Secrets,
     pub worker: FileWorker,
@@ -66,13 +73,22 @@ impl Agents {
     /// # Errors
     /// If the file worker's thread cannot be started.
     pub fn new(inputs: Inputs, state_dir: &Path, log: Log) -> std::io::Result<Agents> {
-        let (secrets, worker) = (Secrets::new(state_dir), FileWorker::start()?);
-        if let Err(error) = std::fs::create_dir_all(TEMPORARY) {
-            warn!("cannot create {TEMPORARY}, which some agents need: {error}");
+        let secrets = Secrets::new(state_dir);
+        let worker = FileWorker::start()?;
+        if let Err(error) = std::fs::create_dir_all(AGENT_STATE_DIR) {
+            warn!("cannot create {AGENT_STATE_DIR}, which some agents need: {error}");
         }
-        let (devices, described, logs) = Default::default();
-        let exits = ExitWatcher::new(inputs.clone());
-        Ok(Agents { devices, exits, inputs, described, secrets, worker, logs, log })
+
+        Ok(Agents {
+            devices: Arc::default(),
+            exits: ExitWatcher::new(inputs.clone()),
+            inputs,
+            described: Arc::default(),
+            secrets,
+            worker,
+            logs: ServiceLogs::default(),
+            log,
+        })
     }
 
     /// Runs the agent, and sends its result to the main loop.
@@ -95,9 +111,11 @@ impl Agents {
         if operation.interval_ms > 0 {
             return self.call(operation, kill).await;
         }
-        let (resource, action) = (operation.resource.clone(), operation.action.clone());
+
+        let resource = operation.resource.clone();
+        let action = operation.action.clone();
         let timeout_s = operation.timeout_ms / 1000;
-        let remind = move |waited: Duration| {
+        let remind = |waited: Duration| {
             info!(
                 about.resource = resource.as_str(),
                 about.operation = action.as_str(),
@@ -105,20 +123,23 @@ impl Agents {
                 waited.as_secs()
             );
         };
-        let stopped = (operation.action == "stop").then(|| operation.resource.clone());
         let outcome = with_reminders(self.call(operation, kill), remind).await;
 
-        match stopped {
-            Some(resource) if (outcome.status, outcome.code) == (Status::Done, code::OK) => {
-                self.end_commands(resource).await.unwrap_or(outcome)
-            }
-            _ => outcome,
+        if action == "stop"
+            && is_success(&outcome)
+            && let Some(failure) = self.end_dependent_containers(resource).await
+        {
+            return failure;
         }
+        outcome
     }
 
-    /// A container of `app run` keeps a file system mounted after the host has unmounted it, so a resource that one
-    /// needs has stopped only once it is gone. Returns the failure to end it.
-    async fn end_commands(&self, resource: String) -> Option<Outcome> {
+    /// Removes the one-off containers of `app run` that depend on a resource. Returns the outcome
+    /// for the resource's stop if that fails.
+    ///
+    /// Such a container keeps a file system mounted after the host has unmounted it, so the
+    /// resource has not stopped until the container is gone.
+    async fn end_dependent_containers(&self, resource: String) -> Option<Outcome> {
         if !container_spec::dependent_commands(&resource).exists() {
             return None;
         }
@@ -126,20 +147,25 @@ impl Agents {
         let provider = Some(PROVIDER.to_owned());
         let agent = Agent { class: "ocf".to_owned(), provider, name: "container".to_owned() };
         let operation = query(agent, resource, container_spec::END_COMMANDS);
-        let call = |kill| ocf(&operation, &[], &self.log, kill);
-        let (outcome, _) = process::kill_on(tokio::time::sleep(END_COMMANDS_TIMEOUT), call).await;
+        let call = |kill| run_ocf(&operation, &[], &self.log, kill);
+        let (outcome, _) = process::kill_on(tokio::time::sleep(END_CONTAINERS_TIMEOUT), call).await;
 
+        if is_success(&outcome) {
+            return None;
+        }
         let reason = format!("a container of 'app run' may still use it: {}", outcome.reason);
-        let has_ended = (outcome.status, outcome.code) == (Status::Done, code::OK);
-        (!has_ended).then(|| Outcome::broken(Status::Done, code::ERROR, reason))
+        Some(Outcome::broken(Status::Done, code::ERROR, reason))
     }
 
+    /// Completes the operation's parameters, and calls the agent in the way that its class needs.
     async fn call(&self, mut operation: Operation, kill: oneshot::Receiver<()>) -> Outcome {
         let filled = fill_in(&mut operation, &self.secrets, &self.worker).await;
         let Filled { hidden, missing } = match filled {
             Ok(filled) => filled,
             Err(outcome) => return outcome,
         };
+
+        // A bundle's container runs the executor for the resource inside it.
         if bundles::needs_executor(&operation) {
             let params = std::mem::take(&mut operation.params);
             let with_executor = move || bundles::with_executor(params);
@@ -149,13 +175,17 @@ impl Agents {
                 Err(reason) => return Outcome::broken(Status::Done, code::ARGS, reason),
             }
         }
+
         let exits = &self.exits;
         self.logs.before(&operation, &hidden);
         let outcome = match operation.agent.class.as_str() {
-            "ocf" => exits.during(&operation, self.metered_ocf(&operation, &hidden, kill)).await,
-            "stonith" => self.device(&operation, &hidden, kill).await,
-            "lsb" => lsb(&operation, &hidden, kill).await,
-            "service" => self.service(&operation, &hidden, kill).await,
+            "ocf" => {
+                let run = self.run_ocf_with_overload_reports(&operation, &hidden, kill);
+                exits.during(&operation, run).await
+            }
+            "stonith" => self.run_fence_device(&operation, &hidden, kill).await,
+            "lsb" => run_lsb(&operation, &hidden, kill).await,
+            "service" => self.run_service(&operation, &hidden, kill).await,
             "systemd" => exits.during(&operation, systemd::run(&operation, kill)).await,
             class => Outcome::broken(
                 Status::NotInstalled,
@@ -164,14 +194,16 @@ impl Agents {
             ),
         };
         self.logs.after(&operation, &hidden, &outcome).await;
+
         match missing {
             Some(reason) if is_probe(&operation) => probed_without_secrets(outcome, reason),
             _ => outcome,
         }
     }
 
-    /// Calls the init script of this name, or else uses the unit.
-    async fn service(
+    /// The class `service`: calls the init script of this name if there is one, or else uses the
+    /// systemd unit.
+    async fn run_service(
         &self,
         operation: &Operation,
         secrets: &[String],
@@ -179,45 +211,47 @@ impl Agents {
     ) -> Outcome {
         let script = Path::new("/etc/init.d").join(&operation.agent.name);
         match lookup::exists(&script, &mut kill).await {
-            Ok(true) => lsb(operation, secrets, kill).await,
+            Ok(true) => run_lsb(operation, secrets, kill).await,
             Ok(false) => self.exits.during(operation, systemd::run(operation, kill)).await,
-            Err(error) => outcome(operation, secrets, Err(error)),
+            Err(error) => to_outcome(operation, secrets, Err(error)),
         }
     }
 
     /// Calls an OCF agent, and tells the executor about overload that may extend its timeout.
-    async fn metered_ocf(
+    async fn run_ocf_with_overload_reports(
         &self,
         operation: &Operation,
         secrets: &[String],
         mut kill: oneshot::Receiver<()>,
     ) -> Outcome {
         if operation.allowance().is_zero() {
-            return ocf(operation, secrets, &self.log, kill).await;
+            return run_ocf(operation, secrets, &self.log, kill).await;
         }
 
         let mut command = match ocf_command(operation, &mut kill).await {
             Ok(command) => command,
-            Err(error) => return outcome(operation, secrets, Err(error)),
+            Err(error) => return to_outcome(operation, secrets, Err(error)),
         };
         command.envs(self.log.for_agents());
-        let (spawned, agent) = oneshot::channel();
+
+        let (spawned, pid) = oneshot::channel();
         let reporter =
-            tasks::spawn(report_overload(agent, operation.resource.clone(), self.inputs.clone()));
+            tasks::spawn(report_overload(pid, operation.resource.clone(), self.inputs.clone()));
 
         let ended = process::run_announced(command, kill, spawned).await;
         reporter.abort();
-        outcome(operation, secrets, ended)
+        to_outcome(operation, secrets, ended)
     }
 
-    /// Calls an OCF agent outside the executor, leaving the watch of the resource's process in place.
+    /// Calls an OCF agent outside the executor. Unlike [`Agents::run`], this does not touch the
+    /// [`ExitWatcher`]'s watch of the resource's process.
     pub(crate) async fn run_query(
         &self,
         mut operation: Operation,
         kill: oneshot::Receiver<()>,
     ) -> Outcome {
         match fill_in(&mut operation, &self.secrets, &self.worker).await {
-            Ok(filled) => ocf(&operation, &filled.hidden, &self.log, kill).await,
+            Ok(filled) => run_ocf(&operation, &filled.hidden, &self.log, kill).await,
             Err(outcome) => outcome,
         }
     }
@@ -225,11 +259,16 @@ impl Agents {
     /// Returns the output of the agent's `meta-data` on its first use.
     async fn metadata(&self, agent: &Agent) -> Option<String> {
         let described = || self.described.lock().unwrap_or_else(|e| e.into_inner());
-        if agent.class != "ocf" || agent.flaw().is_some() || !described().insert(agent.clone()) {
+        if agent.class != "ocf" || agent.flaw().is_some() {
             return None;
         }
+        let is_first_use = described().insert(agent.clone());
+        if !is_first_use {
+            return None;
+        }
+
         let operation = query(agent.clone(), agent.name.clone(), "meta-data");
-        let call = |kill| ocf(&operation, &[], &self.log, kill);
+        let call = |kill| run_ocf(&operation, &[], &self.log, kill);
         let (outcome, _) = process::kill_on(tokio::time::sleep(METADATA_TIMEOUT), call).await;
         if outcome.code != code::OK {
             // The agent may be installed or fixed later.
@@ -239,7 +278,9 @@ impl Agents {
         Some(outcome.output)
     }
 
-    async fn device(
+    /// The class `stonith`: a fence device as a resource. Only a start or a recurring monitor calls
+    /// the fence agent, to check that the device answers.
+    async fn run_fence_device(
         &self,
         operation: &Operation,
         secrets: &[String],
@@ -253,21 +294,15 @@ impl Agents {
                 return Outcome::done(code::OK);
             }
             "monitor" if operation.interval_ms == 0 => {
-                let here = started().contains(&id);
-                return Outcome::done(if here { code::OK } else { code::NOT_RUNNING });
+                let is_started = started().contains(&id);
+                return Outcome::done(if is_started { code::OK } else { code::NOT_RUNNING });
             }
             "start" | "monitor" => {}
             _ => return Outcome::done(code::UNIMPLEMENTED),
         }
-        match fence::query(
-            &fence::device(operation),
-            "monitor",
-            operation.timeout_ms,
-            secrets,
-            kill,
-        )
-        .await
-        {
+
+        let device = fence::device(operation);
+        match fence::query(&device, "monitor", operation.timeout_ms, secrets, kill).await {
             Ok(_) => {
                 started().insert(id);
                 Outcome::done(code::OK)
@@ -299,7 +334,8 @@ pub fn query(agent: Agent, resource: String, action: &str) -> Operation {
 /// Awaits `work`, reporting the elapsed time at increasing intervals.
 async fn with_reminders<T>(work: impl Future<Output = T>, mut remind: impl FnMut(Duration)) -> T {
     let mut work = pin!(work);
-    let (began, mut waited) = (tokio::time::Instant::now(), FIRST_REMINDER);
+    let began = tokio::time::Instant::now();
+    let mut waited = FIRST_REMINDER;
     loop {
         match tokio::time::timeout_at(began + waited, work.as_mut()).await {
             Ok(result) => return result,
@@ -309,10 +345,10 @@ async fn with_reminders<T>(work: impl Future<Output = T>, mut remind: impl FnMut
     }
 }
 
-/// Samples an agent's processes until the task is aborted.
-async fn report_overload(agent: oneshot::Receiver<Pid>, resource: String, inputs: Inputs) {
-    let Ok(agent) = agent.await else { return };
-    let mut meter = Meter::new(vec![agent.as_raw()]);
+/// Tells the executor how long overload delays an agent's processes, until the task is aborted.
+async fn report_overload(pid: oneshot::Receiver<Pid>, resource: String, inputs: Inputs) {
+    let Ok(pid) = pid.await else { return };
+    let mut meter = Meter::new(vec![pid.as_raw()]);
 
     loop {
         tokio::time::sleep(SAMPLE_EVERY).await;
@@ -325,7 +361,7 @@ async fn report_overload(agent: oneshot::Receiver<Pid>, resource: String, inputs
 
 /// The result of [`fill_in`].
 pub struct Filled {
-    /// The values to mask.
+    /// The secret values, to be masked in the agent's output.
     pub hidden: Vec<String>,
     /// Why the operation runs without its secrets, if it does.
     missing: Option<String>,
@@ -337,11 +373,45 @@ pub async fn fill_in(
     secrets: &Secrets,
     worker: &FileWorker,
 ) -> Result<Filled, Outcome> {
-    let (resource, params) = (operation.resource.clone(), operation.params.clone());
+    let (mut params, missing) = match params_with_secrets(operation, secrets, worker).await {
+        Ok(params) => (params, None),
+        // A failed stop causes fencing, and the agent may not need the secret.
+        Err(reason) if operation.action == "stop" => {
+            warn!("stopping {} without its secrets: {reason}", operation.resource);
+            (operation.params.clone(), Some(reason))
+        }
+        // A probe that is not run counts as "not running", so an active resource would be started a
+        // second time.
+        Err(reason) if is_probe(operation) => {
+            warn!("probing {} without its secrets: {reason}", operation.resource);
+            (operation.params.clone(), Some(reason))
+        }
+        // This code marks the failure as local, because other nodes may have the secret.
+        Err(reason) => return Err(Outcome::broken(Status::Done, code::ARGS, reason)),
+    };
+
+    let mut hidden = stderr::secrets(&operation.params, &params);
+    hidden.extend(stderr::take_named_secrets(&mut params));
+    if let Some(used) = &secrets.used {
+        hidden = used.record(&operation.resource, &operation.action, &hidden);
+    }
+    operation.params = params;
+    Ok(Filled { hidden, missing })
+}
+
+/// The operation's parameters, with the values of its secrets read from disk.
+async fn params_with_secrets(
+    operation: &Operation,
+    secrets: &Secrets,
+    worker: &FileWorker,
+) -> Result<Vec<(String, String)>, String> {
+    let resource = operation.resource.clone();
+    let params = operation.params.clone();
     let has_secrets = params.iter().any(|(_, value)| value == crm_api::secret::MARK);
 
-    // A change that was delivered before this operation may not be on disk yet. Stops and recurring monitors
-    // must not wait for a slow disk.
+    // A change of a secret that was delivered before this operation may not be on disk yet, so the
+    // read queues behind the worker's writes. Stops and recurring monitors must not wait for a slow
+    // disk, and read directly.
     let is_recurring = operation.interval_ms > 0;
     let awaits_writes = has_secrets && !is_recurring && operation.action != "stop";
     let read = async {
@@ -355,50 +425,30 @@ pub async fn fill_in(
     };
 
     // Nothing waits for a recurring monitor, so only its own timeout applies.
-    let filled = if is_recurring {
-        read.await
-    } else {
-        tokio::time::timeout(SECRETS_TIMEOUT, read).await.unwrap_or_else(|_| {
-            let seconds = SECRETS_TIMEOUT.as_secs();
-            Err(format!("the state disk has not supplied the secrets within {seconds} s"))
-        })
-    };
-    let (mut params, missing) = match filled {
-        Ok(params) => (params, None),
-        // A failed stop causes fencing, and the agent may not need the secret.
-        Err(reason) if operation.action == "stop" => {
-            warn!("stopping {} without its secrets: {reason}", operation.resource);
-            (operation.params.clone(), Some(reason))
-        }
-        // A refused probe counts as "not running", so an active resource would be started a second time.
-        Err(reason) if is_probe(operation) => {
-            warn!("probing {} without its secrets: {reason}", operation.resource);
-            (operation.params.clone(), Some(reason))
-        }
-        // Other nodes may have the secret.
-        Err(reason) => return Err(Outcome::broken(Status::Done, code::ARGS, reason)),
-    };
-
-    let mut hidden = stderr::secrets(&operation.params, &params);
-    hidden.extend(stderr::take_named_secrets(&mut params));
-    if let Some(used) = &secrets.used {
-        hidden = used.record(&operation.resource, &operation.action, &hidden);
+    if is_recurring {
+        return read.await;
     }
-    operation.params = params;
-    Ok(Filled { hidden, missing })
+    tokio::time::timeout(SECRETS_TIMEOUT, read).await.unwrap_or_else(|_| {
+        let seconds = SECRETS_TIMEOUT.as_secs();
+        Err(format!("the state disk has not supplied the secrets within {seconds} s"))
+    })
+}
+
+fn is_success(outcome: &Outcome) -> bool {
+    outcome.status == Status::Done && outcome.code == code::OK
 }
 
 fn is_probe(operation: &Operation) -> bool {
     operation.action == "monitor" && operation.interval_ms == 0
 }
 
-/// Interprets the answer of an agent that got a placeholder for each secret.
+/// Interprets the result of a probe whose agent got a placeholder for each secret.
 fn probed_without_secrets(outcome: Outcome, reason: String) -> Outcome {
     match outcome.code {
         // The resource is inactive, and cannot start on this node.
         code::NOT_RUNNING => Outcome::broken(Status::Done, code::ARGS, reason),
-        // The agent may have rejected the placeholder. That neither shows that the resource is inactive, nor
-        // concerns other nodes.
+        // The agent may have rejected the placeholder. A generic error says neither that the
+        // resource is inactive, nor that it cannot run on other nodes.
         code::ERROR | code::ARGS | code::NOT_CONFIGURED => {
             Outcome::broken(outcome.status, code::ERROR, reason)
         }
@@ -406,6 +456,8 @@ fn probed_without_secrets(outcome: Outcome, reason: String) -> Outcome {
     }
 }
 
+/// The command for an OCF agent. A built-in agent is run by Systole's own program, unless a file
+/// of that name is installed.
 async fn ocf_command(
     operation: &Operation,
     kill: &mut oneshot::Receiver<()>,
@@ -426,7 +478,7 @@ async fn ocf_command(
     Ok(command)
 }
 
-async fn ocf(
+async fn run_ocf(
     operation: &Operation,
     secrets: &[String],
     log: &Log,
@@ -434,15 +486,15 @@ async fn ocf(
 ) -> Outcome {
     let mut command = match ocf_command(operation, &mut kill).await {
         Ok(command) => command,
-        Err(error) => return outcome(operation, secrets, Err(error)),
+        Err(error) => return to_outcome(operation, secrets, Err(error)),
     };
     command.envs(log.for_agents());
-    outcome(operation, secrets, process::run(command, Vec::new(), kill).await)
+    to_outcome(operation, secrets, process::run(command, Vec::new(), kill).await)
 }
 
 /// Logs the agent's stderr and builds the outcome. Secrets are masked in the log and in the exit reason,
 /// which all users can read in the history.
-fn outcome(operation: &Operation, secrets: &[String], ended: std::io::Result<Ended>) -> Outcome {
+fn to_outcome(operation: &Operation, secrets: &[String], ended: std::io::Result<Ended>) -> Outcome {
     let agent = &operation.agent;
     let ended = match ended {
         Ok(ended) => ended,
@@ -461,9 +513,11 @@ fn outcome(operation: &Operation, secrets: &[String], ended: std::io::Result<End
             return Outcome::broken(Status::Error, code::ERROR, reason);
         }
     };
+
     let stderr = stderr::masked(secrets, &ended.stderr);
     stderr::log(operation, ended.status.code(), &stderr);
     let reason = exit_reason(&stderr);
+
     match ended.status.code() {
         Some(code) => Outcome { status: Status::Done, code, reason, output: ended.stdout },
         None => {
@@ -485,12 +539,17 @@ fn exit_reason(stderr: &str) -> String {
     common_text::shortened(reason, cib_model::EXIT_REASON_MAX).into_owned()
 }
 
-async fn lsb(operation: &Operation, secrets: &[String], kill: oneshot::Receiver<()>) -> Outcome {
+async fn run_lsb(
+    operation: &Operation,
+    secrets: &[String],
+    kill: oneshot::Receiver<()>,
+) -> Outcome {
     let name = &operation.agent.name;
-    let monitor = operation.action == "monitor";
+    let action = if operation.action == "monitor" { "status" } else { operation.action.as_str() };
     let mut command = Command::new(Path::new("/etc/init.d").join(name));
-    command.arg(if monitor { "status" } else { operation.action.as_str() }).envs(INHERITED);
-    let mut outcome = outcome(operation, secrets, process::run(command, Vec::new(), kill).await);
+    command.arg(action).envs(INHERITED);
+
+    let mut outcome = to_outcome(operation, secrets, process::run(command, Vec::new(), kill).await);
     if outcome.status == Status::Done {
         outcome.code = environment::code_of_init_script(&operation.action, outcome.code);
     }
@@ -565,7 +624,7 @@ mod tests {
             stdout: String::new(),
             stderr: "ocf-exit-reason:login with sesame failed\n".to_owned(),
         };
-        let outcome = outcome(&operation("heartbeat", "x"), &["sesame".to_owned()], Ok(ended));
+        let outcome = to_outcome(&operation("heartbeat", "x"), &["sesame".to_owned()], Ok(ended));
         assert_eq!((outcome.code, outcome.reason.as_str()), (1, "login with *** failed"));
     }
 
