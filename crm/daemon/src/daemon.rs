@@ -1,4 +1,11 @@
-//! The main loop.
+//! The main loop of a cluster node's daemon.
+//!
+//! The loop owns the [`Node`], a pure state machine. It passes the node one input at a time, and
+//! executes all resulting effects (`effects`) before the next input. Slow work, such as agents,
+//! disk writes and plans, runs in other tasks and threads, whose results return through the event
+//! queue.
+//!
+//! The loop must not block, because each iteration also renews the feeding of the watchdog.
 
 mod cluster_disks;
 mod effects;
@@ -61,9 +68,9 @@ use slow_steps::Step;
 use vip_watcher::Vips;
 
 /// The number of inputs that are handled before the timers are checked again.
-const BURST: usize = 64;
+const EVENTS_PER_ITERATION: usize = 64;
 /// Timeout for pending disk writes on exit.
-const FILES_WAIT: Duration = Duration::from_secs(5);
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the daemon until it leaves the cluster; returns the exit status of the process.
 ///
@@ -83,7 +90,8 @@ pub fn run(options: Options, log: &Log) -> anyhow::Result<i32> {
 
         let run_dir = options.run_dir.clone();
         let daemon = match Daemon::start(options, storage, log.clone()) {
-            // With any other status, systemd would restart the daemon until it gives up on the unit.
+            // This node was abandoned. With any other exit status, systemd would restart the daemon
+            // until it reaches the unit's start limit.
             Err(error) if matches!(error.downcast_ref(), Some(StartError::Abandoned { .. })) => {
                 tracing::error!("{error}");
                 return Ok(effects::EXIT_FATAL);
@@ -105,10 +113,14 @@ struct Daemon {
     files: Arc<CibFiles>,
     log: Log,
     environment: Environment,
+    /// Logs the settings in the CIB that have no effect.
     ignored: IgnoredSettings,
-    started: StartParams,
+    /// The stored start parameters of the running resources.
+    start_params: StartParams,
     attribute_file: AttributeFile,
+    /// Records for the next daemon whether this node was the last member with quorum.
     last_standing: LastStandingFile,
+    /// Stores the cluster's history and the scheduler inputs.
     archive: Archive,
     incidents: Incidents,
     agents: Agents,
@@ -116,37 +128,45 @@ struct Daemon {
     readiness: readiness::ReadinessJobs,
     remote_nodes: RemoteNodes,
     clock: Clock,
+    /// The event queue, through which other tasks and threads reach the loop.
     sender: event_queue::Sender,
     receiver: event_queue::Receiver,
-    /// Events that the loop has produced itself; they are handled first.
-    own: VecDeque<Input>,
+    /// The next inputs of the node. They are handled before anything from the event queue.
+    pending_inputs: VecDeque<Input>,
     planner: Planner,
     /// Planning time statistics.
     planning: Durations,
     heartbeat: Heartbeat,
     watchdog: Option<Watchdog>,
-    /// Set at an exit that leaves resources running.
+    /// Set if the daemon exits while resources still run. The process then waits for the watchdog
+    /// to reset the host.
     pending_reset: Option<FeedThread>,
     watchdog_search: WatchdogSearch,
     /// See [`crm_node::SelfFencing::confirmation_lag`].
     confirmation_lag: Duration,
+    /// The SBD disks, if any are configured.
     disks: Option<Disks>,
     cluster_disks: cluster_disks::ClusterDisks,
-    /// The watchdog is left to expire in a drill.
-    is_starving: bool,
+    /// Whether a fence drill is letting the watchdog expire.
+    lets_watchdog_expire: bool,
     /// Number of views that the node has processed.
-    views: u64,
+    views_processed: u64,
     load: LoadMeter,
     reboot_worker: RebootWorker,
+    /// The tools' requests that the loop has not handled yet.
     requests: ipc::Requests,
+    /// The listener for tools on other hosts.
     remote: ipc::Remote,
-    /// Tools that wait for a reply.
+    /// Tools that wait for a reply, by request id.
     clients: BTreeMap<u64, mpsc::Sender<Response>>,
+    /// The last request id.
     client_count: u64,
+    /// Queries of the CIB that wait for a thread, in a fair queue per user.
     queries: FairQueue<Query>,
     subscribers: Vec<(Requester, mpsc::Sender<Response>)>,
-    kills: KillHandles<crm_executor::RunId>,
+    agent_kills: KillHandles<crm_executor::RunId>,
     fence_kills: KillHandles<crm_fencer::RunId>,
+    /// The exit status, once the daemon has decided to exit.
     exit: Option<i32>,
     _crash_marker: CrashMarker,
     /// While these locks are held, no other daemon can start here.
@@ -159,7 +179,8 @@ impl Daemon {
         loop {
             self.heartbeat.beat();
             let wait = Step::HostChecks.run(|| self.check_host());
-            let mut first = None;
+
+            let mut first_request = None;
             tokio::select! {
                 biased;
                 signalled = signals.next() => match signalled {
@@ -167,34 +188,23 @@ impl Daemon {
                     Signalled::Verbose(on) => self.log.set_verbose(on),
                 },
                 Some(incoming) = self.receiver.recv() => {
-                    self.take(incoming);
-                    for _ in 1..BURST {
+                    self.handle_incoming(incoming);
+                    for _ in 1..EVENTS_PER_ITERATION {
                         let Some(incoming) = self.receiver.try_recv() else { break };
-                        self.take(incoming);
+                        self.handle_incoming(incoming);
                     }
                 }
-                Some(asked) = self.requests.next() => first = Some(asked),
+                Some(request) = self.requests.next() => first_request = Some(request),
                 () = tokio::time::sleep(wait) => {}
             }
-            // Serve clients even while the cluster is busy.
-            let waiting: Vec<_> = first.into_iter().chain(self.requests.waiting()).collect();
-            self.ring.queue.cork();
-            waiting.into_iter().for_each(|asked| self.take(Incoming::Asked(asked)));
-            self.ring.queue.flush();
-            let now = self.clock.now();
-            if self.node.poll_timeout().is_some_and(|at| at <= now) {
-                Step::Timers.run(|| {
-                    self.node.handle_timeout(now);
-                    self.execute();
-                });
-                self.handle_internal_events();
-            }
+
+            // Serve tools in every iteration. The `select!` prefers events, so a busy cluster would
+            // otherwise starve them.
+            self.serve_tools(first_request);
+            self.handle_timers();
+
             if let Some(status) = self.exit {
-                if status == 0 {
-                    self.archive.finish();
-                }
-                self.incidents.finish(status == 0);
-                self.finish_files().await;
+                self.finish(status).await;
                 if let Some(thread) = self.pending_reset {
                     thread.await_reset();
                 }
@@ -203,16 +213,50 @@ impl Daemon {
         }
     }
 
-    /// The work of every iteration. Returns how long the loop may sleep.
+    /// Handles `first` and all other waiting requests. Their broadcasts are sent as one batch.
+    fn serve_tools(&mut self, first: Option<ipc::ClientRequest>) {
+        let requests: Vec<_> = first.into_iter().chain(self.requests.waiting()).collect();
+
+        self.ring.queue.cork();
+        for request in requests {
+            self.handle_incoming(Incoming::Asked(request));
+        }
+        self.ring.queue.flush();
+    }
+
+    fn handle_timers(&mut self) {
+        let now = self.clock.now();
+        if self.node.poll_timeout().is_some_and(|at| at <= now) {
+            Step::Timers.run(|| {
+                self.node.handle_timeout(now);
+                self.execute_effects();
+            });
+            self.handle_pending_inputs();
+        }
+    }
+
+    /// Completes the files on disk before an exit with this status.
+    async fn finish(&mut self, status: i32) {
+        let is_clean = status == 0;
+        if is_clean {
+            self.archive.finish();
+        }
+        self.incidents.finish(is_clean);
+        self.checkpoint_cib().await;
+    }
+
+    /// The checks at the start of every iteration: SBD, the watchdog, the clock, the load and the
+    /// cluster's health. Returns how long the loop may sleep.
     fn check_host(&mut self) -> Duration {
         self.follow_sbd_order();
         self.poll_disks();
         self.feed_watchdog();
-        self.execute();
-        self.handle_internal_events();
+        self.execute_effects();
+        self.handle_pending_inputs();
 
         if self.clock.wall_moved() {
-            let (wall_ms, zone_s) = (self.clock.wall_ms(), self.clock.zone_s());
+            let wall_ms = self.clock.wall_ms();
+            let zone_s = self.clock.zone_s();
             self.input(Input::Clock { wall_ms, zone_s });
         }
         if let Some(load) = self.load.read() {
@@ -223,9 +267,14 @@ impl Daemon {
         self.reboot_worker.update(&self.node);
         self.check_health();
 
-        let beat = self.beat_interval();
-        let wait = self.node.poll_timeout().map_or(beat, |at| at.since(self.clock.now()).min(beat));
-        self.vips.update(&mut self.node).map_or(wait, |soon| soon.min(wait))
+        let mut wait = self.beat_interval();
+        if let Some(deadline) = self.node.poll_timeout() {
+            wait = wait.min(deadline.since(self.clock.now()));
+        }
+        if let Some(next_update) = self.vips.update(&mut self.node) {
+            wait = wait.min(next_update);
+        }
+        wait
     }
 
     /// Acts on SBD messages from other nodes.
@@ -237,6 +286,7 @@ impl Daemon {
                     self.input(Input::Shutdown);
                 }
                 sbd::Order::SelfFence(fence) => {
+                    // This returns only if it fails.
                     let error = fence.execute(self.disks.as_ref(), &mut self.watchdog);
                     let reason = format!(
                         "this node was fenced, but its host cannot be rebooted or powered off ({error})"
@@ -249,10 +299,10 @@ impl Daemon {
 
     /// Checkpoints the journal into `cib.xml`, so that tools and other releases can use it without this
     /// daemon.
-    async fn finish_files(&self) {
+    async fn checkpoint_cib(&self) {
         let files = Arc::clone(&self.files);
         let finishing = tokio::task::spawn_blocking(move || files.finish());
-        let reason = match tokio::time::timeout(FILES_WAIT, finishing).await {
+        let reason = match tokio::time::timeout(CHECKPOINT_TIMEOUT, finishing).await {
             Ok(Ok(Ok(()))) => return,
             Ok(Ok(Err(error))) => error.to_string(),
             Ok(Err(error)) => error.to_string(),
@@ -265,17 +315,21 @@ impl Daemon {
         );
     }
 
-    fn take(&mut self, incoming: Incoming) {
+    /// Handles one event from the queue.
+    fn handle_incoming(&mut self, incoming: Incoming) {
         match incoming {
-            // These must not add to the ring's backlog: an overflow would terminate this daemon.
+            // These inputs would be broadcast. They are dropped while the ring has a backlog,
+            // because an overflow of its queue would terminate this daemon.
             Incoming::Node(Input::Incident(_) | Input::ResourceLogRead { .. })
                 if self.ring.queue.is_busy() => {}
             Incoming::Node(input) => self.input(input),
             Incoming::Ring(RingEvent::Node(input)) => {
-                self.views += u64::from(matches!(input, Input::View(_)));
-                // Without quorum, this node is about to release its addresses.
-                if matches!(&input, Input::View(view) if view.quorate) {
-                    self.vips.members_changed();
+                if let Input::View(view) = &input {
+                    self.views_processed += 1;
+                    // Without quorum, this node is about to release its addresses anyway.
+                    if view.quorate {
+                        self.vips.members_changed();
+                    }
                 }
                 self.input(input);
             }
@@ -296,35 +350,39 @@ impl Daemon {
         }
     }
 
+    /// Passes an input to the node, and then any inputs that its effects return synchronously.
     fn input(&mut self, input: Input) {
-        self.own.push_back(input);
-        self.handle_internal_events();
+        self.pending_inputs.push_back(input);
+        self.handle_pending_inputs();
     }
 
-    fn handle_internal_events(&mut self) {
-        while let Some(input) = self.own.pop_front() {
+    fn handle_pending_inputs(&mut self) {
+        while let Some(input) = self.pending_inputs.pop_front() {
             if matches!(input, Input::Shutdown | Input::NotPersisted { .. }) {
                 notify_manager(NotifyState::Stopping);
             }
             Step::of(&input).run(|| {
                 self.node.handle(self.clock.now(), input);
-                self.execute();
+                self.execute_effects();
             });
         }
     }
 
-    /// Executes all pending effects of the node.
-    fn execute(&mut self) {
+    /// Executes all pending effects of the node, and starts the queries for which a thread is free.
+    fn execute_effects(&mut self) {
         while let Some(effect) = self.node.poll_effect() {
             let input = crm_node::execute(effect, self);
-            self.own.extend(input);
+            self.pending_inputs.extend(input);
         }
-        // The copy is made at this point, so that there are never more copies than threads.
+
+        // A query gets its snapshot of the CIB only when it starts, so that there are never more
+        // snapshots than threads.
         while let Some((id, query)) = self.queries.next() {
             if query.needs_guard() {
-                self.judge(id, query);
+                self.check_change(id, query);
                 continue;
             }
+
             let cib = self.node.snapshot();
             let sender = self.sender.clone();
             tokio::task::spawn_blocking(move || {
@@ -333,6 +391,7 @@ impl Daemon {
         }
     }
 
+    /// Passes the planner's result to the node, with the path under which its input can be saved.
     fn planned(&mut self, plan: u32, computed: Result<Computed, Failed>) {
         let (result, input) = match computed {
             Ok(Computed { cib, now, took, transition, series, series_max }) => {
@@ -341,8 +400,9 @@ impl Daemon {
                 (Ok(transition), path.map(|path| path.to_string_lossy().into_owned()))
             }
             Err(Failed { mut reason, input }) => {
-                let keep = |(cib, now)| self.archive.save_failed_input(cib, now);
-                if let Some(path) = input.and_then(keep) {
+                if let Some((cib, now)) = input
+                    && let Some(path) = self.archive.save_failed_input(cib, now)
+                {
                     reason = format!(
                         "{reason}; the scheduler input was saved as {}: please report this with that file. \
                          Running resources are not affected, and the next change triggers another attempt",

@@ -1,6 +1,10 @@
-//! The daemon: executes the effects of one node's machines.
+//! The daemon: connects a node's pure state machines to the host.
 //!
-//! It authenticates, translates and routes. Decisions, including authorization, are made in `crm-node` and below.
+//! It turns ring messages, tool requests, timers and agent results into inputs, and executes the
+//! resulting effects. It authenticates clients, but all decisions, including authorization, are
+//! made in `crm-node` and the crates below it.
+//!
+//! [`run`] is the daemon of a cluster node, and [`run_remote`] that of a remote node.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
@@ -35,7 +39,7 @@ pub use self_fence::sbd_watch::watch_disks;
 pub use standalone::run_standalone;
 pub use storage::cib::{CibFiles, Loaded};
 
-/// The paths that the daemon uses.
+/// The daemon's startup options.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// `corosync.conf`.
@@ -53,11 +57,12 @@ pub struct Options {
     pub versions: Versions,
     /// The version that the daemon reports to tools.
     pub build: &'static str,
+    /// The workload-specific logic that procedures and health checks use.
     pub workloads: Workloads,
 }
 
 impl Options {
-    /// The default paths.
+    /// The options for a daemon with the standard paths.
     pub fn new(workloads: Workloads) -> Options {
         let run_dir = std::env::var_os("SYSTOLE_RUN_DIR").unwrap_or_else(|| "/run/systole".into());
         Options {

@@ -1,4 +1,4 @@
-//! Runs the policy engine, which takes time and may fail.
+//! Runs the policy engine (the scheduler), which may be slow, hang or panic.
 //!
 //! The engine runs on a thread rather than in a separate process: the CIB snapshot is shared and the plan is
 //! passed directly, with no process spawn or serialization per event. Catching panics provides the fault
@@ -20,13 +20,13 @@ use tokio::sync::oneshot;
 use crate::storage::scheduler_inputs::Series;
 
 /// The time limit for a plan. Even for the largest clusters a plan takes only seconds.
-const PLAN_TIME: Duration = Duration::from_secs(120);
+const PLAN_TIMEOUT: Duration = Duration::from_secs(120);
 /// The stack size: enough for the deepest chains of resources. Only the used part costs memory.
-const STACK: usize = 64 << 20;
+const STACK_SIZE: usize = 64 << 20;
 /// Maximum number of threads still running an abandoned plan.
-const LOST_MAX: usize = 2;
+const ABANDONED_MAX: usize = 2;
 
-/// A plan, and the series that its input belongs to.
+/// A computed plan, with what is needed to save its input.
 pub(crate) struct Computed {
     /// The input CIB.
     pub(crate) cib: Arc<Doc>,
@@ -35,6 +35,7 @@ pub(crate) struct Computed {
     /// Planning time.
     pub(crate) took: Duration,
     pub(crate) transition: Transition,
+    /// The series of files that the input is saved in, by the severity of the plan's problems.
     pub(crate) series: Series,
     /// The number of inputs to keep in the series; negative for all.
     pub(crate) series_max: i64,
@@ -44,7 +45,7 @@ pub(crate) struct Computed {
 #[derive(Debug)]
 pub(crate) struct Failed {
     pub(crate) reason: String,
-    /// The CIB, if the policy engine failed on it.
+    /// The CIB and the time of the plan, if the policy engine itself failed, for a bug report.
     pub(crate) input: Option<(Arc<Doc>, Time)>,
 }
 
@@ -66,38 +67,44 @@ impl Planner {
         compute: impl FnOnce(Arc<Doc>, Time) -> (Computed, Plan) + Send + 'static,
     ) -> Result<Computed, Failed> {
         let running = Arc::clone(&self.running);
-        if running.fetch_add(1, Ordering::Relaxed) > LOST_MAX {
+        // The count includes the threads of abandoned plans, which cannot be killed.
+        if running.fetch_add(1, Ordering::Relaxed) > ABANDONED_MAX {
             running.fetch_sub(1, Ordering::Relaxed);
             let reason = format!(
-                "{LOST_MAX} scheduler runs timed out and are still running: restart the daemon on this \
+                "{ABANDONED_MAX} scheduler runs timed out and are still running: restart the daemon on this \
                  node so that another node becomes DC, and report this as a bug"
             );
             return Err(Failed { reason, input: None });
         }
+
         let input = Arc::clone(&cib);
         let (done, computed) = oneshot::channel();
         let work = move || {
-            let (result, data) = match panics::contain(|| compute(cib, now)) {
-                Ok((computed, data)) => (Ok(computed), Some(data)),
+            let (result, intermediate) = match panics::contain(|| compute(cib, now)) {
+                Ok((computed, intermediate)) => (Ok(computed), Some(intermediate)),
                 Err(panic) => (Err(panic), None),
             };
             running.fetch_sub(1, Ordering::Relaxed);
             // The receiver is gone if the plan was abandoned.
             let _ = done.send(result);
-            // Freeing the data is slow in a large cluster, so it happens after the plan is sent.
-            drop(data);
+            // Freeing this is slow in a large cluster, so it happens after the plan is sent.
+            drop(intermediate);
         };
+
         let thread = std::thread::Builder::new().name("systole-planner".to_owned());
-        if let Err(error) = thread.stack_size(STACK).spawn(work) {
+        if let Err(error) = thread.stack_size(STACK_SIZE).spawn(work) {
             self.running.fetch_sub(1, Ordering::Relaxed);
             let reason = format!("cannot start a thread: {error}");
             return Err(Failed { reason, input: None });
         }
-        let reason = match tokio::time::timeout(PLAN_TIME, computed).await {
+
+        let reason = match tokio::time::timeout(PLAN_TIMEOUT, computed).await {
             Ok(Ok(Ok(computed))) => return Ok(computed),
             Ok(Ok(Err(panic))) => format!("the policy engine has a bug: {panic}"),
             Ok(Err(_)) => "the policy engine exited without a result".to_owned(),
-            Err(_) => format!("the policy engine did not finish within {} s", PLAN_TIME.as_secs()),
+            Err(_) => {
+                format!("the policy engine did not finish within {} s", PLAN_TIMEOUT.as_secs())
+            }
         };
         Err(Failed { reason, input: Some((input, now)) })
     }
@@ -108,9 +115,11 @@ pub(crate) fn compute(
     cache: &Mutex<ModelCache>,
     cib: Arc<Doc>,
     now: Time,
-    plan: u32,
+    number: u32,
 ) -> (Computed, Plan) {
-    let (began, flags) = (Instant::now(), PlanFlags::for_live_cluster());
+    let began = Instant::now();
+    let flags = PlanFlags::for_live_cluster();
+
     let model = match cache.try_lock() {
         Ok(mut cache) => cache.read(&cib, now),
         // After a panic, the cache still holds its previous content, or is empty.
@@ -119,31 +128,38 @@ pub(crate) fn compute(
         Err(TryLockError::WouldBlock) => Model::from_doc(&cib, now),
     };
     let model = Arc::new(model);
-    let mut plan = crm_scheduler::schedule_model(Arc::clone(&model), now, flags, plan);
-    let mut problems = plan.problems().peekable();
-    let actions = plan.transition.synapses.iter().map(|s| &s.action);
-    let fences =
-        actions.into_iter().any(|a| a.kind == ActionKind::Cluster && &*a.operation == "stonith");
-    let series = if problems.peek().is_none() && !fences {
-        Series::Input
-    } else if problems.any(|problem| problem.error) {
-        Series::Error
-    } else {
-        Series::Warn
-    };
-    drop(problems);
-    let value = model.options.get(series.option()).and_then(cib_model::scan_int);
-    let series_max = value.unwrap_or(series.default_max());
-    let (took, transition) = (began.elapsed(), std::mem::take(&mut plan.transition));
+    let mut plan = crm_scheduler::schedule_model(Arc::clone(&model), now, flags, number);
+
+    let series = series_of(&plan);
+    let configured_max = model.options.get(series.option()).and_then(cib_model::scan_int);
+    let series_max = configured_max.unwrap_or(series.default_max());
+
+    let took = began.elapsed();
+    let transition = std::mem::take(&mut plan.transition);
     (Computed { cib, now, took, transition, series, series_max }, plan)
 }
 
-/// A round of decisions about procedures; `None` if the scheduler fails. The node requests one at a time.
+/// The series that a plan's input is saved in. A plan that fences a node counts as a warning.
+fn series_of(plan: &Plan) -> Series {
+    if plan.problems().any(|problem| problem.error) {
+        return Series::Error;
+    }
+
+    let mut actions = plan.transition.synapses.iter().map(|synapse| &synapse.action);
+    let fences =
+        actions.any(|action| action.kind == ActionKind::Cluster && &*action.operation == "stonith");
+    let has_warnings = plan.problems().next().is_some();
+    if fences || has_warnings { Series::Warn } else { Series::Input }
+}
+
+/// Decides the next steps of the procedures in progress; `None` if the scheduler panics. The node
+/// requests one such round at a time, so the number of threads needs no limit.
 pub(crate) async fn decide_procedures(job: Job) -> Option<Round> {
     on_thread("systole-steps", move || crm_health::guard::run(&job)).await
 }
 
-/// Runs work that uses the scheduler on a thread with a large enough stack; `None` if it panics.
+/// Runs work that uses the scheduler on a thread with a large enough stack. Returns `None` if the
+/// thread cannot be started, or the work panics.
 pub(crate) async fn on_thread<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
@@ -153,9 +169,12 @@ pub(crate) async fn on_thread<T: Send + 'static>(
         // The receiver is gone if the daemon is exiting.
         let _ = done.send(panics::contain(work));
     };
+
     let thread = std::thread::Builder::new().name(name.to_owned());
-    thread.stack_size(STACK).spawn(work).ok()?;
-    result.await.ok()?.ok()
+    thread.stack_size(STACK_SIZE).spawn(work).ok()?;
+
+    let returned_or_panicked = result.await.ok()?;
+    returned_or_panicked.ok()
 }
 
 #[cfg(test)]
@@ -214,7 +233,7 @@ mod tests {
         let planner = Planner::default();
         let (release, held) = std::sync::mpsc::channel::<()>();
         let held = Arc::new(std::sync::Mutex::new(held));
-        for _ in 0..=LOST_MAX {
+        for _ in 0..=ABANDONED_MAX {
             let held = Arc::clone(&held);
             let failed = planner.plan(cib(), NOW, move |cib, now| {
                 let held = held.lock().unwrap_or_else(|e| e.into_inner());

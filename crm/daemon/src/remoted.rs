@@ -39,12 +39,12 @@ use proxy::Tools;
 
 pub use init::fork_if_init;
 
-/// Maximum interval between clock checks.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The longest sleep of the main loop, which also checks whether the wall clock was set.
+const SLEEP_MAX: Duration = Duration::from_secs(10);
 /// Timeout for flushing connections on exit.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The exit status after which systemd does not start the daemon again.
-const STAY_DOWN: i32 = 100;
+const EXIT_NO_RESTART: i32 = 100;
 
 /// Runs the daemon of a remote node until shutdown, and returns the process exit status. `port` overrides
 /// `PCMK_remote_port`.
@@ -63,21 +63,27 @@ pub fn run_remote(options: &Options, port: Option<u16>, log: &Log) -> anyhow::Re
 
 struct Daemon {
     service: Service,
+    /// The sessions of local tools, whose requests are proxied to the connection host.
     tools: Tools,
     queries: queries::Queries,
     agents: Agents,
+    /// The stored start parameters of the running resources.
     started: StartParams,
     kills: KillHandles<RunId>,
     clock: Clock,
     requests: ipc::Requests,
     socket: PathBuf,
+    /// Whether the watcher of virtual IP addresses has been started.
     watches_links: bool,
     /// The listener; `None` during shutdown.
     acceptor: Option<Acceptor>,
     from_clusters: mpsc::Receiver<FromCluster>,
+    /// The send queue of each connection. Dropping it closes the connection.
     outboxes: BTreeMap<Connection, Outbox>,
+    /// The channel through which agents report their results.
     inputs: Inputs,
     receiver: mpsc::Receiver<crm_node::Input>,
+    /// The exit status, once the daemon has decided to exit.
     exit: Option<i32>,
     log: Log,
     /// While it is held, no other daemon can start here.
@@ -87,43 +93,54 @@ struct Daemon {
 impl Daemon {
     async fn start(options: &Options, port: Option<u16>, log: &Log) -> anyhow::Result<Daemon> {
         let lock = lock::take_run_dir(&options.run_dir)?;
+
         let environment = environment::read()?;
         log.configure(&Logging::default(), &environment);
-        environment.without_effect().iter().for_each(|text| warn!("{text}"));
+        for text in environment.without_effect() {
+            warn!("{text}");
+        }
         for name in ["PCMK_node_action_limit", "PCMK_fail_fast"] {
             if environment.get(name).is_some() {
                 warn!("{name} has no effect on a remote node");
             }
         }
+
+        // Take over from the previous daemon of this boot.
         orphans::take_over(&options.run_dir)?;
         let directory = options.run_dir.join("started");
-        let (started, left) = StartParams::open(directory.clone(), None)
+        let (started, left_running) = StartParams::open(directory.clone(), None)
             .with_context(|| format!("cannot use the directory {}", directory.display()))?;
-        if !left.is_empty() {
-            let names: Vec<&str> = left.keys().map(String::as_str).collect();
+        if !left_running.is_empty() {
+            let names: Vec<&str> = left_running.keys().map(String::as_str).collect();
             info!("resources left running by a previous daemon: {}", names.join(", "));
         }
+
         let start_state = environment::start_standby(&environment)
             .map(|standby| if standby { "standby" } else { "online" }.to_owned());
         let (inputs, receiver) = crm_runner::input_channel();
+
+        // Listen for the cluster, and for local tools.
         let (clusters, from_clusters) = mpsc::channel(listener::WAITING_MAX);
         let address = environment.get("PCMK_remote_address");
         let port = port.unwrap_or_else(|| environment::remote_port(&environment));
         let acceptor = Acceptor::open(address, port, Access::new(&environment), clusters).await?;
         let socket = options.run_dir.join("systole.sock");
         let (requests, _) = ipc::listen(&socket, environment::PAM_SERVICE)?;
+
         let agents = Agents::new(inputs.clone(), &options.state_dir, log.clone());
         let mut agents = agents.context("cannot start the file reader thread")?;
         agents.secrets.remember_in(&options.run_dir);
+
         let clock = Clock::start();
-        let mut service = Service::new(left, start_state);
+        let mut service = Service::new(left_running, start_state);
         service.set_boot_mark(boot_mark(&options.run_dir)?);
         service.handle(clock.now(), Input::WallClock(clock.wall_ms()));
+
         info!("waiting for a cluster to connect to port {port}");
         heartbeat::notify_manager(NotifyState::Ready);
         Ok(Daemon {
             service,
-            tools: Tools::new(&session_prefix()?),
+            tools: Tools::new(&random_uuid()?),
             queries: queries::Queries::new(&agents, log),
             agents,
             started,
@@ -148,13 +165,15 @@ impl Daemon {
             if self.clock.wall_moved() {
                 self.input(Input::WallClock(self.clock.wall_ms()));
             }
+
             let now = self.clock.now();
             if self.service.poll_timeout().is_some_and(|at| at <= now) {
                 self.service.handle_timeout(now);
                 self.execute_effects();
             }
             let messages = self.tools.expire(now);
-            self.send_all(messages);
+            self.forward_to_cluster(messages);
+
             if let Some(status) = self.exit {
                 info!("the daemon is shutting down");
                 // Dropping an outbox closes its connection.
@@ -162,20 +181,19 @@ impl Daemon {
                 let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.all_closed()).await;
                 return Ok(status);
             }
+
             let due =
                 self.service.poll_timeout().into_iter().chain(self.tools.poll_timeout()).min();
-            let wait = due.map_or(PAUSE_MAX, |at| at.since(now).min(PAUSE_MAX));
+            let wait = due.map_or(SLEEP_MAX, |at| at.since(now).min(SLEEP_MAX));
             tokio::select! {
                 signalled = signals.next() => match signalled {
-                    Signalled::Shutdown => self.end(),
+                    Signalled::Shutdown => self.shut_down(),
                     Signalled::Verbose(on) => self.log.set_verbose(on),
                 },
                 Some(event) = self.from_clusters.recv() => self.handle_cluster_event(event),
-                Some(input) = self.receiver.recv() => self.agent_event(input),
-                Some(asked) = self.requests.next() => self.asked(asked),
-                () = tokio::time::sleep(wait) => {
-
-                }
+                Some(input) = self.receiver.recv() => self.handle_agent_event(input),
+                Some(asked) = self.requests.next() => self.handle_tool_request(asked),
+                () = tokio::time::sleep(wait) => {}
             }
         }
     }
@@ -186,7 +204,8 @@ impl Daemon {
         while self.from_clusters.recv().await.is_some() {}
     }
 
-    fn end(&mut self) {
+    /// Begins a graceful shutdown.
+    fn shut_down(&mut self) {
         self.close_port();
         self.input(Input::End);
     }
@@ -198,10 +217,12 @@ impl Daemon {
         }
     }
 
+    /// Passes an input to the service, and executes its effects.
     fn input(&mut self, input: Input) {
-        let before = self.service.server();
+        let previous_server = self.service.server();
         self.service.handle(self.clock.now(), input);
-        if self.service.server() != before {
+
+        if self.service.server() != previous_server {
             self.tools.server_changed();
         }
         if self.service.is_ending() {
@@ -226,7 +247,7 @@ impl Daemon {
         }
     }
 
-    fn agent_event(&mut self, input: crm_node::Input) {
+    fn handle_agent_event(&mut self, input: crm_node::Input) {
         match input {
             crm_node::Input::AgentFinished { run, outcome } => {
                 self.input(Input::Finished { run, outcome })
@@ -236,15 +257,16 @@ impl Daemon {
         }
     }
 
-    /// Handles a tool's request.
-    fn asked(&mut self, asked: ClientRequest) {
+    /// Shuts down at a trusted user's request, and passes all other requests to the proxy.
+    fn handle_tool_request(&mut self, asked: ClientRequest) {
         if matches!(asked.request, crm_api::Request::Shutdown) && ipc::is_trusted(&asked.who.user) {
             ipc::reply(&asked.answer, crm_api::Response::Done);
-            return self.end();
+            return self.shut_down();
         }
+
         let node = self.service.node().map(str::to_owned);
         let messages = self.tools.ask(self.clock.now(), self.service.server(), node, asked);
-        self.send_all(messages);
+        self.forward_to_cluster(messages);
     }
 
     fn execute_effects(&mut self) {
@@ -254,14 +276,14 @@ impl Daemon {
                 Effect::Close(connection) => _ = self.outboxes.remove(&connection),
                 Effect::Proxied(proxied) => {
                     let messages = self.tools.receive(proxied);
-                    self.send_all(messages);
+                    self.forward_to_cluster(messages);
                 }
                 Effect::Query { connection, request, text } => {
                     if let Some(outbox) = self.outboxes.get(&connection) {
                         self.queries.answer(outbox, request, &text);
                     }
                 }
-                Effect::Run { run, operation, keep } => self.run(run, operation, keep),
+                Effect::Run { run, operation, keep } => self.run_agent(run, operation, keep),
                 Effect::Keep { resource, with } => {
                     if let Err(error) = self.started.force(&resource, with) {
                         error!(
@@ -273,15 +295,16 @@ impl Daemon {
                 Effect::Log(text) => info!("{text}"),
                 Effect::Error(text) => error!("{text}"),
                 Effect::Exit { may_restart } => {
-                    self.exit = Some(if may_restart { 0 } else { STAY_DOWN });
+                    self.exit = Some(if may_restart { 0 } else { EXIT_NO_RESTART });
                 }
             }
         }
     }
 
-    /// Begins with the first probe or start of an address, because most remote daemons never see one.
+    /// Starts to watch the network links of virtual IP addresses. This is deferred until the first
+    /// operation on such an address, because most remote nodes never have one.
     fn watch_links(&mut self) {
-        // Pacemaker would ignore the reports.
+        // A Pacemaker cluster would ignore the watcher's reports.
         let is_systole = self.service.server().is_some_and(|server| server.is_systole);
         if self.watches_links || !is_systole {
             return;
@@ -294,17 +317,23 @@ impl Daemon {
         }
     }
 
-    fn run(&mut self, run: RunId, operation: Operation, keep: Option<StartedWith>) {
+    /// Calls an agent, after storing the start parameters in `keep`.
+    fn run_agent(&mut self, run: RunId, operation: Operation, keep: Option<StartedWith>) {
         self.queries.cancel_check_of(&operation.resource);
         if addresses::is_vip(&operation.agent) {
             self.watch_links();
         }
 
-        let kept = keep.map_or(Ok(()), |with| self.started.keep(&operation.resource, Some(with)));
-        let (inputs, agents) = (self.inputs.clone(), self.agents.clone());
+        let stored = match keep {
+            Some(params) => self.started.keep(&operation.resource, Some(params)),
+            None => Ok(()),
+        };
+
+        let inputs = self.inputs.clone();
+        let agents = self.agents.clone();
         let killed = self.kills.register(run);
         tasks::spawn(async move {
-            let outcome = match kept {
+            let outcome = match stored {
                 Ok(()) => agents.run(operation, killed).await,
                 Err(error) => crm_node::unrecorded_start(&operation.resource, &error),
             };
@@ -313,7 +342,7 @@ impl Daemon {
     }
 
     /// Forwards the tools' messages to the connection host.
-    fn send_all(&mut self, messages: Vec<Proxied>) {
+    fn forward_to_cluster(&mut self, messages: Vec<Proxied>) {
         let Some(server) = self.service.server() else { return };
         for message in messages {
             let notice = Notice::Proxied(Box::new(message));
@@ -334,24 +363,29 @@ impl Daemon {
     }
 }
 
-/// A prefix that makes session names unique across a cluster's remote nodes.
-fn session_prefix() -> anyhow::Result<String> {
+/// A new UUID. As a prefix, it makes session names unique across a cluster's remote nodes.
+fn random_uuid() -> anyhow::Result<String> {
     let text = std::fs::read_to_string("/proc/sys/kernel/random/uuid");
     Ok(text.context("cannot get a random number")?.trim().to_owned())
 }
 
-/// Changes with each boot, also for a container that shares its kernel, and if the runtime directory is on a disk.
+/// A random value that stays the same across restarts of the daemon, and changes with each boot.
+///
+/// The kernel's boot id alone would not do, because a container shares it with its host. So the
+/// value is kept in the runtime directory. That directory may be on a disk and survive a reboot, so
+/// the boot id is stored with it.
 fn boot_mark(run_dir: &Path) -> anyhow::Result<String> {
     let path = run_dir.join("boot-mark.json");
     let boot = boot_id()?;
-    let kept = read_record(&path)
-        .ok()
-        .and_then(|bytes| serde_json::from_slice::<(String, String)>(&bytes).ok());
-    if let Some((_, mark)) = kept.filter(|(kept_boot, _)| *kept_boot == boot) {
+
+    if let Ok(bytes) = read_record(&path)
+        && let Ok((stored_boot, mark)) = serde_json::from_slice::<(String, String)>(&bytes)
+        && stored_boot == boot
+    {
         return Ok(mark);
     }
 
-    let mark = session_prefix()?;
+    let mark = random_uuid()?;
     replace_json(&path, &path.with_extension("new"), &(&boot, &mark))
         .with_context(|| format!("cannot write {}", path.display()))?;
     Ok(mark)

@@ -1,4 +1,8 @@
-//! The daemon's interface to the ring.
+//! The main loop's handle to the ring, which provides the membership and ordered broadcasts.
+//!
+//! The ring runs on its own thread, and is either the built-in one or a connection to Corosync.
+//! Its events reach the main loop as [`RingEvent`]s. Status and reload requests are answered from
+//! the ring's thread, directly to the tool.
 
 mod addresses;
 mod events;
@@ -27,16 +31,18 @@ pub(crate) use events::RingEvent;
 /// The running ring.
 pub(crate) struct Ring {
     progress: Arc<Progress>,
+    /// The connection to the witness (quorum device).
     device: SharedDevice,
     config: addresses::SharedConfig,
     transport: Arc<dyn transport::Membership>,
     pub(crate) queue: SendQueue,
-    /// On Corosync, that serves them, and stays up when this daemon leaves.
+    /// The server for clients of Corosync's libraries. `None` on Corosync, which serves those
+    /// clients itself, and keeps running when this daemon leaves.
     pub(crate) library_clients: Option<membership_clients::Clients>,
 }
 
 impl Ring {
-    /// Begins to report the faults of the ring's addresses.
+    /// Starts a thread that reports faults of the ring's network addresses to the node.
     pub(crate) fn watch_addresses(&self, inputs: crm_runner::Inputs) -> std::io::Result<()> {
         addresses::watch(Arc::downgrade(&self.transport), Arc::clone(&self.config), inputs)
     }
@@ -47,11 +53,12 @@ impl Ring {
         self.transport.leave();
     }
 
-    /// Whether the last of `views` views may be stale: the ring is in the gather phase, has reported further
-    /// views, or its thread is stalled.
-    pub(crate) fn is_ahead_of(&self, views: u64) -> bool {
+    /// Whether the node's current view may be stale, given the number of views that it has
+    /// processed: the ring is forming a new membership, has reported further views, or its thread
+    /// is stalled.
+    pub(crate) fn is_ahead_of(&self, views_processed: u64) -> bool {
         self.progress.gathers.load(Ordering::Acquire)
-            || self.progress.views.load(Ordering::Acquire) != views
+            || self.progress.views.load(Ordering::Acquire) != views_processed
             || !self.transport.is_alive()
     }
 
@@ -60,6 +67,7 @@ impl Ring {
         self.transport.confirmation_age()
     }
 
+    /// Tells the vote counter that this node has caught up with the members of the view.
     pub(crate) fn synced(&self, view: u64) {
         self.transport.synced(view);
     }
@@ -68,14 +76,17 @@ impl Ring {
         self.device.lock().is_connected()
     }
 
+    /// The number of failed connections to the witness; `None` unless this daemon connects to one.
     pub(crate) fn witness_failures(&self) -> Option<u32> {
         self.device.lock().failures()
     }
 
+    /// Tells the witness whether its vote should go to the nodes that this ring has lost.
     pub(crate) fn yield_vote(&self, ring: u64, yields: bool) {
         self.device.lock().yields(ring, yields);
     }
 
+    /// Tells the witness which nodes are known to be down while this ring waits for its vote.
     pub(crate) fn report_powered_off(&self, ring: u64, nodes: Vec<NodeId>) {
         self.device.lock().powered_off(ring, nodes);
     }
@@ -89,32 +100,38 @@ impl Ring {
     ) {
         // Only a stopped ring refuses this; the tool then sees that the connection is closed.
         let _ = self.transport.status_with(Box::new(move |mut status| {
-            // The resource manager does not know the vote-only nodes.
+            // Merge instead of replacing, because `names` lacks the vote-only nodes.
             status.names.extend(names);
             reply(&answer, Response::Membership(Box::new(status::membership(&status))));
         }));
     }
 
-    /// Answers a request for the keys that start with `prefix`, including those in `more`.
+    /// Answers a request for the configuration keys that start with `prefix`. `extra` adds keys
+    /// that the ring does not have, such as the daemon's statistics.
     pub(crate) fn cmap(
         &self,
         prefix: String,
-        more: Vec<CmapEntry>,
+        extra: Vec<CmapEntry>,
         answer: mpsc::Sender<Response>,
     ) {
         let _ = self.transport.status_with(Box::new(move |status| {
-            let entries = status.cmap.into_iter().chain(more);
-            let entries = entries.filter(|e| e.key.starts_with(&prefix));
-            let keys =
-                entries.map(|e| (e.key, e.value.type_name().to_owned(), e.value.to_string()));
-            reply(&answer, Response::Cmap(keys.collect()));
+            let keys = status
+                .cmap
+                .into_iter()
+                .chain(extra)
+                .filter(|entry| entry.key.starts_with(&prefix))
+                .map(|CmapEntry { key, value }| {
+                    (key, value.type_name().to_owned(), value.to_string())
+                })
+                .collect();
+            reply(&answer, Response::Cmap(keys));
         }));
     }
 
     /// Changes the configuration on all members.
     pub(crate) fn reload(&self, request: transport::Reload, answer: mpsc::Sender<Response>) {
-        let to = answer.clone();
-        let done = move |result: Result<Vec<_>, ReloadError>| {
+        let answer_later = answer.clone();
+        let on_done = move |result: Result<Vec<_>, ReloadError>| {
             let response = match result {
                 Ok(changes) => {
                     Response::Reloaded(changes.iter().map(ToString::to_string).collect())
@@ -123,22 +140,26 @@ impl Ring {
                 Err(ReloadError::Rejected(reason)) => failed(exit::ERROR, reason),
                 Err(error @ ReloadError::NotStored(_)) => failed(exit::IOERR, error),
             };
-            reply(&to, response);
+            reply(&answer_later, response);
         };
-        if let Err(error) = self.transport.reload(request, Box::new(done)) {
+
+        if let Err(error) = self.transport.reload(request, Box::new(on_done)) {
             reply(&answer, failed(exit::ERROR, error));
         }
     }
 
     pub(crate) fn expect_votes(&self, votes: u32) -> Response {
-        done(self.transport.set_expected_votes(votes))
+        to_response(self.transport.set_expected_votes(votes))
     }
 
     pub(crate) fn cancel_wait_for_all(&self) -> Response {
-        done(self.transport.cancel_wait_for_all())
+        to_response(self.transport.cancel_wait_for_all())
     }
 }
 
-fn done(result: Result<(), SubmitError>) -> Response {
-    result.map_or_else(|error| failed(exit::ERROR, error), |()| Response::Done)
+fn to_response(result: Result<(), SubmitError>) -> Response {
+    match result {
+        Ok(()) => Response::Done,
+        Err(error) => failed(exit::ERROR, error),
+    }
 }

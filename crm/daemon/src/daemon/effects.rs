@@ -1,4 +1,7 @@
 //! Executes a node's effects on this host; [`crm_node::execute`] defines their semantics.
+//!
+//! These methods run on the main loop. An effect that takes time is handed to a task or thread,
+//! which sends its result back through the event queue as a new input of the node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +36,7 @@ pub(super) const EXIT_DISK: i32 = 74;
 const EXIT_REJOIN: i32 = 75;
 
 impl Daemon {
-    /// Asks the ring for the part of the facts that the node lacks.
+    /// Asks the ring for its membership and votes, which the node's state machine does not track.
     fn membership(&self) -> impl Future<Output = Option<crm_api::Membership>> + use<> {
         let (answer, mut answers) = tokio::sync::mpsc::channel(1);
         self.ring.membership(self.node.names().clone(), answer);
@@ -45,14 +48,16 @@ impl Daemon {
         }
     }
 
+    /// Looks up the witness's address in the ring's configuration.
     fn witness_address(&self) -> impl Future<Output = Option<String>> + use<> {
         let (answer, mut answers) = tokio::sync::mpsc::channel(1);
         self.ring.cmap(crm_api::witness::KEYS.to_owned(), Vec::new(), answer);
         async move { crm_api::witness::address_in(&answers.recv().await?) }
     }
 
-    /// Answers a query that needs the guard.
-    pub(super) fn judge(&mut self, id: u64, query: Query) {
+    /// Answers a query about whether a change of the CIB would disrupt services. That check runs
+    /// the scheduler, so it gets a thread of its own.
+    pub(super) fn check_change(&mut self, id: u64, query: Query) {
         let facts = self.node.facts(self.clock.now());
         let workloads = self.node.workloads();
         let sender = self.sender.clone();
@@ -72,7 +77,7 @@ impl Daemon {
         });
     }
 
-    /// Begins a check of the health for the alert agents, if one is due.
+    /// Begins a check of the cluster's health, if one is due. Its findings go to the alert agents.
     pub(super) fn check_health(&mut self) {
         let Some(mut facts) = self.node.begin_health_check(self.clock.now()) else { return };
         let workloads = self.node.workloads();
@@ -80,6 +85,7 @@ impl Daemon {
         let witness_address = self.witness_address();
         facts.reaches_witness = self.ring.reaches_witness();
         let sender = self.sender.clone();
+
         tasks::spawn(async move {
             facts.membership = membership.await;
             facts.witness_address = witness_address.await;
@@ -104,7 +110,9 @@ impl Driver for Daemon {
         self.vips.configuration_changed();
         let port = cib_model::remote_port(self.node.cib().root());
         self.remote.listen_on(port, &self.environment);
-        let (files, sender) = (Arc::clone(&self.files), self.sender.clone());
+
+        let files = Arc::clone(&self.files);
+        let sender = self.sender.clone();
         let ignored = self.ignored.clone();
         tokio::task::spawn_blocking(move || {
             let input = match files.save(&save) {
@@ -119,6 +127,7 @@ impl Driver for Daemon {
                 }
             };
             sender.send_from_thread(Incoming::Node(input));
+
             if let Save::Whole(cib) = &save {
                 ignored.log(cib);
             }
@@ -134,8 +143,8 @@ impl Driver for Daemon {
         resource: &str,
         with: Option<StartedWith>,
     ) -> Result<(), String> {
-        let directory = self.started.directory().display();
-        self.started.keep(resource, with).map_err(|error| format!("{directory}: {error}"))
+        let directory = self.start_params.directory().display();
+        self.start_params.keep(resource, with).map_err(|error| format!("{directory}: {error}"))
     }
 
     fn force_start_params(
@@ -143,8 +152,8 @@ impl Driver for Daemon {
         resource: &str,
         with: Option<StartedWith>,
     ) -> Result<(), String> {
-        let directory = self.started.directory().display();
-        self.started.force(resource, with).map_err(|error| format!("{directory}: {error}"))
+        let directory = self.start_params.directory().display();
+        self.start_params.force(resource, with).map_err(|error| format!("{directory}: {error}"))
     }
 
     fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>) {
@@ -160,15 +169,16 @@ impl Driver for Daemon {
     }
 
     fn run_agent(&mut self, run: RunId, operation: Operation) {
-        let kill = self.kills.register(run);
-        match operation.agent.is_remote_connection() {
-            true => self.remote_nodes.start(run, operation, kill),
-            false => self.agents.start(run, operation, kill),
+        let kill = self.agent_kills.register(run);
+        if operation.agent.is_remote_connection() {
+            self.remote_nodes.start(run, operation, kill);
+        } else {
+            self.agents.start(run, operation, kill);
         }
     }
 
     fn kill_agent(&mut self, run: RunId) {
-        self.kills.kill(&run);
+        self.agent_kills.kill(&run);
     }
 
     fn run_remotely(&mut self, node: &str, run: RunId, operation: Operation) {
@@ -190,7 +200,8 @@ impl Driver for Daemon {
         options: Vec<(String, String)>,
         timeout_ms: u64,
     ) {
-        let (inputs, secrets) = (self.sender.inputs(), self.agents.secrets.clone());
+        let inputs = self.sender.inputs();
+        let secrets = self.agents.secrets.clone();
         let kill = self.fence_kills.register(run);
         tasks::spawn(async move {
             let result = match secrets.filled_in(device, options.clone()).await {
@@ -209,7 +220,8 @@ impl Driver for Daemon {
     }
 
     fn call_alert_agent(&mut self, id: AlertCallId, call: AlertCall) {
-        let (inputs, runtime) = (self.sender.inputs(), Handle::current());
+        let inputs = self.sender.inputs();
+        let runtime = Handle::current();
         // Use a blocking thread: formatting the time reads the time zone's file.
         tokio::task::spawn_blocking(move || {
             let result = runtime.block_on(alerts::call(call));
@@ -218,16 +230,20 @@ impl Driver for Daemon {
     }
 
     fn secrets(&mut self, job: SecretJob) -> Result<(), String> {
-        let (mut secrets, inputs) = (self.agents.secrets.clone(), self.sender.inputs());
+        let mut secrets = self.agents.secrets.clone();
+        let inputs = self.sender.inputs();
         let remote_nodes = self.remote_nodes.clone();
         self.agents.worker.send(move || {
             remote_nodes.install_key(&job);
-            job.execute(&mut secrets).into_iter().for_each(|input| inputs.send_from_thread(input));
+            for input in job.execute(&mut secrets) {
+                inputs.send_from_thread(input);
+            }
         })
     }
 
     fn schedule(&mut self, plan: u32, cib: Arc<Doc>, now: Time) {
-        let (planner, sender) = (self.planner.clone(), self.sender.clone());
+        let planner = self.planner.clone();
+        let sender = self.sender.clone();
         tasks::spawn(async move {
             let cache = Arc::clone(&planner.cache);
             let compute = move |cib, now| planner::compute(&cache, cib, now, plan);
@@ -281,8 +297,10 @@ impl Driver for Daemon {
         if self.subscribers.is_empty() {
             return;
         }
-        let (at_ms, node) = (wall_ms(), &self.node);
+
         // Subscribers that do not keep up are disconnected; they can reconnect.
+        let at_ms = wall_ms();
+        let node = &self.node;
         self.subscribers.retain(|(who, subscriber)| match node.visible_event(who, &kind) {
             Some(kind) => subscriber.try_send(Response::Event(Event { at_ms, kind })).is_ok(),
             None => !subscriber.is_closed(),
@@ -294,15 +312,13 @@ impl Driver for Daemon {
     }
 
     fn log_about(&mut self, level: Level, text: String, subject: Subject) {
-        let Subject { node, resource, operation } = &subject;
-        let (node, resource, action) = (node.as_deref(), resource.as_deref(), operation.as_deref());
         // `tracing` requires a constant level.
         macro_rules! log_with {
             ($log:ident) => {
                 $log!(
-                    about.node = node,
-                    about.resource = resource,
-                    about.operation = action,
+                    about.node = subject.node.as_deref(),
+                    about.resource = subject.resource.as_deref(),
+                    about.operation = subject.operation.as_deref(),
                     "{text}"
                 )
             };
@@ -312,6 +328,7 @@ impl Driver for Daemon {
             Level::Warning => log_with!(warn),
             Level::Notice | Level::Info => log_with!(info),
         }
+
         let name = match level {
             Level::Error => "error",
             Level::Warning => "warning",
@@ -337,16 +354,18 @@ impl Driver for Daemon {
 
     fn ask_for_objections(&mut self) {
         let Some(clients) = &self.ring.library_clients else { return };
-        let (inputs, runtime) = (self.sender.inputs(), tokio::runtime::Handle::current());
+        let inputs = self.sender.inputs();
+        let runtime = Handle::current();
         clients.ask_for_objections(Box::new(move |objections| {
             runtime.spawn(async move { inputs.send(Input::Objections(objections)).await });
         }));
     }
 
     fn leave_ring(&mut self) {
-        // Avoid a deadlock: the ring's thread must not block on this one. It also pauses while the main loop
-        // appears stalled.
+        // `leave` waits for the ring's thread, which would deadlock if that thread were blocked on
+        // the event queue.
         self.receiver.ignore_ring();
+        // The ring's thread also pauses while the main loop appears stalled.
         self.heartbeat.beat();
         self.ring.leave();
     }
@@ -369,6 +388,7 @@ impl Driver for Daemon {
 
     fn restart_host(&mut self) {
         let before_crash = || watchdog::let_dump_finish(&mut self.watchdog);
+        // This returns only if it fails.
         let error = host::panic(&self.environment, &self.log, before_crash);
         error!("cannot reboot this host ({error}): stopping local resources instead");
     }
@@ -391,7 +411,8 @@ impl Driver for Daemon {
                 return;
             }
         };
-        // Avoid a deadlock: the ring's thread must not block on this one.
+
+        // As in `leave_ring`, the ring's thread must neither block on the event queue nor pause.
         self.receiver.close();
         self.heartbeat.beat();
         self.ring.leave();

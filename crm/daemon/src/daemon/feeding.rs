@@ -22,7 +22,7 @@ impl Daemon {
         // Read in this order, a confirmation is never too late, and never belongs to a later view.
         let now = self.clock.now();
         if let Some(age) = self.ring.confirmation_age()
-            && !self.ring.is_ahead_of(self.views)
+            && !self.ring.is_ahead_of(self.views_processed)
         {
             let age = age.saturating_sub(self.confirmation_lag);
             self.node.confirm_view(Instant(now.0.saturating_sub((Instant(0) + age).0)));
@@ -50,7 +50,7 @@ impl Daemon {
     /// Returns whether the watchdog is left to expire.
     fn follow_drill(&mut self, now: Instant) -> bool {
         let starves = self.node.lets_watchdog_expire(now);
-        let has_changed = std::mem::replace(&mut self.is_starving, starves) != starves;
+        let has_changed = std::mem::replace(&mut self.lets_watchdog_expire, starves) != starves;
 
         if has_changed && let Some(Watchdog::Armed(armed)) = &mut self.watchdog {
             if starves {

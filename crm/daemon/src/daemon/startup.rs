@@ -1,4 +1,8 @@
-//! Starts the parts of the daemon: reads the files, and joins the ring last.
+//! Starts the parts of a cluster node's daemon.
+//!
+//! The configuration and the previous daemon's records are read first, and the node's state machine
+//! is built from them. Only then does the daemon open its socket and join the ring. An unusable
+//! configuration therefore ends the daemon before the other nodes have seen it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -44,56 +48,67 @@ impl Daemon {
         let (sender, receiver) = event_queue::channel();
         let heartbeat = Heartbeat::new();
         let clock = Clock::start();
+
+        // Read the settings, and set up logging. The end of the previous daemon's log is read first,
+        // for the incident log.
         let prepared = Prepared::read(&options)?;
         let mut environment = environment::read()?;
         let config = &prepared.config;
         let last_lines =
             crm_logging::log_file(&environment).and_then(|path| last_run::log_tail(path).ok());
         log.configure(&config.logging, &environment);
-        environment.without_effect().iter().for_each(|text| warn!("{text}"));
+        for text in environment.without_effect() {
+            warn!("{text}");
+        }
         watchdog::resolve_settings(&mut environment, watchdog::sbd_is_enabled(), &config.watchdog);
         crm_runner::fence::use_environment(&environment);
         let crash_marker = CrashMarker::begin(&options.run_dir, &environment, &log)?;
+
         let ignored = IgnoredSettings::default();
         ignored.log(&loaded.doc);
         let remote_port = cib_model::remote_port(loaded.doc.root());
         let archive = Archive::start(&options.state_dir, &loaded.doc)
             .context("cannot start the history writer thread")?;
+
+        // Find out what the previous daemon of this boot has left running.
         let directory = options.run_dir.join("started");
         let (started_files, started) =
             StartParams::open(directory.clone(), Some(prepared.incarnation))
                 .with_context(|| format!("cannot use the directory {}", directory.display()))?;
+        let may_have_resources = crash_marker.follows_crash || !started.is_empty();
+
+        // Set up self-fencing: the watchdog and the SBD disks.
         let name = prepared.nodes.get(&prepared.local).cloned().unwrap_or_default();
-        let continues = crash_marker.follows_crash || !started.is_empty();
-        let to_loop = sender.clone();
         let grace_period = config.totem.grace_period;
+        let to_loop = sender.clone();
         let wake = move || to_loop.wake_for_disks();
         let (watchdog, disks) =
-            sbd::configured(&environment, &name, continues, grace_period, wake)?;
+            sbd::configured(&environment, &name, may_have_resources, grace_period, wake)?;
         let self_fencing = SelfFencing {
             confirmation_lag: confirmation_lag(config, options.on_corosync),
             disks: disks.as_ref().map(Disks::timeouts),
         };
-        if let Some(needed) =
-            self_fencing.disks.and_then(|disks| disks.needed_msgwait(grace_period))
-        {
-            warn!(
-                "if this node loses both its network and its SBD disks, it is reset before the token timeout: \
-                 initialize the disks with a msgwait timeout of at least {} s ('systole sbd create -4')",
-                needed.as_secs() + 1
-            );
-        }
+        warn_if_msgwait_is_short(self_fencing, grace_period);
+
+        // Restore the previous daemon's node attributes, and whether it was the last member.
         let (attribute_file, attributes) =
             AttributeFile::open(&options.run_dir, crash_marker.follows_crash)
                 .context("cannot read the boot id of this host")?;
         let last_standing = LastStandingFile::new(&options.run_dir, prepared.incarnation)
             .context("cannot read the boot id of this host")?;
-        let was_last =
-            last_standing.read(prepared.previous_incarnation).filter(|_| prepared.may_resume());
+        let mut was_last = last_standing.read(prepared.previous_incarnation);
+        if was_last.is_some() && !prepared.may_resume() {
+            was_last = None;
+        }
+
+        // Start the threads that watch this host.
         super::saved_edits::watch(options.config.clone(), sender.inputs())
             .context("cannot start a thread")?;
         super::own_bmc::watch(sender.inputs()).context("cannot start a thread")?;
         let vips = Vips::start(sender.inputs(), started.values());
+
+        let has_tie_breaker =
+            config.quorum.device.as_ref().is_some_and(|device| device.has_tie_breaker);
         let node = Node::new(crm_node::Setup {
             workloads: options.workloads,
             local: prepared.local,
@@ -125,38 +140,47 @@ impl Daemon {
         .with_last_standing(was_last)
         .with_grace_extension(config.totem.grace_extension)
         .with_voting(crate::ring::voting::voting(config, prepared.local, options.on_corosync))
-        .with_tie_breaker(config.quorum.device.as_ref().is_some_and(|one| one.has_tie_breaker))
+        .with_tie_breaker(has_tie_breaker)
         .with_self_fencing(self_fencing)
         .with_readiness_checks()
         .with_system_uuid(&crm_runner::fence::system_uuid());
+
+        // Accept tools. Their requests wait until the main loop runs.
         let socket = options.run_dir.join("systole.sock");
         let (requests, mut remote) = ipc::listen(&socket, environment::pam_service(&environment))?;
         remote.listen_on(remote_port, &environment);
+
+        // Join the ring.
         info!("starting node {} of cluster '{}'", node.name(), config.totem.cluster_name);
         let to_loop = sender.clone();
+        let on_event = move |event| {
+            to_loop.send_message(Incoming::Ring(event));
+        };
         let orders = library_clients::orders(sender.clone());
-        let limit = match self_fencing.disks {
+        let silence_limit = match self_fencing.disks {
             Some(disks) if watchdog.is_some() => Some(watchdog::silence_limit(disks.leeway)),
             _ => None,
         };
         let ring = prepared.start(
             heartbeat.pulse(),
             node.was_last_standing(),
-            limit,
+            silence_limit,
             orders,
-            move |event| {
-                to_loop.send_message(Incoming::Ring(event));
-            },
+            on_event,
         )?;
         ring.watch_addresses(sender.inputs()).context("cannot start a thread")?;
+
+        // Prepare to run agents, here and on remote nodes.
         let mut agents = Agents::new(sender.inputs(), &options.state_dir, log.clone())
             .context("cannot start the file writer thread")?;
         agents.secrets.remember_in(&options.run_dir);
-        let (secrets, worker) = (agents.secrets.clone(), agents.worker.clone());
+        let secrets = agents.secrets.clone();
+        let worker = agents.worker.clone();
         let ipc_context = Arc::clone(&remote.ipc_context);
         let remote_nodes =
             RemoteNodes::new(sender.inputs(), &environment, secrets, worker, ipc_context);
         let load = LoadMeter::new(environment::action_limit(&environment));
+
         let setup = incidents::Setup {
             name: node.name().to_owned(),
             started_ms: clock.wall_ms(),
@@ -168,6 +192,7 @@ impl Daemon {
         };
         let incidents = Incidents::start(&options.state_dir, setup)
             .context("cannot start the incident log's thread")?;
+
         Ok(Daemon {
             node,
             ring,
@@ -175,7 +200,7 @@ impl Daemon {
             log,
             environment,
             ignored,
-            started: started_files,
+            start_params: started_files,
             attribute_file,
             last_standing,
             archive,
@@ -188,7 +213,7 @@ impl Daemon {
             clock,
             sender,
             receiver,
-            own: VecDeque::new(),
+            pending_inputs: VecDeque::new(),
             planner: Planner::default(),
             planning: Durations::default(),
             heartbeat,
@@ -197,9 +222,9 @@ impl Daemon {
             watchdog_search: WatchdogSearch::default(),
             confirmation_lag: self_fencing.confirmation_lag,
             disks,
-            cluster_disks: super::cluster_disks::ClusterDisks::new(continues),
-            is_starving: false,
-            views: 0,
+            cluster_disks: super::cluster_disks::ClusterDisks::new(may_have_resources),
+            lets_watchdog_expire: false,
+            views_processed: 0,
             load,
             requests,
             remote,
@@ -207,7 +232,7 @@ impl Daemon {
             client_count: 0,
             queries: FairQueue::default(),
             subscribers: Vec::new(),
-            kills: KillHandles::default(),
+            agent_kills: KillHandles::default(),
             fence_kills: KillHandles::default(),
             exit: None,
             _crash_marker: crash_marker,
@@ -216,14 +241,29 @@ impl Daemon {
     }
 }
 
-/// See [`SelfFencing::confirmation_lag`].
+/// Warns if the `msgwait` of the SBD disks is too short for the grace period.
+fn warn_if_msgwait_is_short(self_fencing: SelfFencing, grace_period: Duration) {
+    let Some(disks) = self_fencing.disks else { return };
+    let Some(needed) = disks.needed_msgwait(grace_period) else { return };
+
+    warn!(
+        "if this node loses both its network and its SBD disks, it is reset before the token timeout: \
+         initialize the disks with a msgwait timeout of at least {} s ('systole sbd create -4')",
+        needed.as_secs() + 1
+    );
+}
+
+/// The time that is subtracted from the age of the ring's last confirmation of the view, before
+/// that age decides whether the watchdog is fed. See [`SelfFencing::confirmation_lag`].
 fn confirmation_lag(config: &Config, on_corosync: bool) -> Duration {
-    // Corosync confirms nothing: its view only counts as current until it reports another one.
+    // Corosync does not confirm its view. An isolated node keeps the old one until the token has
+    // timed out and a new view has formed.
     if on_corosync {
         return config.totem.token + SILENCE_NOTICED;
     }
-    // A confirmation is up to two rotations of an idle token old. It is moved forward if `hold` is so long
-    // that it would never be current.
+
+    // On an idle ring, the last confirmation can be two token rotations old. With a long `hold`, it
+    // would never be recent enough, so the excess is not counted.
     let rotations = 2 * config.totem.hold.unwrap_or_default();
     rotations.saturating_sub(timers::CONFIRMATION_AGE / 2)
 }

@@ -26,7 +26,7 @@ use crate::storage::directory::{Directory, Owner};
 /// The changes since `cib.xml` was written.
 const JOURNAL: &str = "cib.journal";
 
-/// The ring cannot send a larger CIB to another node.
+/// The size limit for the files. The ring could not send a larger CIB to another node.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The number of superseded CIBs that wait in memory while the disk is full.
@@ -39,7 +39,8 @@ const BACKUPS: u32 = 20;
 /// cluster's CIB may have grown.
 const ROOM_TO_GROW: usize = 1 << 20;
 
-/// The space in bytes that the journal keeps for when the disk is full: about two thousand small changes.
+/// The space in bytes that is preallocated for the journal, so that about two thousand small
+/// changes can still be stored when the disk is full.
 const JOURNAL_RESERVE: libc::off_t = 1 << 20;
 
 /// If the CIB changes several times within this period, only the state before the first change is
@@ -50,14 +51,16 @@ const BACKUP_PAUSE: Duration = Duration::from_secs(1);
 pub struct CibFiles {
     dir: PathBuf,
     state: Mutex<State>,
-    /// Has its own lock, because the main loop must not wait for a write in progress.
+    /// Backups that are due before the next save. The list has its own lock, because the main loop
+    /// adds to it, and must not wait for a write in progress.
     superseded: Mutex<Vec<Arc<Superseded>>>,
 }
 
-/// A CIB that has to be saved before `cib.xml` is overwritten.
+/// A local CIB that another node's has replaced. It is backed up before `cib.xml` is overwritten.
 struct Superseded {
     doc: Doc,
     reason: String,
+    /// Set if this CIB had acknowledged changes that its replacement lacks.
     loss: Option<Loss>,
 }
 
@@ -109,25 +112,28 @@ impl CibFiles {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let journal = read_if_exists(&self.path(JOURNAL))?.unwrap_or_default();
         let mut warnings = Vec::new();
+
         let path = self.path("cib.xml");
         match read_checked(&path, &journal) {
-            Ok(Some(found)) => return self.loaded(&mut state, found, warnings),
+            Ok(Some(found)) => return self.finish_loading(&mut state, found, warnings),
             Ok(None) => {}
             Err(ReadError::Io(error)) => return Err(error),
             Err(ReadError::Damaged(reason)) => {
-                let aside = self.backup_name("cib.xml.damaged");
+                let aside = self.unused_path("cib.xml.damaged");
                 durable::rename(&path, &aside)?;
                 let (path, aside) = (path.display(), aside.display());
                 warnings.push(format!("{path} is damaged ({reason}); it was saved as {aside}"));
             }
         }
+
         for name in self.backups()? {
             if let Ok(Some(mut found)) = read_checked(&self.path(&name), &journal) {
                 found.is_damaged = true;
                 warnings.push(format!("starting with the backup {}", self.path(&name).display()));
-                return self.loaded(&mut state, found, warnings);
+                return self.finish_loading(&mut state, found, warnings);
             }
         }
+
         if !warnings.is_empty() {
             warnings.push(
                 "no backup is readable: starting with an empty CIB until another node sends its copy"
@@ -146,20 +152,26 @@ impl CibFiles {
         Ok(Loaded { doc, warnings })
     }
 
-    /// Handles the journal of the CIB that was read.
-    fn loaded(
+    /// Completes [`CibFiles::load`] for the CIB that was found: reports the problems of its journal,
+    /// and checkpoints it.
+    fn finish_loading(
         &self,
         state: &mut State,
         mut found: Recovered,
         mut warnings: Vec<String>,
     ) -> io::Result<Loaded> {
         let path = self.path(JOURNAL);
-        let is_replayed = matches!(found.journal, ReplayResult::Changes { unreadable: 0, .. });
+        let is_fully_replayed =
+            matches!(found.journal, ReplayResult::Changes { unreadable: 0, .. });
         let has_content = fs::metadata(&path).is_ok_and(|journal| journal.len() > 0);
-        if found.journal == ReplayResult::Foreign || found.is_damaged && has_content && !is_replayed
-        {
+        let belongs_to_other_cib = found.journal == ReplayResult::Foreign;
+        let has_lost_changes = found.is_damaged && has_content && !is_fully_replayed;
+
+        if belongs_to_other_cib || has_lost_changes {
             warnings.push(self.back_up_journal()?);
-        } else if let ReplayResult::Changes { unreadable: unreadable @ 1.., .. } = found.journal {
+        } else if let ReplayResult::Changes { unreadable, .. } = found.journal
+            && unreadable > 0
+        {
             warnings.push(format!(
                 "skipping an incomplete change in the last {unreadable} bytes of {}: the node probably lost \
                  power during the write",
@@ -170,8 +182,8 @@ impl CibFiles {
             disk::mark_damaged(&mut found.stored);
         }
 
-        // The next full write of the CIB includes these changes.
-        if let Err(error) = self.move_journal(state, &found) {
+        // A failure is not fatal: the next full write of the CIB includes these changes.
+        if let Err(error) = self.checkpoint(state, &found) {
             warnings.push(format!(
                 "cannot checkpoint the changes in {} to cib.xml yet: {error}",
                 path.display()
@@ -181,11 +193,14 @@ impl CibFiles {
     }
 
     /// Checkpoints the recovered changes into `cib.xml`, and removes the journal.
-    fn move_journal(&self, state: &mut State, found: &Recovered) -> io::Result<()> {
+    fn checkpoint(&self, state: &mut State, found: &Recovered) -> io::Result<()> {
         state.digest = Some(found.digest.clone());
-        if found.is_damaged || matches!(found.journal, ReplayResult::Changes { made: 1.., .. }) {
+
+        let has_changes = matches!(found.journal, ReplayResult::Changes { made: 1.., .. });
+        if found.is_damaged || has_changes {
             self.replace(state, &found.stored)?;
         }
+
         state.journal = None;
         durable::remove(&self.path(JOURNAL))
     }
@@ -194,7 +209,7 @@ impl CibFiles {
     /// `cib.xml` records the damage.
     fn back_up_journal(&self) -> io::Result<String> {
         let path = self.path(JOURNAL);
-        let aside = self.backup_name("cib.journal.lost");
+        let aside = self.unused_path("cib.journal.lost");
         Staged::write(&aside, File::open(&path)?, Access::PRIVATE)?.commit()?;
         Ok(format!(
             "{} contains changes that are unreadable or belong to another cib.xml; they were not applied, \
@@ -228,7 +243,7 @@ impl CibFiles {
         let journal = read_if_exists(&self.path(JOURNAL))?.unwrap_or_default();
         match read_checked(&self.path("cib.xml"), &journal) {
             Ok(Some(found)) if found.journal != ReplayResult::Foreign && !found.is_damaged => {
-                self.move_journal(&mut state, &found)?;
+                self.checkpoint(&mut state, &found)?;
                 self.write_for_pacemaker(&found.stored)
             }
             Err(ReadError::Io(error)) => Err(error),
@@ -239,22 +254,26 @@ impl CibFiles {
 
     /// Writes the files as Pacemaker expects them: with a single digest, and owned by its user.
     fn write_for_pacemaker(&self, stored: &Doc) -> io::Result<()> {
-        const NEW: &str = "cib.xml.spare";
+        const TEMPORARY: &str = "cib.xml.spare";
         let files = disk::to_bytes(stored);
-        let (owner, directory) = (Owner::look_up(), Directory::open(&self.dir)?);
-        let mut all = vec![("cib.xml", files.xml), ("cib.xml.sig", files.sig)];
+        let owner = Owner::look_up();
+        let directory = Directory::open(&self.dir)?;
+
+        // `cib.last` has the number of the last backup. It is written again for its new owner.
+        let mut contents = vec![("cib.xml", files.xml), ("cib.xml.sig", files.sig)];
         let last =
             bounded::read_to_string(self.path("cib.last"), FILE_BYTES_MAX).unwrap_or_default();
         if let Ok(number) = last.trim().parse::<u32>() {
-            all.push(("cib.last", number.to_string().into_bytes()));
+            contents.push(("cib.last", number.to_string().into_bytes()));
         }
-        for (name, bytes) in all {
-            let mut file = directory.create(NEW)?;
+
+        for (name, bytes) in contents {
+            let mut file = directory.create(TEMPORARY)?;
             file.write_all(&bytes)?;
             // This fails without root privileges, but Pacemaker would not run in such a setup.
             let _ = owner.give(&file);
             file.sync_all()?;
-            directory.rename(NEW, name)?;
+            directory.rename(TEMPORARY, name)?;
         }
         File::open(&self.dir)?.sync_all()
     }
@@ -265,14 +284,18 @@ impl CibFiles {
         let path = self.path("cib.xml");
         let new = Staged::write(&path, &files.xml[..], Access::PRIVATE)?;
         self.back_up(state, &path)?;
+
         let digests = disk::sign(&files, state.digest.as_deref());
         durable::replace(&self.path("cib.xml.sig"), digests, Access::PRIVATE)?;
-        // The journal extends the file that is being replaced. After an earlier failure, it takes further changes.
+
+        // The journal belongs to the old `cib.xml`. It is closed only now, so that it can still take
+        // changes if one of the steps above has failed.
         state.journal = None;
         new.commit()?;
 
         let digest = String::from_utf8_lossy(&files.sig).into_owned();
         state.digest = Some(digest.clone());
+
         let journal = open_to_write(&self.path(JOURNAL))?;
         // Not every file system can reserve space.
         let _ = fallocate(&journal, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, JOURNAL_RESERVE);
@@ -296,7 +319,7 @@ impl CibFiles {
         written.and(removed)
     }
 
-    /// Has the next [`CibFiles::save`] back up a superseded CIB first.
+    /// Queues a backup of a superseded CIB, which the next [`CibFiles::save`] writes first.
     pub fn set_aside(&self, doc: Doc, reason: String, loss: Option<Loss>) {
         let mut waiting = self.superseded();
         if waiting.len() >= SUPERSEDED_MAX {
@@ -311,14 +334,14 @@ impl CibFiles {
         self.superseded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Until this has succeeded, `cib.xml` keeps the superseded CIB.
+    /// Writes the queued backups. `cib.xml` is not overwritten until this has succeeded.
     fn save_superseded(&self) -> io::Result<()> {
         loop {
             let Some(first) = self.superseded().first().cloned() else { return Ok(()) };
             let Superseded { doc, reason, loss } = &*first;
             let path = match loss {
                 Some(loss) => self.path(&loss.file_name()),
-                None => self.backup_name("cib.xml.lost"),
+                None => self.unused_path("cib.xml.lost"),
             };
             durable::replace(&path, doc.root().to_xml(Style::Pretty), Access::PRIVATE)?;
             self.superseded().remove(0);
@@ -331,13 +354,15 @@ impl CibFiles {
         }
     }
 
-    fn backup_name(&self, name: &str) -> PathBuf {
-        let free = |n: &u32| !self.path(&format!("{name}-{n}")).exists();
-        let n = (1..).find(free).unwrap_or(0);
+    /// The first of the paths `NAME-1`, `NAME-2`, … that does not exist.
+    fn unused_path(&self, name: &str) -> PathBuf {
+        let is_unused = |n: &u32| !self.path(&format!("{name}-{n}")).exists();
+        let n = (1..).find(is_unused).unwrap_or(0);
         self.path(&format!("{name}-{n}"))
     }
 
-    /// Backs up the previous CIB under the next number.
+    /// Backs up the current `cib.xml` and its digest as hard links, `cib-N.raw` and `cib-N.raw.sig`.
+    /// The number N wraps around at [`BACKUPS`], and the last one is stored in `cib.last`.
     fn back_up(&self, state: &mut State, path: &Path) -> io::Result<()> {
         if state.backed_up.is_some_and(|at| at.elapsed() < BACKUP_PAUSE) {
             return Ok(());
@@ -349,7 +374,9 @@ impl CibFiles {
         if !path.exists() {
             return Ok(());
         }
-        let next = (last.unwrap_or_default().trim().parse::<u32>().unwrap_or(0) + 1) % BACKUPS;
+
+        let last: u32 = last.unwrap_or_default().trim().parse().unwrap_or(0);
+        let next = (last + 1) % BACKUPS;
         for (from, to) in [
             (path.to_owned(), self.path(&format!("cib-{next}.raw"))),
             (self.path("cib.xml.sig"), self.path(&format!("cib-{next}.raw.sig"))),
@@ -357,8 +384,9 @@ impl CibFiles {
             if_exists(fs::remove_file(&to))?;
             if_exists(fs::hard_link(&from, &to))?;
         }
-        let mut last = Directory::open(&self.dir)?.create("cib.last")?;
-        last.write_all(next.to_string().as_bytes())?;
+
+        let mut counter = Directory::open(&self.dir)?.create("cib.last")?;
+        counter.write_all(next.to_string().as_bytes())?;
         state.backed_up = Some(Instant::now());
         Ok(())
     }
@@ -393,16 +421,20 @@ fn read_if_exists(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// Reads a CIB and replays the journal if it belongs to that CIB.
+/// Reads a CIB, verifies its digest, and replays the journal if it belongs to that CIB. Returns
+/// `None` if the file does not exist.
 fn read_checked(path: &Path, journal: &[u8]) -> Result<Option<Recovered>, ReadError> {
     let Some(xml) = read_if_exists(path).map_err(ReadError::Io)? else { return Ok(None) };
+
     let mut sig_path = path.as_os_str().to_owned();
     sig_path.push(".sig");
     let sigs = read_if_exists(Path::new(&sig_path)).map_err(ReadError::Io)?.unwrap_or_default();
+
     let found = disk::recover(&xml, &sigs, journal);
     found.map(Some).map_err(|error| ReadError::Damaged(error.to_string()))
 }
 
+/// Appends changes to the journal, and syncs it.
 fn append(state: &mut State, changes: &[Change]) -> io::Result<()> {
     let Some((mut file, mut tail)) = state.journal.take() else {
         return Err(io::Error::other("cannot append to the journal before the CIB is written"));
@@ -429,11 +461,13 @@ fn open_to_write(path: &Path) -> io::Result<File> {
         options.write(true).mode(0o600).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK);
         options
     };
+
     match options().open(path) {
         Ok(file) => {
             let found = file.metadata()?;
-            let own = found.uid() == nix::unistd::geteuid().as_raw();
-            if found.is_file() && found.nlink() == 1 && own && found.mode() & 0o7777 == 0o600 {
+            let is_own = found.uid() == nix::unistd::geteuid().as_raw();
+            let is_private = is_own && found.mode() & 0o7777 == 0o600;
+            if found.is_file() && found.nlink() == 1 && is_private {
                 file.set_len(0)?;
                 return Ok(file);
             }
