@@ -179,49 +179,58 @@ pub enum Request {
     CibProblems,
     /// Continue without the absent nodes, although they may have a newer CIB. Root only.
     StopWaitingForCib,
-    /// Stop reporting the [`CibProblems::losses`]. Root only.
+    /// Stop reporting the lost changes in [`CibProblems::losses`]. Root only.
     DismissCibLosses,
     /// The procedures in progress, and the latest results. This request and the next require protocol version
     /// [`ProcedureOrder::SINCE`].
     Procedures,
-    /// Answered with the progress once the order is stored. Fails with [`exit::UNSAFE`] if another procedure has a
-    /// conflicting claim.
+    /// Begin, cancel or complete a procedure. Answered with its progress once the order is stored.
+    /// Fails with [`exit::UNSAFE`] if another procedure claims the same nodes or resources.
     OrderProcedure(ProcedureOrder),
     /// The watchdog of each node. Requires protocol version [`watchdog::SINCE`].
     Watchdogs {
         /// Nodes without an armed watchdog test this value of `fencing-watchdog-device`. Root only.
         test: Option<String>,
     },
-    /// Checks a change that the user may make for disruptions, also of what ACLs hide. Changes nothing. Requires
-    /// protocol version [`ChangeVerdict::SINCE`].
+    /// Check whether a change of the CIB would disrupt services, including those that ACLs hide from
+    /// the user. The user must be allowed to make the change, but it is not made. Requires protocol
+    /// version [`ChangeVerdict::SINCE`].
     CheckChange(Operation),
-    /// What the members have announced. Requires protocol version [`watchdog::DRILLS_SINCE`].
+    /// The SBD disks and reservation keys that each member has announced. Requires protocol version
+    /// [`watchdog::DRILLS_SINCE`].
     SharedDisks,
-    /// Asks a member without resources to let its watchdog expire. It requires the same version.
+    /// For a fence drill, ask a member without resources to let its watchdog expire. Requires
+    /// protocol version [`watchdog::DRILLS_SINCE`].
     ExpireWatchdog { target: String },
-    /// What the forecast needs besides the state. Requires protocol version [`prospects::SINCE`].
+    /// The data that a failover forecast needs in addition to the cluster's state. Requires protocol
+    /// version [`prospects::SINCE`].
     Prospects,
-    /// Why the programs that depend on this node's membership would not let it leave now. It requires the same version.
+    /// The reasons why local clients of Corosync's libraries would veto this node's leaving now.
+    /// Requires protocol version [`prospects::SINCE`].
     Objections,
 }
 
+/// A tool's command about a procedure: planned work of several steps, which the cluster carries
+/// out or undoes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProcedureOrder {
-    /// With a `crm_procedures::Intent` as JSON, so that a new kind needs no new message.
+    /// Begin the procedure that this `crm_procedures::Intent` describes. The intent is JSON, so that
+    /// a new kind of procedure needs no new message.
     Begin(String),
     /// Undo the procedure with this id.
     Cancel(String),
-    /// The client has done the work for which it took the claim with this id.
+    /// Release the claim with this id: the client has done the work that the claim protected.
     Complete(String),
     /// Changes nothing. Tools of 0.2.0 send it before they import a Compose file.
     Check,
 }
 
 impl ProcedureOrder {
+    /// The first version of the protocol that has [`Request::OrderProcedure`].
     pub const SINCE: u8 = 5;
 }
 
-/// An intent may contain passwords.
+/// Omits the intent, which may contain passwords.
 impl fmt::Debug for ProcedureOrder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -270,7 +279,7 @@ pub enum Response {
     Info(Box<Info>),
     /// Answer to [`Request::Membership`].
     Membership(Box<Membership>),
-    /// Keys with types and values.
+    /// Answer to [`Request::Cmap`], as (key, type, value).
     Cmap(Vec<(String, String, String)>),
     Event(Event),
     /// The request failed.
@@ -303,27 +312,29 @@ pub enum Response {
     Incidents(Vec<crm_history::incident::Event>),
     /// Answer to [`Request::CibProblems`].
     CibProblems(CibProblems),
-    /// Each a `crm_procedures::Progress` as JSON.
+    /// The progress of each procedure: a `crm_procedures::Progress` as JSON.
     Procedures(Vec<String>),
     /// Answer to [`Request::Watchdogs`], by node name.
     Watchdogs(Vec<(String, watchdog::State)>),
     /// Answer to [`Request::CheckChange`].
     ChangeVerdict(ChangeVerdict),
-    /// By node name; `None` for a node that is no member.
+    /// Answer to [`Request::SharedDisks`], by node name; `None` for a node that is not a member.
     SharedDisks(Vec<(String, Option<common_disks::SharedDisks>)>),
     /// Answer to [`Request::Prospects`].
     Prospects(Option<Box<prospects::Voting>>, prospects::Prospects),
-    /// Answer to [`Request::Objections`], each as a clause.
+    /// Answer to [`Request::Objections`]. Each text is a clause that a tool can put in a sentence.
     Objections(Vec<String>),
 }
 
-/// Whether a change respects the holds, the disruption limits and the copies of replicated services.
+/// Whether a change of the CIB would violate a hold or a disruption limit, or endanger the copies
+/// of a replicated service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeVerdict {
     pub has_objections: bool,
-    /// Waiting may end all objections.
+    /// Whether all objections may go away by themselves, so that a tool can wait and ask again.
     pub may_pass: bool,
-    /// The version of the CIB that was checked, if a concurrent change could make this one unsafe.
+    /// If set, the verdict holds only for this version of the CIB: a concurrent change could make
+    /// the checked one unsafe.
     pub only_at: Option<cib_store::Version>,
 }
 
@@ -335,9 +346,9 @@ impl ChangeVerdict {
 /// The consequences of nodes having lost their stored CIB. Each text includes the remedy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CibProblems {
-    /// Why the partition acts as without quorum, although it has enough votes.
+    /// The reason why the partition acts as if it had no quorum, although it has enough votes.
     pub wait: Option<String>,
-    /// The acknowledged changes that the CIB lacks.
+    /// Descriptions of the changes that were acknowledged, but are missing from the CIB.
     pub losses: Vec<String>,
 }
 
@@ -381,7 +392,7 @@ impl Idle {
     pub const WAIT_MAX_MS: u64 = 5000;
 }
 
-/// Selects the end of the logs of some resources.
+/// Selects the last lines of the logs of some resources.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LogSelection {
     /// Ids of primitives, without instance numbers.
@@ -394,7 +405,8 @@ impl LogSelection {
     pub const LINES_MAX: u32 = 1000;
     pub const RESOURCES_MAX: usize = 256;
 
-    /// Asks for no log, but for a line of the level [`LogLine::USAGE`] about each running container.
+    /// Selects resource usage instead of logs: one line of the level [`LogLine::USAGE`] for each
+    /// running container. This is encoded as a request for zero lines.
     pub fn usage(resources: Vec<String>) -> LogSelection {
         LogSelection { resources, lines: 0 }
     }
@@ -410,7 +422,7 @@ pub struct NodeLog {
     pub node: String,
     /// Oldest first.
     pub lines: Vec<LogLine>,
-    /// The reason, if messages may be missing.
+    /// If messages may be missing from `lines`, the reason for that.
     pub lacks: Option<String>,
 }
 
@@ -451,8 +463,8 @@ pub struct Info {
     pub nodes: Vec<(NodeId, String, bool)>,
     /// Missing nodes within their grace period: name and remaining milliseconds.
     pub awaited: Vec<(String, u64)>,
-    /// Nodes whose fencing was confirmed, each with the earliest time at which a member can have seen it
-    /// again, in milliseconds since the epoch by the local clock.
+    /// The nodes whose fencing was confirmed. If a member may have seen a node again since, it comes
+    /// with the earliest time of that, in milliseconds since the epoch by the local clock.
     pub fenced: Vec<(String, Option<u64>)>,
     /// Members whose shutdown is blocked, each with the reason.
     pub detained: Vec<(String, String)>,
@@ -495,7 +507,7 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Whether this many expected votes would end the members' quorum.
+    /// Whether raising the expected votes to this number would cost the partition its quorum.
     pub fn loses_quorum_expecting(&self, votes: u32) -> bool {
         let has_two_nodes = self.flags.iter().any(|flag| flag == "2Node");
         self.quorate
@@ -504,17 +516,21 @@ impl Membership {
             && self.total_votes <= votes / 2
     }
 
-    /// The hosts on which only Corosync runs, although they are not vote-only nodes, each with an equal share of
-    /// their votes. Corosync counts those votes. The built-in ring counts only members, and has no such hosts.
+    /// The hosts that run Corosync but no Systole daemon, and are not vote-only nodes.
+    ///
+    /// Corosync counts their votes, but only the sum is known, so each host is returned with an
+    /// equal share. The built-in ring counts only members, and never has such hosts.
     pub fn hosts_without_daemon(&self) -> Vec<(&PeerHealth, u32)> {
-        let of_device = self.device.iter().filter(|(_, holders)| holders.contains(&self.local));
-        let known = self
-            .members
-            .iter()
-            .map(|(_, _, votes, _)| *votes)
-            .chain(of_device.map(|(votes, _)| *votes));
-        let votes = known.fold(self.total_votes, u32::saturating_sub);
-        if votes == 0 {
+        let mut other_votes = self.total_votes;
+        for (_, _, votes, _) in &self.members {
+            other_votes = other_votes.saturating_sub(*votes);
+        }
+        if let Some((votes, holders)) = &self.device
+            && holders.contains(&self.local)
+        {
+            other_votes = other_votes.saturating_sub(*votes);
+        }
+        if other_votes == 0 {
             return Vec::new();
         }
 
@@ -522,10 +538,11 @@ impl Membership {
         let hosts =
             self.health.peers.iter().filter(|peer| peer.state == "heard" && !is_member(peer));
         let count = u32::try_from(hosts.clone().count()).unwrap_or(u32::MAX);
-        hosts.map(|host| (host, votes / count)).collect()
+        hosts.map(|host| (host, other_votes / count)).collect()
     }
 
-    /// Whether the remaining members keep quorum without these. Votes of a witness that is down do not count.
+    /// Whether the partition keeps quorum if the named members leave. The votes of a witness that is
+    /// down do not count.
     pub fn has_quorum_without(&self, without: &[impl AsRef<str>]) -> bool {
         prospects::Voting::shown_by(self).has_quorum_without(self, without)
     }
