@@ -12,6 +12,7 @@
 
 mod bus;
 mod jobs;
+mod protocol;
 mod reconnect;
 mod signals;
 mod unit;
@@ -27,8 +28,9 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::warn;
 
+use protocol::Activity;
 use reconnect::{is_interruption, lost, until_answered};
-use unit::{Activity, Unit};
+use unit::Unit;
 
 /// This directory exists if and only if PID 1 is systemd.
 const BOOTED: &str = "/run/systemd/system";

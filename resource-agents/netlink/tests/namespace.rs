@@ -144,9 +144,10 @@ fn error_names_missing_link() {
 
 /// Runs commands of `ip` in the calling thread's namespace.
 fn configure(commands: &str) {
-    let mut ip = Command::new("ip").args(["-batch", "-"]).stdin(Stdio::piped()).spawn().unwrap();
-    ip.stdin.take().unwrap().write_all(commands.as_bytes()).unwrap();
-    assert!(ip.wait().unwrap().success(), "{commands}");
+    let mut ip =
+        Command::new("ip").args(["-batch", "-"]).stdin(Stdio::piped()).spawn().expect("ip runs");
+    ip.stdin.take().expect("ip runs").write_all(commands.as_bytes()).expect("ip runs");
+    assert!(ip.wait().expect("ip runs").success(), "{commands}");
 }
 
 #[test]

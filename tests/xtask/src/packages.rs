@@ -45,7 +45,7 @@ pub(crate) const FULL: Packages =
 pub(crate) const CHAOS: Packages = Packages { installed: FOR_CHAOS, unpacked: &[], fetched: &[] };
 
 /// What installs the system of the reference site.
-pub(crate) const BOOTSTRAP: Packages =
+const BOOTSTRAP: Packages =
     Packages { installed: &[("mmdebstrap", "/usr/bin/mmdebstrap")], unpacked: &[], fetched: &[] };
 
 const FOR_RELEASE: &[(&str, &str)] =
@@ -277,7 +277,7 @@ pub(crate) fn setup() -> anyhow::Result<()> {
 pub(crate) fn setup_full() -> anyhow::Result<()> {
     setup()?;
     install(&FULL)?;
-    crate::site::install_system()?;
+    install_site_system()?;
     install_from_conda()
 }
 
@@ -311,6 +311,24 @@ fn build_register_shim() -> anyhow::Result<()> {
 /// Its seccomp mode starts programs twice as fast as Debian 12's kernel.
 fn install_guest_kernel() -> anyhow::Result<()> {
     unpack_from_unstable("guest-kernel", "user-mode-linux", "linux.uml")
+}
+
+/// Makes the disk image from which the reference site's hosts are installed, unless this version of the script has made it.
+pub(crate) fn install_site_system() -> anyhow::Result<()> {
+    const SYSTEM_SCRIPT: &str = include_str!("../../lab/site/system.sh");
+    let image = Path::new(UNPACKED_IN).join("site.img");
+    let made_by = image.with_extension("sh");
+    if image.exists()
+        && std::fs::read_to_string(&made_by).is_ok_and(|script| script == SYSTEM_SCRIPT)
+    {
+        return Ok(());
+    }
+
+    install(&BOOTSTRAP)?;
+
+    println!("Installing Debian 13 in {}", image.display());
+    crate::run(Command::new("sh").args(["-c", SYSTEM_SCRIPT, "system.sh"]).arg(&image))?;
+    Ok(std::fs::write(made_by, SYSTEM_SCRIPT)?)
 }
 
 fn unpack_from_unstable(name: &str, package: &str, program: &str) -> anyhow::Result<()> {

@@ -4,14 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::packages::{self, UNPACKED_IN};
-use crate::{PROFILE, built, cargo, nextest, package, run, target};
-
-const SYSTEM_SCRIPT: &str = include_str!("../../lab/site/system.sh");
+use crate::{PROFILE, built, cargo, nextest, package, packages, run, target};
 
 pub(crate) fn command(given: &[String]) -> anyhow::Result<()> {
     packages::setup()?;
-    install_system()?;
+    packages::install_site_system()?;
     run(cargo(&["build"]).args(nextest::WORKSPACE))?;
 
     let directory = target().join("site");
@@ -31,19 +28,4 @@ fn make_packages(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let to = directory.display().to_string();
     package::make(&["deb", "--profile", PROFILE, "--to", &to].map(str::to_owned))?;
     fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
-}
-
-/// Makes the disk image from which the site's hosts are installed, unless this version of the script has made it.
-pub(crate) fn install_system() -> anyhow::Result<()> {
-    let image = Path::new(UNPACKED_IN).join("site.img");
-    let made_by = image.with_extension("sh");
-    if image.exists() && fs::read_to_string(&made_by).is_ok_and(|script| script == SYSTEM_SCRIPT) {
-        return Ok(());
-    }
-
-    packages::install(&packages::BOOTSTRAP)?;
-
-    println!("Installing Debian 13 in {}", image.display());
-    run(Command::new("sh").args(["-c", SYSTEM_SCRIPT, "system.sh"]).arg(&image))?;
-    Ok(fs::write(made_by, SYSTEM_SCRIPT)?)
 }

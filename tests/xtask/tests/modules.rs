@@ -13,7 +13,6 @@ const KNOWN_CYCLES: &[(&str, &str)] = &[
     ("cli/verbs/src/history", "list show"),
     ("crm/health/src/forecast", "causes side"),
     ("crm/node/src/node", "sbd self_fence"),
-    ("crm/runner/src/systemd", "bus signals unit"),
     ("crm/scheduler/src/explain", "bans nodes parts promotion subject waits"),
     ("crm/scheduler/src/ordering", "update variants"),
     ("membership/totem/src/machine", "faults heartbeats links loss merge peers quarantine rivals"),
@@ -24,7 +23,6 @@ const KNOWN_CYCLES: &[(&str, &str)] = &[
         "agents alerts array bmc corosync deployments dumps event fault fault_plan fencing host orders \
          reconfiguration releases remote_host resources ring updates volumes votes watchdog witness",
     ),
-    ("tests/xtask/src", "packages site"),
     ("workloads/database/replication/src", "archive database election member report voters"),
 ];
 

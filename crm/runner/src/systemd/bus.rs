@@ -17,16 +17,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 use zbus::wire::DynamicType;
 use zbus::{Connection, Message, MessageStream};
 
+use super::protocol::{DBUS, MANAGER, MANAGER_PATH, SYSTEMD};
 use super::reconnect::{PAUSE, is_over_limit, lost};
 use super::signals::{self, Signals};
 use crate::tasks;
-
-pub(super) const SYSTEMD: &str = "org.freedesktop.systemd1";
-pub(super) const MANAGER: &str = "org.freedesktop.systemd1.Manager";
-pub(super) const MANAGER_PATH: &str = "/org/freedesktop/systemd1";
-/// The name of the bus itself, and of its interface.
-pub(super) const DBUS: &str = "org.freedesktop.DBus";
-pub(super) const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 
 /// `dbus-daemon` allows 128 pending replies. systemd has one thread, so more calls would not be answered sooner.
 const CALLS_MAX: usize = 32;

@@ -8,7 +8,8 @@ use tokio::time::sleep;
 use tracing::info;
 use zbus::OwnedObjectPath;
 
-use super::bus::{Bus, MANAGER, MANAGER_PATH};
+use super::bus::Bus;
+use super::protocol::{MANAGER, MANAGER_PATH};
 use super::reconnect::lost;
 use super::unit::{Unit, property};
 use super::{DAEMON_UNITS, POLL_INTERVAL};

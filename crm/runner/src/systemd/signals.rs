@@ -13,8 +13,7 @@ use zbus::export::futures_core::Stream;
 use zbus::message::Type;
 use zbus::{Message, MessageStream, OwnedObjectPath, OwnedVariant};
 
-use super::bus::{DBUS, MANAGER, PROPERTIES, SYSTEMD};
-use super::unit::{Activity, UNIT};
+use super::protocol::{Activity, DBUS, MANAGER, PROPERTIES, SYSTEMD, UNIT};
 
 /// A receiver that falls further behind finds out by polling that its job has ended.
 const JOB_ENDS_MAX: usize = 4096;

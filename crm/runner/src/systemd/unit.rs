@@ -4,30 +4,8 @@ use std::sync::Arc;
 
 use zbus::{OwnedObjectPath, OwnedVariant};
 
-use super::bus::{Bus, MANAGER, MANAGER_PATH, PROPERTIES};
-
-pub(super) const UNIT: &str = "org.freedesktop.systemd1.Unit";
-const SERVICE: &str = "org.freedesktop.systemd1.Service";
-
-/// What a unit's `ActiveState` means for its resource.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Activity {
-    Up,
-    /// A failed unit also counts as not running; the cluster decides whether that is a failure.
-    Down,
-    /// It starts or stops, or has a state that a later systemd has added. It may have processes.
-    Unsettled,
-}
-
-impl Activity {
-    pub(super) fn of(state: &str) -> Activity {
-        match state {
-            "active" | "reloading" | "refreshing" => Activity::Up,
-            "inactive" | "failed" | "maintenance" => Activity::Down,
-            _ => Activity::Unsettled,
-        }
-    }
-}
+use super::bus::Bus;
+use super::protocol::{Activity, MANAGER, MANAGER_PATH, PROPERTIES, SERVICE, UNIT};
 
 /// A unit on one connection.
 pub(super) struct Unit {
