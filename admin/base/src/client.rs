@@ -19,7 +19,7 @@ use crate::cib::{env, groups_from_env};
 use crate::qdevice;
 
 /// The ring's record that a member has told this node of its abandonment.
-const ABANDONED: &str = "/var/lib/pacemaker/ring/abandoned";
+pub const ABANDONED: &str = "/var/lib/pacemaker/ring/abandoned";
 
 /// Connects to the cluster.
 ///

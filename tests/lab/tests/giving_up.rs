@@ -10,6 +10,8 @@ use tests_lab::Cluster;
 
 const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 100);
 const ABANDON: &str = "node abandon node2 node3 --yes";
+/// The daemon leaves this file on a host that has learned that it was abandoned.
+const ABANDONED: &str = "/var/lib/pacemaker/ring/abandoned";
 
 /// Three nodes, of which node1 has lost the others, but reaches their BMCs. They cannot reach the BMC of node1.
 fn with_first_node_cut_off(name: &str) -> Cluster {
@@ -68,9 +70,9 @@ fn a_silent_device_prevents_nothing_and_force_overrides_a_reading() {
     assert!(output.contains("fence-node3 reads node3 as on"), "{output}");
 }
 
-/// Three nodes whose hosts outlive their daemons, with the resource `job` on node2. Their `ssh` leaves its command in
+/// Three nodes whose hosts outlive their daemons. Their `ssh` leaves its command in
 /// `directory`, for [`destroy_from_first_node`].
-fn with_job(name: &str, directory: &Path) -> Cluster {
+fn with_ssh(name: &str, directory: &Path) -> Cluster {
     let ssh = directory.join("ssh");
     let script = format!(
         "#!/bin/sh
@@ -78,7 +80,7 @@ fn with_job(name: &str, directory: &Path) -> Cluster {
         while [ $# -gt 2 ]; do shift; done
         echo \"$1 $2\" >request.new; mv request.new request
         until [ -e status ]; do sleep 0.1; done
-        status=$(cat status); rm status; exit $status",
+        cat printed; status=$(cat status); rm status; exit $status",
         directory.display()
     );
     fs::write(&ssh, script).unwrap();
@@ -88,17 +90,26 @@ fn with_job(name: &str, directory: &Path) -> Cluster {
     let lab = Cluster::lab(name, 3).command(["sh", "-c", boot]).tool("ssh", ssh);
     let cluster = Cluster::start_lab(lab.build().unwrap());
     cluster.make_fence_devices();
-    cluster.must("node1", "resource create job ocf:systole:dummy meta target-role=Stopped");
-    cluster.must("node1", "constraint location job prefers node2=100");
-    cluster.must("node1", "constraint location job prefers node3=50");
-    cluster.must("node1", "resource enable job --wait");
     cluster
 }
 
-/// Runs `cluster destroy --ssh` on node1, and its remote commands on their hosts.
-fn destroy_from_first_node(cluster: &Cluster, directory: &Path) {
+/// Starts the resource `job` on node2.
+fn start_job(cluster: &Cluster) {
+    cluster.must("node2", "resource create job ocf:systole:dummy meta target-role=Stopped");
+    cluster.must("node2", "constraint location job prefers node2=100");
+    cluster.must("node2", "constraint location job prefers node3=50");
+    cluster.must("node2", "resource enable job --wait");
+}
+
+/// Runs `cluster destroy --ssh` on node1, and its remote commands on their hosts. Returns its output, as an error if it
+/// fails.
+fn destroy_from_first_node(
+    cluster: &Cluster,
+    directory: &Path,
+    options: &str,
+) -> Result<String, String> {
     let script = format!(
-        "cd {}; systole cluster destroy --ssh --force >output 2>&1; echo $? >done.new; mv done.new done",
+        "cd {}; systole cluster destroy --ssh {options} >output 2>&1; echo $? >done.new; mv done.new done",
         directory.display()
     );
     cluster.spawn("node1", &["sh", "-c", &script]).unwrap();
@@ -112,7 +123,9 @@ fn destroy_from_first_node(cluster: &Cluster, directory: &Path) {
             };
             let node = cluster.nodes().iter().find(is_host).unwrap();
 
-            let status = if cluster.sh(node, command).is_ok() { "0" } else { "1" };
+            let result = cluster.sh(node, command);
+            let status = if result.is_ok() { "0" } else { "1" };
+            fs::write(directory.join("printed"), result.unwrap_or_default()).unwrap();
             fs::write(directory.join("status.new"), status).unwrap();
             fs::rename(directory.join("status.new"), directory.join("status")).unwrap();
         }
@@ -120,10 +133,8 @@ fn destroy_from_first_node(cluster: &Cluster, directory: &Path) {
     });
 
     let output = fs::read_to_string(directory.join("output")).unwrap();
-    assert_eq!(fs::read_to_string(directory.join("done")).unwrap(), "0\n", "{output}");
-    for node in cluster.nodes() {
-        cluster.sh(node, "test ! -e /etc/corosync/corosync.conf && ! systole status").unwrap();
-    }
+    let has_succeeded = fs::read_to_string(directory.join("done")).unwrap() == "0\n";
+    if has_succeeded { Ok(output) } else { Err(output) }
 }
 
 #[test]
@@ -131,17 +142,51 @@ fn destroy_from_first_node(cluster: &Cluster, directory: &Path) {
 fn destroying_a_cluster_moves_nothing_however_much_of_it_runs() {
     for stop in [None, Some("cluster stop"), Some("cluster stop --all")] {
         let directory = tempfile::tempdir().unwrap();
-        let cluster = with_job("destroy", directory.path());
+        let cluster = with_ssh("destroy", directory.path());
+        start_job(&cluster);
         if let Some(stop) = stop {
             cluster.must("node1", stop);
         }
 
         let began = Instant::now();
-        destroy_from_first_node(&cluster, directory.path());
+        destroy_from_first_node(&cluster, directory.path(), "--force").unwrap();
+        for node in cluster.nodes() {
+            cluster.sh(node, "test ! -e /etc/corosync/corosync.conf && ! systole status").unwrap();
+        }
 
         let consoles = cluster.whole_consoles();
         assert!(consoles.contains("job_start_0 on node2"), "{consoles}");
         assert!(!consoles.contains("job_start_0 on node3"), "after {stop:?}: {consoles}");
         assert!(cluster.fenced(began).is_empty(), "after {stop:?}: {consoles}");
+    }
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn an_outdated_node_stops_no_services_of_which_it_does_not_know() {
+    for is_another_cluster in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let cluster = with_ssh("destroy-outdated", directory.path());
+        cluster.must("node1", "cluster stop");
+        start_job(&cluster);
+
+        if is_another_cluster {
+            let rename =
+                "sed -i 's/cluster_name: lab/cluster_name: old/' /etc/corosync/corosync.conf";
+            cluster.sh("node1", rename).unwrap();
+
+            cluster.sh("node1", &format!("touch {ABANDONED}")).unwrap();
+            let refusal = cluster.must_fail("node1", "cluster destroy --ssh --force");
+            assert!(refusal.contains("has abandoned this node"), "{refusal}");
+            cluster.sh("node1", &format!("rm {ABANDONED}")).unwrap();
+
+            let output = destroy_from_first_node(&cluster, directory.path(), "--force").unwrap();
+            assert!(output.contains("belongs to the cluster lab now"), "{output}");
+        } else {
+            destroy_from_first_node(&cluster, directory.path(), "").unwrap_err();
+        }
+
+        let location = cluster.sh("node3", "crm_resource --locate --resource job").unwrap();
+        assert!(location.contains("is running on: node2"), "{location}");
     }
 }

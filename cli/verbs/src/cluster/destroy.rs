@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use admin_base::client::ABANDONED;
 use admin_bootstrap::host::{self, Host};
 use admin_bootstrap::{files, service};
 use admin_ops::shared::corosync_conf::CONF;
@@ -38,6 +39,11 @@ pub(super) fn run(verb: &Destroy, json: bool) -> anyhow::Result<()> {
         print_done(json, "unchanged", &[&name], "This host is in no cluster.");
         return Ok(());
     }
+    if verb.ssh && Path::new(ABANDONED).exists() {
+        let reason = "the cluster has abandoned this node and runs without it, so --ssh would destroy that cluster. \
+                      Leave --ssh out to clean up only this host, or run the command on a member";
+        return Err(refusal(exit::UNSAFE, reason));
+    }
     if !verb.force {
         let resources = resources()?;
         if let Some(first) = resources.first() {
@@ -50,9 +56,10 @@ pub(super) fn run(verb: &Destroy, json: bool) -> anyhow::Result<()> {
     }
 
     let witness = files::read(Path::new(CONF)).ok().and_then(|(_, config)| config.quorum.device);
-    let others = other_nodes();
+    let mut others = other_nodes();
     if verb.ssh {
-        stop_everywhere(&others, json)?;
+        others.retain(|(_, host)| !has_joined_another_cluster(host, json));
+        stop_everywhere(&others, verb.force, json)?;
     }
 
     let mut left = Vec::new();
@@ -87,10 +94,37 @@ fn other_nodes() -> Vec<(NodeId, String)> {
     others.map(|node| (node.id, host::reachable_name(node))).collect()
 }
 
+/// Whether a host that this node lists has been set up anew since. This node's configuration may be outdated, and the
+/// other cluster is not ours to destroy.
+fn has_joined_another_cluster(host: &str, json: bool) -> bool {
+    let Ok((_, own)) = files::read(Path::new(CONF)) else { return false };
+
+    // A host that cannot be asked is reported when the destruction fails there.
+    let mut read = ssh(host, &format!("cat {CONF}"));
+    let Ok(output) = read.stdout(Stdio::piped()).stderr(Stdio::null()).output() else {
+        return false;
+    };
+    let Ok(theirs) = membership_conf::parse(&String::from_utf8_lossy(&output.stdout)) else {
+        return false;
+    };
+
+    let name = theirs.totem.cluster_name;
+    let is_another = name != own.totem.cluster_name;
+    if is_another {
+        progress!(json, "{host} belongs to the cluster {name} now, and is left as it is.");
+    }
+    is_another
+}
+
 /// Stops the members of each partition together. If they left one by one, their resources would fail over, and the
 /// last one would lose quorum while it runs them all.
-fn stop_everywhere(others: &[(NodeId, String)], json: bool) -> anyhow::Result<()> {
+fn stop_everywhere(others: &[(NodeId, String)], is_forced: bool, json: bool) -> anyhow::Result<()> {
     let stopped = stop_own_partition(json)?;
+
+    // Another partition may have resources of which this node does not know. Its nodes then refuse the destruction.
+    if !is_forced {
+        return Ok(());
+    }
 
     for (id, host) in others {
         if !stopped.contains(id) {
