@@ -157,12 +157,17 @@ fn interface(name: &str) -> Verdict {
         Ok(links) => links,
         Err(error) => return Verdict::Unknown(format!("cannot list the interfaces: {error}")),
     };
-    match links.iter().find(|link| link.name == name) {
+    match links.iter().find(|link| link.is_named(name)) {
         None => Verdict::Failed(format!("interface {name} does not exist")),
         // IPaddr2 brings the interface up when it starts.
         Some(link) if !link.up => Verdict::Unknown(format!("interface {name} is down")),
         Some(link) if !link.carrier => Verdict::Failed(format!("{name} has no carrier")),
-        Some(_) => Verdict::Passed,
+        Some(link) => match link.dead_uplink(&links) {
+            Some(uplink) => {
+                Verdict::Failed(format!("{}, the uplink of {name}, does not work", uplink.name))
+            }
+            None => Verdict::Passed,
+        },
     }
 }
 

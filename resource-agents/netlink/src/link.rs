@@ -15,6 +15,9 @@ use crate::{Error, Namespace, Netlink};
 
 /// The length of `struct ifinfomsg`.
 const HEADER: usize = 16;
+/// From `linux/if_link.h` and `linux/if_bridge.h`.
+const IFLA_BRPORT_STATE: u16 = 1;
+const BR_STATE_FORWARDING: u8 = 3;
 
 /// The kind of device.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +37,8 @@ pub struct Link {
     pub index: u32,
     /// Name, such as `eth0`.
     pub name: String,
+    /// Further names, such as those that udev derives from the slot or the hardware address.
+    pub alternative_names: Vec<String>,
     /// Hardware address; six bytes for Ethernet, may be empty.
     pub mac: Vec<u8>,
     /// Largest packet in bytes.
@@ -49,6 +54,8 @@ pub struct Link {
     pub kind: LinkKind,
     /// Index of the bridge (or other master) it is a port of.
     pub master: Option<u32>,
+    /// Is the port of a bridge that forwards nothing through it, for example while spanning tree is still listening.
+    pub is_blocked: bool,
     /// Index of the interface that it is stacked on, as a VLAN is on its card.
     pub lower: Option<u32>,
 }
@@ -76,7 +83,7 @@ impl Netlink {
 
     /// Finds an interface by name.
     pub fn link(&mut self, name: &str) -> Result<Option<Link>, Error> {
-        Ok(self.links()?.into_iter().find(|link| link.name == name))
+        Ok(self.links()?.into_iter().find(|link| link.is_named(name)))
     }
 
     /// Index of the interface with this name; an error if there is none.
@@ -201,6 +208,11 @@ impl Namespace<'_> {
 }
 
 impl Link {
+    /// Whether this is the interface's name, or one of its alternative names.
+    pub fn is_named(&self, name: &str) -> bool {
+        self.name == name || self.alternative_names.iter().any(|other| other == name)
+    }
+
     /// Decodes an entry of the kernel. Every attribute is optional, so that no interface is left out for one of them.
     pub(crate) fn decode(entry: &[u8]) -> Option<Link> {
         let hardware = wire::u16_at(entry, 2)?;
@@ -228,9 +240,13 @@ impl Link {
             _ => None,
         };
 
+        let properties = Attributes(attributes.get(libc::IFLA_PROP_LIST).unwrap_or_default());
+        let alternative_names = properties.all(libc::IFLA_ALT_IFNAME).map(wire::text_of).collect();
+
         Some(Link {
             index,
             name: attributes.text(libc::IFLA_IFNAME).unwrap_or_else(|| format!("if{index}")),
+            alternative_names,
             mac: attributes.get(libc::IFLA_ADDRESS).unwrap_or_default().to_vec(),
             mtu: attributes.number(libc::IFLA_MTU).unwrap_or(0),
             up: flags.contains(LinkFlags::Up),
@@ -239,9 +255,19 @@ impl Link {
             infiniband,
             kind,
             master: attributes.number(libc::IFLA_MASTER),
+            is_blocked: info.and_then(port_state).is_some_and(|state| state != BR_STATE_FORWARDING),
             lower,
         })
     }
+}
+
+/// The state of a bridge's port, from its link info. `None` for any other interface.
+fn port_state(info: Attributes<'_>) -> Option<u8> {
+    if info.text(libc::IFLA_INFO_SLAVE_KIND)? != "bridge" {
+        return None;
+    }
+    let port = Attributes(info.get(libc::IFLA_INFO_SLAVE_DATA)?);
+    port.get(IFLA_BRPORT_STATE)?.first().copied()
 }
 
 #[cfg(test)]

@@ -7,9 +7,12 @@ use crate::{Link, LinkKind};
 
 /// The kernel's limit on stacked interfaces (`MAX_NEST_DEV`).
 const DEPTH_MAX: usize = 8;
+/// The kinds of port that keep their carrier when the host is cut off.
+const GUESTS_AND_TUNNELS: [&str; 9] =
+    ["tun", "dummy", "netkit", "vxlan", "geneve", "gretap", "ip6gretap", "erspan", "ip6erspan"];
 
 impl Link {
-    /// An uplink without carrier, if this interface is a bridge or lies on one, and none of that bridge's uplinks
+    /// An uplink that is down, blocked or without carrier, if this interface is a bridge or lies on one, and none of that bridge's uplinks
     /// works. A bridge that has only the ports of guests needs no uplink. `links` are all interfaces.
     pub fn dead_uplink<'a>(&self, links: &'a [Link]) -> Option<&'a Link> {
         dead_uplink(self, links, DEPTH_MAX)
@@ -28,18 +31,19 @@ fn dead_uplink<'a>(link: &Link, links: &'a [Link], depth: usize) -> Option<&'a L
         if port.master != Some(link.index) || !is_uplink(port) {
             continue;
         }
-        let dead = if port.up && port.carrier { dead_uplink(port, links, depth)? } else { port };
+        let forwards = port.up && port.carrier && !port.is_blocked;
+        let dead = if forwards { dead_uplink(port, links, depth)? } else { port };
         first_dead.get_or_insert(dead);
     }
     first_dead
 }
 
-/// Whether a port of a bridge leads to the network, and not to a guest.
+/// Whether a port of a bridge leads to the network, and its carrier shows that it works.
 fn is_uplink(port: &Link) -> bool {
     match &port.kind {
         // If the node is itself a container, its card is a veth, with the name of a card.
         LinkKind::Veth => ["eth", "en", "host"].iter().any(|prefix| port.name.starts_with(prefix)),
-        LinkKind::Other(Some(kind)) => !matches!(kind.as_str(), "tun" | "dummy" | "netkit"),
+        LinkKind::Other(Some(kind)) => !GUESTS_AND_TUNNELS.contains(&kind.as_str()),
         LinkKind::Other(None) => true,
         LinkKind::Loopback | LinkKind::Bridge => false,
     }
@@ -55,6 +59,7 @@ mod tests {
         Link {
             index,
             name: name.to_owned(),
+            alternative_names: Vec::new(),
             mac: Vec::new(),
             mtu: 1500,
             up: true,
@@ -63,6 +68,7 @@ mod tests {
             infiniband: None,
             kind,
             master: None,
+            is_blocked: false,
             lower: None,
         }
     }
@@ -97,7 +103,7 @@ mod tests {
     fn a_guest_does_not_hide_a_dead_uplink() {
         let container = ("veth12ab", LinkKind::Veth, true);
         check(&[("eno1", LinkKind::Other(None), false), container.clone()], Some("eno1"));
-        check(&[("bond0", other("bond"), false)], Some("bond0"));
+        check(&[("bond0", other("bond"), false), ("vxlan7", other("vxlan"), true)], Some("bond0"));
         check(&[("eth0", LinkKind::Veth, false), container], Some("eth0"));
     }
 

@@ -54,32 +54,44 @@ fn packet_of(datagram: &[u8], length: usize) -> Option<Packet<'_>> {
 pub(crate) struct Attributes<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Attributes<'a> {
+    /// The values of all attributes of this type.
+    pub(crate) fn all(self, wanted: u16) -> impl Iterator<Item = &'a [u8]> {
+        let mut rest = self.0;
+        std::iter::from_fn(move || {
+            loop {
+                let length = usize::from(u16_at(rest, 0)?);
+                let kind = u16_at(rest, 2)? & TYPE_MASK;
+                let value = rest.get(ATTRIBUTE_HEADER..length)?;
+                rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
+                if kind == wanted {
+                    return Some(value);
+                }
+            }
+        })
+    }
+
     /// The value of the first attribute of this type.
     pub(crate) fn get(self, wanted: u16) -> Option<&'a [u8]> {
-        let mut rest = self.0;
-        loop {
-            let length = usize::from(u16_at(rest, 0)?);
-            let value = rest.get(ATTRIBUTE_HEADER..length)?;
-            if u16_at(rest, 2)? & TYPE_MASK == wanted {
-                return Some(value);
-            }
-            rest = rest.get(length.next_multiple_of(4)..)?;
-        }
+        self.all(wanted).next()
     }
 
     pub(crate) fn number(self, wanted: u16) -> Option<u32> {
         u32_at(self.get(wanted)?, 0)
     }
 
-    /// A zero-terminated string. The kernel accepts any encoding, so bytes that are not UTF-8 are replaced.
     pub(crate) fn text(self, wanted: u16) -> Option<String> {
-        let bytes = self.get(wanted)?.split(|byte| *byte == 0).next()?;
-        Some(String::from_utf8_lossy(bytes).into_owned())
+        self.get(wanted).map(text_of)
     }
 
     pub(crate) fn ip(self, wanted: u16) -> Option<IpAddr> {
         ip_of(self.get(wanted)?)
     }
+}
+
+/// A zero-terminated string. The kernel accepts any encoding, so bytes that are not UTF-8 are replaced.
+pub(crate) fn text_of(bytes: &[u8]) -> String {
+    let length = bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len());
+    String::from_utf8_lossy(&bytes[..length]).into_owned()
 }
 
 /// An IPv4 or IPv6 address, by its length.

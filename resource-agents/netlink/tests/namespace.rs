@@ -194,3 +194,28 @@ fn gateways_are_found_in_every_table_and_next_hop() {
         assert!(netlink.routes().unwrap().iter().all(|route| route.table == 254));
     });
 }
+
+#[test]
+#[ignore = "needs root"]
+fn an_uplink_is_dead_until_spanning_tree_lets_it_forward() {
+    in_own_namespace(|| {
+        configure(
+            "link add br0 up type bridge stp_state 1
+             link add eth0 up master br0 type veth peer name switch
+             link property add dev br0 altname lan
+             link set switch up\n",
+        );
+        let mut netlink = Netlink::open().unwrap();
+        let mut dead_uplink = || {
+            let links = netlink.links().unwrap();
+            let bridge = links.iter().find(|link| link.is_named("lan")).unwrap();
+            bridge.dead_uplink(&links).map(|uplink| uplink.name.clone())
+        };
+        assert_eq!(dead_uplink().as_deref(), Some("eth0"));
+
+        configure(
+            "link set br0 type bridge stp_state 0\nlink set eth0 type bridge_slave state 3\n",
+        );
+        assert_eq!(dead_uplink(), None);
+    });
+}

@@ -49,7 +49,7 @@ pub(super) fn holders<'a>(
     let mut found = Vec::new();
     for address in addresses.iter().filter(|address| address.ip == wanted.ip) {
         let Some(link) = links.iter().find(|link| link.index == address.link) else { continue };
-        if wanted.nic.as_ref().is_none_or(|nic| *nic == link.name) || bound == Some(link.index) {
+        if wanted.nic.as_ref().is_none_or(|nic| link.is_named(nic)) || bound == Some(link.index) {
             found.push((link, address));
         }
     }

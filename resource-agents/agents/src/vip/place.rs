@@ -64,7 +64,7 @@ pub(super) fn find(
             "No interface has a network that contains {ip}; set nic to choose one"
         ));
     };
-    let link = links.iter().find(|link| link.name == *nic);
+    let link = links.iter().find(|link| link.is_named(nic));
     let link = link.ok_or_else(|| format!("Interface {nic} does not exist"))?;
     Ok(Placement {
         link: link.clone(),
@@ -99,7 +99,7 @@ fn narrowest(
     networks: impl Iterator<Item = (u32, u8)>,
 ) -> Option<Placement> {
     let is_candidate = |link: &Link| match &wanted.nic {
-        Some(nic) => link.name == *nic,
+        Some(nic) => link.is_named(nic),
         None => link.kind != LinkKind::Loopback && link.up,
     };
     let candidates = networks.filter_map(|(index, prefix_len)| {
@@ -107,9 +107,10 @@ fn narrowest(
         Some((link, prefix_len))
     });
 
-    // A VRF may belong to another tenant who uses the same network, so it is the last choice.
-    let (link, prefix_len) =
-        candidates.max_by_key(|(link, prefix_len)| (!is_in_vrf(link, links), *prefix_len))?;
+    // A VRF may belong to another tenant who uses the same network, so it is the last choice. Of two cards
+    // in one network, a spare one may have no cable.
+    let (link, prefix_len) = candidates
+        .max_by_key(|(link, prefix_len)| (!is_in_vrf(link, links), *prefix_len, link.carrier))?;
     Some(Placement { link: link.clone(), prefix_len: wanted.prefix_len.unwrap_or(prefix_len) })
 }
 

@@ -276,7 +276,7 @@ impl Worker {
 
     fn ping(&mut self, now: Duration, watched: &BTreeMap<String, Watched>) {
         let mut before = std::mem::take(&mut self.pings);
-        for target in watched.values().filter_map(|w| w.gateway(&self.snapshot)) {
+        for target in watched.values().flat_map(|w| w.gateways(&self.snapshot)) {
             let ping = before.remove(&target).unwrap_or_default();
             self.pings.entry(target).or_insert(ping);
         }

@@ -4,6 +4,7 @@ pub(crate) fn link(index: u32, name: &str, up: bool) -> Link {
     Link {
         index,
         name: name.into(),
+        alternative_names: Vec::new(),
         mac: vec![2, 0, 0, 0, 0, index as u8],
         mtu: 1500,
         up,
@@ -12,6 +13,7 @@ pub(crate) fn link(index: u32, name: &str, up: bool) -> Link {
         infiniband: None,
         kind: if name == "lo" { LinkKind::Loopback } else { LinkKind::Veth },
         master: None,
+        is_blocked: false,
         lower: None,
     }
 }
@@ -155,4 +157,20 @@ fn an_interface_in_a_vrf_is_the_last_choice() {
     assert_eq!(chosen("10.0.0.100", None), "eth0");
     assert_eq!(chosen("10.0.0.100", Some("eth1")), "eth1");
     assert_eq!(chosen("10.1.0.100", None), "eth1");
+}
+
+#[test]
+fn a_spare_card_without_a_cable_is_used_only_on_request() {
+    let spare =
+        Link { carrier: false, alternative_names: vec!["enp4s0".into()], ..link(3, "eth1", true) };
+    let links = [link(2, "eth0", true), spare];
+    let addresses = [address(2, "10.0.0.1/24"), address(3, "10.0.0.2/24")];
+    let chosen = |nic: Option<&str>| {
+        let nic = nic.map(str::to_owned);
+        let wanted = AddressSpec { ip: [10, 0, 0, 100].into(), prefix_len: None, nic };
+        find(&wanted, &links, &addresses, &[]).unwrap().link.name
+    };
+
+    assert_eq!(chosen(None), "eth0");
+    assert_eq!(chosen(Some("enp4s0")), "eth1");
 }

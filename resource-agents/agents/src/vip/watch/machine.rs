@@ -15,6 +15,8 @@ use crate::vip::place::{self, AddressSpec};
 
 /// Consecutive unanswered pings that count as a fault.
 const MISSED_MAX: u32 = 3;
+/// How many next hops of a multipath route are pinged.
+const GATEWAYS_MAX: usize = 8;
 /// How long a network manager may take to restore the addresses of a link that has returned.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long an address may be here without the agent's record before it is reported. The first probe of a resource
@@ -130,17 +132,18 @@ impl Watched {
         self.config.gateway == Gateway::Default || self.link(network).is_none()
     }
 
-    /// The ping target.
-    pub(super) fn gateway(&self, network: &Snapshot) -> Option<Target> {
+    /// The hosts to ping. One answer is enough, because a multipath route works through any of its gateways.
+    pub(super) fn gateways(&self, network: &Snapshot) -> Vec<Target> {
         if self.config.gateway == Gateway::Unchecked {
-            return None;
+            return Vec::new();
         }
-        let link = self.link(network)?;
-        let ip = match self.config.gateway {
-            Gateway::Given(ip) => ip,
-            _ => default_gateway(link, self.config.wanted.ip, &network.routes)?,
+        let Some(link) = self.link(network) else { return Vec::new() };
+
+        let ips = match self.config.gateway {
+            Gateway::Given(ip) => vec![ip],
+            _ => default_gateways(link, self.config.wanted.ip, &network.routes),
         };
-        Some(Target { index: link.index, nic: link.name.clone(), ip })
+        ips.into_iter().map(|ip| Target { index: link.index, nic: link.name.clone(), ip }).collect()
     }
 
     fn problem(
@@ -163,12 +166,16 @@ impl Watched {
                 return Some(format!("{name} has no address in that network"));
             }
         }
-        match self.gateway(network) {
-            None if self.config.gateway == Gateway::Unchecked => None,
-            None => Some(format!("{name} has no route to a gateway")),
-            Some(target) => (missed(&target) >= MISSED_MAX)
-                .then(|| format!("the gateway {} is not responding on {name}", target.ip)),
+
+        if self.config.gateway == Gateway::Unchecked {
+            return None;
         }
+        let gateways = self.gateways(network);
+        let Some(first) = gateways.first() else {
+            return Some(format!("{name} has no route to a gateway"));
+        };
+        let are_all_silent = gateways.iter().all(|gateway| missed(gateway) >= MISSED_MAX);
+        are_all_silent.then(|| format!("the gateway {} is not responding on {name}", first.ip))
     }
 
     /// Processes the current network state. `missed` counts the pings since the last reply.
@@ -237,7 +244,11 @@ impl Watched {
 
 /// Why an interface has no connection to its network.
 fn link_loss(link: &Link, links: &[Link]) -> Option<String> {
-    let state = |link: &Link| if link.up { "has no carrier" } else { "is down" };
+    let state = |link: &Link| match (link.up, link.carrier) {
+        (false, _) => "is down",
+        (true, false) => "has no carrier",
+        (true, true) => "is blocked by spanning tree",
+    };
     if !link.up || !link.carrier {
         return Some(format!("{} {}", link.name, state(link)));
     }
@@ -246,14 +257,18 @@ fn link_loss(link: &Link, links: &[Link]) -> Option<String> {
     Some(format!("{}, the uplink of {}, {}", uplink.name, link.name, state(uplink)))
 }
 
-/// The gateway of the interface's default route, for the family of `ip`. The main table has none for an interface
-/// in a VRF, or for one that is used by policy routing, so the other tables count after it.
-fn default_gateway(link: &Link, ip: IpAddr, routes: &[Route]) -> Option<IpAddr> {
+/// The gateways of the interface's best default route, for the family of `ip`. The main table has none for an
+/// interface in a VRF, or for one that is used by policy routing, so the other tables count after it.
+fn default_gateways(link: &Link, ip: IpAddr, routes: &[Route]) -> Vec<IpAddr> {
     let is_default = |route: &&Route| {
         route.prefix_len == 0 && route.ipv6 == ip.is_ipv6() && route.link == Some(link.index)
     };
     let defaults = routes.iter().filter(is_default).filter(|route| route.gateway.is_some());
-    defaults.min_by_key(|route| (!route.is_in_main_table(), route.metric))?.gateway
+
+    let rank = |route: &Route| (!route.is_in_main_table(), route.metric);
+    let best = defaults.clone().map(rank).min();
+    let next_hops = defaults.filter(|route| Some(rank(route)) == best);
+    next_hops.filter_map(|route| route.gateway).take(GATEWAYS_MAX).collect()
 }
 
 fn take_due(times: &mut Vec<Duration>, now: Duration) -> bool {
@@ -351,12 +366,23 @@ mod tests {
     fn a_gateway_is_taken_from_another_table_if_the_main_one_has_none() {
         let mut network = network();
         network.routes.insert(0, Route { table: 10, ..route(2, "0.0.0.0/0", Some("10.0.0.253")) });
-        let pinged =
-            |network: &Snapshot| watched("check_gateway=true").gateway(network).unwrap().ip;
+        let pinged = |network: &Snapshot| watched("check_gateway=true").gateways(network)[0].ip;
 
         assert_eq!(pinged(&network).to_string(), "10.0.0.254");
         network.routes.pop();
         assert_eq!(pinged(&network).to_string(), "10.0.0.253");
+    }
+
+    #[test]
+    fn one_gateway_of_a_multipath_route_is_enough() {
+        let mut network = network();
+        network.routes.push(route(2, "0.0.0.0/0", Some("10.0.0.253")));
+        let first_is_silent =
+            |target: &Target| if target.ip.to_string() == "10.0.0.254" { 9 } else { 0 };
+
+        let mut vip = watched("check_gateway=true");
+        assert_eq!(vip.problem(Duration::ZERO, &network, first_is_silent), None);
+        assert!(problem(&mut vip, &network, 9).contains("is not responding"));
     }
 
     #[test]
