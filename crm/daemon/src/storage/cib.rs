@@ -376,7 +376,7 @@ impl CibFiles {
         }
 
         let last: u32 = last.unwrap_or_default().trim().parse().unwrap_or(0);
-        let next = (last + 1) % BACKUPS;
+        let next = last.wrapping_add(1) % BACKUPS;
         for (from, to) in [
             (path.to_owned(), self.path(&format!("cib-{next}.raw"))),
             (self.path("cib.xml.sig"), self.path(&format!("cib-{next}.raw.sig"))),
