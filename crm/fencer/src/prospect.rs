@@ -25,15 +25,15 @@ const POWER_WAIT: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prospect {
     /// In the order in which they are tried. A method needs all of its devices.
-    methods: Vec<Vec<Means>>,
+    methods: Vec<Vec<DeviceProspect>>,
     /// What verification has found, for all members together.
     state: Option<Ready>,
     schedule: Option<Schedule>,
 }
 
-/// One device, with regard to one node.
+/// How one device would fence one node: which members can use it, and how long it takes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Means {
+struct DeviceProspect {
     kind: Kind,
     /// The members that could use the device, and those for which that has not been verified.
     users: BTreeSet<String>,
@@ -105,7 +105,7 @@ impl Confirmation {
 
 /// Why a fence would fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hindrance {
+pub enum FailureCause {
     NoMethod,
     /// No survivor has a device that works.
     Broken,
@@ -113,8 +113,11 @@ pub enum Hindrance {
     Unpowered,
 }
 
-impl Means {
-    fn of(device: &Device, node: &str) -> Means {
+#[doc(hidden)]
+pub use FailureCause as Hindrance;
+
+impl DeviceProspect {
+    fn of(device: &Device, node: &str) -> DeviceProspect {
         let kind = if device.agent == WATCHDOG_AGENT {
             Kind::Watchdog
         } else if is_bmc_agent(&device.agent) {
@@ -125,7 +128,7 @@ impl Means {
         let usual_wait = if kind == Kind::Bmc { POWER_WAIT } else { Duration::ZERO };
         let delay = device.delay(node, &mut Rng::new(0));
 
-        Means {
+        DeviceProspect {
             kind,
             users: BTreeSet::new(),
             unverified_users: BTreeSet::new(),
@@ -172,8 +175,10 @@ impl Prospect {
             let users = members.iter().filter(|member| device.serves(member, node, None));
             let users = users.map(|member| (*member).to_owned()).collect();
             match state {
-                Ready::Unknown => Means { unverified_users: users, ..Means::of(device, node) },
-                _ => Means { users, ..Means::of(device, node) },
+                Ready::Unknown => {
+                    DeviceProspect { unverified_users: users, ..DeviceProspect::of(device, node) }
+                }
+                _ => DeviceProspect { users, ..DeviceProspect::of(device, node) },
             }
         };
 
@@ -191,8 +196,8 @@ impl Prospect {
     }
 
     /// The method whose devices would read the node as off.
-    fn reading(&self, loss: &Loss<'_>) -> Option<&Vec<Means>> {
-        let reads = |means: &Means| means.is_believed && means.works(loss).is_some();
+    fn reading(&self, loss: &Loss<'_>) -> Option<&Vec<DeviceProspect>> {
+        let reads = |device: &DeviceProspect| device.is_believed && device.works(loss).is_some();
         self.methods.iter().find(|method| loss.power == Power::Off && method.iter().all(reads))
     }
 
@@ -200,14 +205,18 @@ impl Prospect {
     ///
     /// # Errors
     /// If no method would succeed.
-    pub fn fence(&self, loss: &Loss<'_>, request: &Request<'_>) -> Result<Confirmation, Hindrance> {
+    pub fn fence(
+        &self,
+        loss: &Loss<'_>,
+        request: &Request<'_>,
+    ) -> Result<Confirmation, FailureCause> {
         if self.methods.is_empty() {
             // A device that has to be asked for its targets may not have answered yet.
             let guess = Confirmation::guessed(request.at, false);
             return if self.state == Some(Ready::Unknown) {
                 Ok(guess)
             } else {
-                Err(Hindrance::NoMethod)
+                Err(FailureCause::NoMethod)
             };
         }
         // This includes a device that controls the wrong host, and so keeps later methods from being tried.
@@ -215,7 +224,7 @@ impl Prospect {
             return if mutant(Mutant::ReadyWithoutFence) {
                 Ok(Confirmation::guessed(request.at, true))
             } else {
-                Err(Hindrance::Broken)
+                Err(FailureCause::Broken)
             };
         }
 
@@ -223,7 +232,7 @@ impl Prospect {
         let mut found = Vec::new();
         for (position, method) in self.methods.iter().enumerate() {
             let verdicts: Option<Vec<bool>> =
-                method.iter().map(|means| means.works(loss)).collect();
+                method.iter().map(|device| device.works(loss)).collect();
             let Some(verdicts) = verdicts else { continue };
             let is_verified = !verdicts.contains(&false);
 
@@ -244,22 +253,24 @@ impl Prospect {
         // The first success counts. If that method is not verified, a slower one that is ensures the result.
         let is_verified = found.iter().any(|one| one.is_verified);
         let Some(first) = found.into_iter().min_by_key(|one| (one.may_be_later, one.at)) else {
-            return Err(self.hindrance(loss));
+            return Err(self.failure_cause(loss));
         };
-        let fails_for_some = self.methods[0].iter().any(|means| means.fails_for_some(loss));
+        let fails_for_some = self.methods[0].iter().any(|device| device.fails_for_some(loss));
         let may_be_later = first.may_be_later || !first.is_verified || fails_for_some;
         Ok(Confirmation { may_be_later, is_verified, ..first })
     }
 
-    fn hindrance(&self, loss: &Loss<'_>) -> Hindrance {
+    fn failure_cause(&self, loss: &Loss<'_>) -> FailureCause {
         let with_power = Loss { power: Power::Off, ..*loss };
-        let works = |method: &Vec<Means>| method.iter().all(|one| one.works(&with_power).is_some());
-        if self.methods.iter().any(works) { Hindrance::Unpowered } else { Hindrance::Broken }
+        let works = |method: &Vec<DeviceProspect>| {
+            method.iter().all(|one| one.works(&with_power).is_some())
+        };
+        if self.methods.iter().any(works) { FailureCause::Unpowered } else { FailureCause::Broken }
     }
 
     /// The priority delay and the race's. See [`Fencer::is_out_of_race`] for what ends them.
     fn requested_delay(&self, loss: &Loss<'_>, request: &Request<'_>) -> Duration {
-        let is_doubted = |method: &Vec<Means>| {
+        let is_doubted = |method: &Vec<DeviceProspect>| {
             request.race.is_some() && method.iter().any(|one| one.kind == Kind::Bmc)
         };
         if self.reading(loss).is_some_and(|method| !is_doubted(method)) {
@@ -277,16 +288,16 @@ impl Prospect {
 
 /// When the last device of a method gets its command, and when the fence is confirmed.
 fn command_times(
-    method: &[Means],
+    method: &[DeviceProspect],
     begins_at: Duration,
     request: &Request<'_>,
 ) -> (Duration, Duration) {
     let is_random = !request.race.is_some_and(|(race, _)| race.ignores_random_delays());
     let mut delays = Duration::ZERO;
     let mut waits = Duration::ZERO;
-    for means in method {
-        delays += means.delay + if is_random { means.random_delay } else { Duration::ZERO };
-        waits += means.wait;
+    for device in method {
+        delays += device.delay + if is_random { device.random_delay } else { Duration::ZERO };
+        waits += device.wait;
     }
 
     // A drill shows how slow the device itself is.
@@ -303,7 +314,7 @@ impl Fencer {
     ) -> BTreeMap<String, Prospect> {
         let all = self.judge_nodes(|evidence, node| {
             let describe =
-                |device: &Device| self.means(evidence, device, node, watchdog_wait(node));
+                |device: &Device| self.device_prospect(evidence, device, node, watchdog_wait(node));
             let ways = evidence.ways(node).into_iter();
             let prospect = Prospect {
                 methods: ways.map(|way| way.into_iter().map(describe).collect()).collect(),
@@ -315,30 +326,30 @@ impl Fencer {
         all.into_iter().collect()
     }
 
-    fn means(
+    fn device_prospect(
         &self,
         evidence: &Evidence<'_>,
         device: &Device,
         node: &str,
         watchdog_wait: Duration,
-    ) -> Means {
-        let mut means = Means::of(device, node);
-        means.is_believed = self.trust.reading_takes(&device.id, node).is_some()
+    ) -> DeviceProspect {
+        let mut prospect = DeviceProspect::of(device, node);
+        prospect.is_believed = self.trust.reading_takes(&device.id, node).is_some()
             && self.ends_wait(device, Wait::GracePeriod);
 
-        if means.kind == Kind::Watchdog {
-            means.wait = watchdog_wait;
+        if prospect.kind == Kind::Watchdog {
+            prospect.wait = watchdog_wait;
         } else if SBD.contains(&device.agent.as_str()) {
-            means.wait = self.msgwait(node).unwrap_or_default();
+            prospect.wait = self.msgwait(node).unwrap_or_default();
         }
 
         for member in &self.members {
             match evidence.works_for(member, device, node) {
-                Ready::Yes | Ready::Reduced => _ = means.users.insert(member.clone()),
-                Ready::Unknown => _ = means.unverified_users.insert(member.clone()),
+                Ready::Yes | Ready::Reduced => _ = prospect.users.insert(member.clone()),
+                Ready::Unknown => _ = prospect.unverified_users.insert(member.clone()),
                 Ready::No => {}
             }
         }
-        means
+        prospect
     }
 }

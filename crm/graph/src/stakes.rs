@@ -58,9 +58,9 @@ pub struct Stakes {
     pub has_priority_delay: bool,
 }
 
-/// Why a side should lose, the strongest reason first.
+/// Why one side of a split should yield to the other, the strongest reason first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Inferiority {
+pub enum YieldReason {
     /// It may run no service, as in standby.
     RunsNothing,
     /// It lacks the data of more promotable services.
@@ -72,17 +72,17 @@ pub enum Inferiority {
     Idle,
 }
 
-impl Inferiority {
+impl YieldReason {
     /// Whether this reason counts even against a preference of the operator.
     pub fn overrules_operator(self) -> bool {
-        matches!(self, Inferiority::RunsNothing | Inferiority::LacksData)
+        matches!(self, YieldReason::RunsNothing | YieldReason::LacksData)
     }
 }
 
 impl Stakes {
     /// Whether `side` should ask the witness to prefer `rival`. If neither asks, the witness uses its tie-breaker.
     ///
-    /// `has_tie_breaker` says that the operator has chosen that. For `has_data`, see [`Stakes::inferiority`].
+    /// `has_tie_breaker` says that the operator has chosen that. For `has_data`, see [`Stakes::reason_to_yield`].
     pub fn should_yield_vote(
         &self,
         side: &[&str],
@@ -95,10 +95,10 @@ impl Stakes {
             return false;
         }
 
-        match self.inferiority(side, rival, has_data) {
+        match self.reason_to_yield(side, rival, has_data) {
             None => false,
             Some(reason) if reason.overrules_operator() => true,
-            Some(Inferiority::LowerPriority) if self.has_priority_delay => true,
+            Some(YieldReason::LowerPriority) if self.has_priority_delay => true,
             Some(_) => !has_tie_breaker,
         }
     }
@@ -107,14 +107,14 @@ impl Stakes {
     ///
     /// `has_data` is asked whether some nodes have the data of a promotable service. Its last argument has those of them
     /// that may be promoted, and may be empty.
-    pub fn inferiority(
+    pub fn reason_to_yield(
         &self,
         side: &[&str],
         rival: &[&str],
         has_data: impl Fn(&str, &[&str], &[&str]) -> bool,
-    ) -> Option<Inferiority> {
-        let own = self.merits(side, &has_data);
-        let theirs = self.merits(rival, &has_data);
+    ) -> Option<YieldReason> {
+        let own = self.scores(side, &has_data);
+        let theirs = self.scores(rival, &has_data);
 
         for ((reason, own), (_, theirs)) in own.into_iter().zip(theirs) {
             match own.cmp(&theirs) {
@@ -126,12 +126,24 @@ impl Stakes {
         None
     }
 
-    /// Each with the reason for which a side with less of it loses.
-    fn merits(
+    /// The former name of [`Stakes::reason_to_yield`].
+    #[doc(hidden)]
+    pub fn inferiority(
+        &self,
+        side: &[&str],
+        rival: &[&str],
+        has_data: impl Fn(&str, &[&str], &[&str]) -> bool,
+    ) -> Option<YieldReason> {
+        self.reason_to_yield(side, rival, has_data)
+    }
+
+    /// Scores a side by each criterion, the most important first. Each score is paired with the
+    /// reason to yield that applies to the side with the lower score.
+    fn scores(
         &self,
         names: &[&str],
         has_data: &impl Fn(&str, &[&str], &[&str]) -> bool,
-    ) -> [(Inferiority, i64); 5] {
+    ) -> [(YieldReason, i64); 5] {
         let mut side = NodeSet::default();
         let mut priority = 0;
         for (position, (name, own_priority)) in self.nodes.iter().enumerate() {
@@ -160,11 +172,11 @@ impl Stakes {
         }
 
         [
-            (Inferiority::RunsNothing, i64::from(runnable > 0)),
-            (Inferiority::LacksData, with_data),
-            (Inferiority::LowerPriority, priority),
-            (Inferiority::RunsLess, runnable),
-            (Inferiority::Idle, served),
+            (YieldReason::RunsNothing, i64::from(runnable > 0)),
+            (YieldReason::LacksData, with_data),
+            (YieldReason::LowerPriority, priority),
+            (YieldReason::RunsLess, runnable),
+            (YieldReason::Idle, served),
         ]
     }
 
@@ -197,9 +209,12 @@ mod tests {
     }
 
     /// Only `holder` has the data.
-    fn verdicts(stakes: &Stakes, holder: &str) -> [Option<Inferiority>; 2] {
+    fn verdicts(stakes: &Stakes, holder: &str) -> [Option<YieldReason>; 2] {
         let has_data = |_: &str, _: &[&str], hosts: &[&str]| hosts.contains(&holder);
-        [stakes.inferiority(NORTH, SOUTH, has_data), stakes.inferiority(SOUTH, NORTH, has_data)]
+        [
+            stakes.reason_to_yield(NORTH, SOUTH, has_data),
+            stakes.reason_to_yield(SOUTH, NORTH, has_data),
+        ]
     }
 
     #[test]
@@ -207,7 +222,7 @@ mod tests {
         let services = [("db", "abcd", "c"), ("web", "ab", "a"), ("mail", "abcd", "b")];
         assert_eq!(
             verdicts(&stakes(&services, [9, 9, 0, 0]), "c"),
-            [Some(Inferiority::LacksData), None]
+            [Some(YieldReason::LacksData), None]
         );
     }
 
@@ -216,9 +231,9 @@ mod tests {
         let services = [("web", "abcd", "c"), ("mail", "abcd", "d"), ("dns", "abcd", "a")];
         assert_eq!(
             verdicts(&stakes(&services, [5, 0, 2, 2]), ""),
-            [None, Some(Inferiority::LowerPriority)]
+            [None, Some(YieldReason::LowerPriority)]
         );
-        assert_eq!(verdicts(&stakes(&services, [0; 4]), ""), [Some(Inferiority::Idle), None]);
+        assert_eq!(verdicts(&stakes(&services, [0; 4]), ""), [Some(YieldReason::Idle), None]);
         assert_eq!(verdicts(&stakes(&services[1..], [0; 4]), ""), [None, None]);
     }
 
@@ -261,7 +276,7 @@ mod tests {
         let services = [("web", "d", "d")];
         assert_eq!(
             verdicts(&stakes(&services, [0; 4]), ""),
-            [Some(Inferiority::RunsNothing), None]
+            [Some(YieldReason::RunsNothing), None]
         );
     }
 }

@@ -168,12 +168,13 @@ impl<'a> Forecast<'a> {
     pub fn unfenced(&self, nodes: &[String]) -> Vec<(String, Cause)> {
         let partition =
             self.votes.partition(&nodes.iter().map(String::as_str).collect(), true, Power::On);
-        let onset = self.fences.onset(&self.votes, &partition);
+        let detection = self.fences.detection_times(&self.votes, &partition);
 
         let mut found = Vec::new();
         for node in nodes {
-            if let Err(hindrance) = self.fences.fence(&self.votes, &partition, onset, node, None) {
-                found.push((node.clone(), causes::unfenced(self, node, Some(hindrance))));
+            if let Err(failure) = self.fences.fence(&self.votes, &partition, detection, node, None)
+            {
+                found.push((node.clone(), causes::unfenced(self, node, Some(failure))));
             }
         }
         found

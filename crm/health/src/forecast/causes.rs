@@ -1,6 +1,6 @@
 //! Why a service would not be served, and what to do about that beforehand.
 
-use crm_fencer::prospect::Hindrance;
+use crm_fencer::prospect::FailureCause;
 use crm_scheduler::explain::Obstacles;
 use crm_scheduler::overview::Overview;
 use crm_service::{Command, Remedy};
@@ -98,19 +98,23 @@ pub(crate) fn remedy_for_quorum(forecast: &Forecast<'_>, lost: &[&str]) -> Remed
     }
 }
 
-pub(super) fn unfenced(forecast: &Forecast<'_>, node: &str, hindrance: Option<Hindrance>) -> Cause {
-    match hindrance {
-        Some(Hindrance::Unpowered) => {
+pub(super) fn unfenced(
+    forecast: &Forecast<'_>,
+    node: &str,
+    failure: Option<FailureCause>,
+) -> Cause {
+    match failure {
+        Some(FailureCause::Unpowered) => {
             let reason =
                 "its BMC would be off too, and nothing else can prove that the node is down";
             Cause::new(Need::Power, reason, remedy_for_power(forecast))
         }
-        Some(Hindrance::NoMethod) => {
+        Some(FailureCause::NoMethod) => {
             let remedy = Remedy::repair("Add a fence device with 'systole stonith create'");
             Cause::new(Need::Device, format!("no fence device covers {node}"), remedy)
                 .defect_if(true)
         }
-        Some(Hindrance::Broken) | None => {
+        Some(FailureCause::Broken) | None => {
             let remedy = forecast.cluster.remedy_for_refusal(node).unwrap_or_else(|| {
                 run("Repair its devices. For their errors, run", &["stonith", "readiness"])
             });

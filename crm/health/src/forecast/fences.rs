@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crm_api::prospects::Prospects;
-use crm_fencer::prospect::{Confirmation, Hindrance, Loss, Prospect, Request};
+use crm_fencer::prospect::{Confirmation, FailureCause, Loss, Prospect, Request};
 use crm_fencer::{Configuration, Race, Ready};
 use crm_graph::Action;
 use crm_procedures::kinds::drill::{self, DrillResult};
@@ -16,21 +16,21 @@ use super::votes::{Partition, Votes};
 use crate::services::is_up;
 use crate::state::ClusterState;
 
-pub(super) type FenceResult = Result<Confirmation, Hindrance>;
+pub(super) type FenceResult = Result<Confirmation, FailureCause>;
 
 pub(super) struct Fences<'a> {
     cluster: &'a ClusterState,
     prospects: Cow<'a, Prospects>,
 }
 
-/// The first steps of a partition after a failure.
+/// When a partition detects a failure and reacts to it. Times count from the failure.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Onset {
-    /// It has a view, with its quorum.
+pub(super) struct DetectionTimes {
+    /// When the partition has its new view, and knows whether it has quorum.
     pub(super) view_at: Duration,
-    /// The DC plans.
+    /// When the DC computes the first plan.
     pub(super) plan_at: Duration,
-    /// The part of the grace period that a reading has saved.
+    /// The part of the grace period that is skipped because fence devices read the lost nodes as off.
     grace_left: Duration,
 }
 
@@ -56,7 +56,7 @@ impl<'a> Fences<'a> {
             || (is_among(&self.prospects.without_disks) && !(is_quorate && is_sole))
     }
 
-    pub(super) fn onset(&self, votes: &Votes, partition: &Partition) -> Onset {
+    pub(super) fn detection_times(&self, votes: &Votes, partition: &Partition) -> DetectionTimes {
         let survivors = partition.members.iter().map(String::as_str).collect();
         let loss = Loss { power: partition.power, survivors: &survivors, alone_since: None };
         // A member that only votes has no prospect, and is not awaited.
@@ -70,7 +70,7 @@ impl<'a> Fences<'a> {
 
         let plan_at =
             if are_read_as_off && partition.standing.is_quorate { view_at } else { grace_ends };
-        Onset { view_at, plan_at, grace_left: grace_ends - plan_at }
+        DetectionTimes { view_at, plan_at, grace_left: grace_ends - plan_at }
     }
 
     /// The result of fencing a node. `planned` is the plan's action for that, which has the delays.
@@ -78,12 +78,12 @@ impl<'a> Fences<'a> {
         &self,
         votes: &Votes,
         partition: &Partition,
-        onset: Onset,
+        detection: DetectionTimes,
         target: &str,
         planned: Option<&Action>,
     ) -> FenceResult {
         let Some(prospect) = self.prospects.fences.get(target) else {
-            return self.without_prospect(target, onset);
+            return self.without_prospect(target, detection);
         };
 
         let survivors: BTreeSet<&str> = partition.members.iter().map(String::as_str).collect();
@@ -92,12 +92,12 @@ impl<'a> Fences<'a> {
         let loss = Loss {
             power: partition.power,
             survivors: &survivors,
-            alone_since: is_alone.then_some(onset.view_at),
+            alone_since: is_alone.then_some(detection.view_at),
         };
 
         let delay = delay_of(planned, "CRM_meta_priority_fencing_delay");
         let mut request =
-            Request { at: onset.plan_at, delay, race: None, measured: self.drilled(target) };
+            Request { at: detection.plan_at, delay, race: None, measured: self.drilled(target) };
         if !partition.standing.is_sole
             && let Some(rival) = votes.id_of(target)
             && let Some(survivor) = survivors.first()
@@ -109,7 +109,7 @@ impl<'a> Fences<'a> {
                 rival_wins_ties: survivors.iter().all(|member| votes.id_of(member) > Some(rival)),
                 own_delay: delay,
                 rival_delay: delay_of(planned, "CRM_meta_rival_fencing_delay"),
-                grace_left: onset.grace_left,
+                grace_left: detection.grace_left,
                 margin: Duration::from_millis(margin_ms.into()),
                 turn: self.prospects.turn.map(|turn| if is_local { turn } else { turn.of_rival() }),
             };
@@ -119,12 +119,12 @@ impl<'a> Fences<'a> {
     }
 
     /// For a node that is lost already, or has only just connected. A fence that has failed is expected to fail again.
-    fn without_prospect(&self, target: &str, onset: Onset) -> FenceResult {
+    fn without_prospect(&self, target: &str, detection: DetectionTimes) -> FenceResult {
         let results = self.cluster.fences.iter().filter(|fence| fence.target == target);
         let mut ended = results.filter(|fence| fence.state != crm_fencer::State::Pending);
         match ended.next_back().map(|fence| &fence.state) {
-            Some(crm_fencer::State::Failed(_)) => Err(Hindrance::Broken),
-            _ => Ok(Confirmation::guessed(onset.plan_at, false)),
+            Some(crm_fencer::State::Failed(_)) => Err(FailureCause::Broken),
+            _ => Ok(Confirmation::guessed(detection.plan_at, false)),
         }
     }
 

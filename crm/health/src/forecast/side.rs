@@ -12,7 +12,7 @@ use membership_base::mutant::{Mutant, mutant};
 
 use super::data::Effect;
 use super::execution::End;
-use super::fences::{FenceResult, Onset};
+use super::fences::{DetectionTimes, FenceResult};
 use super::outcome::{Cause, Delay, Need, Outcome};
 use super::plans::Planned;
 use super::votes::Partition;
@@ -82,7 +82,7 @@ impl<'a> Serving<'a> {
 /// A partition with the result of its plan.
 pub(super) struct Side {
     pub(super) partition: Partition,
-    onset: Onset,
+    detection: DetectionTimes,
     pub(super) planned: Option<Rc<Planned>>,
     /// The fence of each lost node and of any other target, and whether the plan has it.
     fences: BTreeMap<String, (FenceResult, bool)>,
@@ -117,11 +117,11 @@ impl Side {
     }
 
     pub(super) fn of(forecast: &Forecast<'_>, partition: Partition) -> Side {
-        let onset = forecast.fences.onset(&forecast.votes, &partition);
+        let detection = forecast.fences.detection_times(&forecast.votes, &partition);
         let planned = forecast.plan(&partition);
         let mut side = Side {
             partition,
-            onset,
+            detection,
             planned: planned.clone(),
             fences: BTreeMap::new(),
             fates: BTreeMap::new(),
@@ -157,8 +157,13 @@ impl Side {
         }
 
         for (node, action) in targets {
-            let result =
-                forecast.fences.fence(&forecast.votes, &self.partition, self.onset, node, action);
+            let result = forecast.fences.fence(
+                &forecast.votes,
+                &self.partition,
+                self.detection,
+                node,
+                action,
+            );
             self.fences.insert(node.to_owned(), (result, action.is_some()));
         }
     }
@@ -199,8 +204,8 @@ impl Side {
         };
 
         let after = Delay {
-            detection: self.onset.plan_at,
-            fencing: at.saturating_sub(self.onset.plan_at),
+            detection: self.detection.plan_at,
+            fencing: at.saturating_sub(self.detection.plan_at),
             operations: Duration::ZERO,
             is_minimum: may_be_later,
         };
@@ -226,7 +231,7 @@ impl Side {
         // How soon a remote node is missed depends on its connection.
         let is_minimum =
             self.partition.lost.iter().any(|node| forecast.votes.id_of(node).is_none());
-        let begin = Delay { detection: self.onset.plan_at, is_minimum, ..Delay::default() };
+        let begin = Delay { detection: self.detection.plan_at, is_minimum, ..Delay::default() };
 
         let mut unmeasured = BTreeSet::new();
         let ends =
@@ -281,8 +286,8 @@ impl Side {
     }
 
     pub(super) fn why_unfenced(&self, forecast: &Forecast<'_>, node: &str) -> Cause {
-        let hindrance = self.fences.get(node).and_then(|(result, _)| result.err());
-        causes::unfenced(forecast, node, hindrance)
+        let failure = self.fences.get(node).and_then(|(result, _)| result.err());
+        causes::unfenced(forecast, node, failure)
     }
 
     /// A lost node that is never proven to be down.
@@ -293,14 +298,14 @@ impl Side {
 
     /// The end of waiting until every lost node is fenced.
     fn all_fenced(&self) -> End<'_> {
-        let begin = End::after(Delay { detection: self.onset.view_at, ..Delay::default() });
+        let begin = End::after(Delay { detection: self.detection.view_at, ..Delay::default() });
         self.fences.keys().filter_map(|node| self.end_of_fence(node)).fold(begin, End::and)
     }
 
     /// The end of waiting until a change of the CIB is acknowledged.
     fn record_stored(&self) -> End<'_> {
         if self.partition.standing.is_exclusive {
-            End::after(Delay { detection: self.onset.view_at, ..Delay::default() })
+            End::after(Delay { detection: self.detection.view_at, ..Delay::default() })
         } else {
             self.all_fenced()
         }
@@ -389,7 +394,8 @@ impl Side {
         } else if self.partition.lost.is_empty() {
             Outcome::StaysUp
         } else {
-            let planned = End::after(Delay { detection: self.onset.plan_at, ..Delay::default() });
+            let planned =
+                End::after(Delay { detection: self.detection.plan_at, ..Delay::default() });
             self.outcome_of_wait(forecast, self.all_fenced().and(planned))
         }
     }

@@ -3,7 +3,7 @@
 //! With a witness, every member compares the two sides when the ring splits, and the worse side tells the witness so.
 //! Two nodes without one cannot ask anybody then, so they agree beforehand on who fences last.
 
-use crm_graph::{Inferiority, Stakes, Yielding};
+use crm_graph::{Stakes, YieldReason, Yielding};
 use crm_procedures::split::DataLocations;
 use membership_base::mutant::{Mutant, mutant};
 use membership_base::{Instant, NodeId};
@@ -60,7 +60,7 @@ impl Node {
         }
 
         let is_unable = |node: NodeId, rival: NodeId| {
-            self.inferiority(&[node], &[rival]).is_some_and(Inferiority::overrules_operator)
+            self.reason_to_yield(&[node], &[rival]).is_some_and(YieldReason::overrules_operator)
         };
         let proposal = if is_unable(one, other) {
             Some((one, Yielding::Unable))
@@ -102,10 +102,10 @@ impl Node {
         )
     }
 
-    fn inferiority(&self, side: &[NodeId], rival: &[NodeId]) -> Option<Inferiority> {
+    fn reason_to_yield(&self, side: &[NodeId], rival: &[NodeId]) -> Option<YieldReason> {
         let stakes = self.splits.stakes.as_ref()?;
         let has_data = |id: &str, side: &[&str], hosts: &[&str]| self.has_data(id, side, hosts);
-        stakes.inferiority(&self.names_of_side(side), &self.names_of_side(rival), has_data)
+        stakes.reason_to_yield(&self.names_of_side(side), &self.names_of_side(rival), has_data)
     }
 
     fn names_of_side(&self, nodes: &[NodeId]) -> Vec<&str> {
