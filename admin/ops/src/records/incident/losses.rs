@@ -1,4 +1,9 @@
-//! Determines which nodes were lost. After a network split, each side reports the loss of the other.
+//! Determines from the membership events of the incident log which nodes were lost, and when they
+//! returned.
+//!
+//! After a network split, each side reports the loss of the other, so the log describes one failure
+//! twice. Two such reports are said to *mirror* each other. Only the report of the side that
+//! continued is kept. If no side continued, the reports of all sides are kept.
 
 use std::cmp::Reverse;
 
@@ -7,14 +12,17 @@ use crm_history::incident::{Active, Event, Kind};
 /// A node that resumes after a pause may report its peers as lost for this long before it rejoins.
 const RESUME_MS: u64 = 300;
 
-/// A node has left a membership.
+/// One partition's report that a node has left its membership.
 #[derive(Clone)]
 pub(super) struct Loss<'a> {
-    /// Index of the event.
+    /// The index of the membership event that reports the loss.
     pub(super) event: usize,
+    /// The lost node.
     pub(super) node: &'a str,
+    /// The resources that were active on the node.
     pub(super) active: &'a [Active],
     pub(super) at_ms: u64,
+    /// When the node rejoined; `None` if it is still absent.
     pub(super) back_ms: Option<u64>,
     /// Whether the DC has recorded that this was not a shutdown.
     pub(super) is_failure: bool,
@@ -22,41 +30,116 @@ pub(super) struct Loss<'a> {
     pub(super) is_cut_off: bool,
     /// Whether the nodes lost each other, and no side continued.
     pub(super) is_mutual: bool,
-    /// Whether the witnesses had quorum without the node, at once or later.
-    have_continued: bool,
-    witnesses: &'a [String],
-    quorate: bool,
+    /// The members of the partition that reports the loss.
+    survivors: &'a [String],
+    /// Whether the survivors had quorum immediately after the loss.
+    survivors_were_quorate: bool,
+    /// Whether the survivors had quorum without the node, immediately or later.
+    survivors_continued: bool,
+    /// Whether the node was fenced before it rejoined.
     is_fenced: bool,
 }
 
 impl Loss<'_> {
-    fn mirrors(&self, other: &Loss<'_>) -> bool {
-        let sees = |a: &Loss<'_>, b: &Loss<'_>| {
-            a.back_ms.is_none_or(|back_ms| b.at_ms < back_ms)
-                && a.witnesses.iter().any(|n| n == b.node)
-        };
-        sees(self, other) && sees(other, self)
+    /// Whether the node had not rejoined by this time.
+    fn lasts_beyond(&self, at_ms: u64) -> bool {
+        self.back_ms.is_none_or(|back_ms| at_ms < back_ms)
     }
 
+    fn is_survivor(&self, node: &str) -> bool {
+        self.survivors.iter().any(|survivor| survivor == node)
+    }
+
+    /// Whether both nodes were absent at the same time.
     fn overlaps(&self, other: &Loss<'_>) -> bool {
-        let ends_after = |one: &Loss<'_>, at_ms: u64| one.back_ms.is_none_or(|ms| at_ms < ms);
-        ends_after(self, other.at_ms) && ends_after(other, self.at_ms)
+        self.lasts_beyond(other.at_ms) && other.lasts_beyond(self.at_ms)
     }
 
-    /// Of two mirrored reports, the one with the higher rank is from the side that continued.
+    /// Whether the two reports come from opposite sides of the same split: the node that each has
+    /// lost is a survivor in the other.
+    fn mirrors(&self, other: &Loss<'_>) -> bool {
+        self.overlaps(other) && self.is_survivor(other.node) && other.is_survivor(self.node)
+    }
+
+    /// Of two mirrored reports, the one with the higher rank is from the side that continued. That
+    /// is the side that fenced the other, or else the one with quorum, or else the first to report.
     fn rank(&self) -> impl Ord + use<> {
-        (self.is_fenced, self.quorate, Reverse(self.event))
+        (self.is_fenced, self.survivors_were_quorate, Reverse(self.event))
+    }
+
+    /// Fills in the outcome of the loss from the events that follow it, up to the node's return.
+    fn read_outcome(&mut self, later_events: &[Event]) {
+        // The DC's first assessment of the absence; `None` until it has recorded one.
+        let mut was_shutdown = None;
+        let mut has_restarted = false;
+
+        for event in later_events {
+            match &event.kind {
+                Kind::Outage { node, announced, .. } if node == self.node => {
+                    was_shutdown.get_or_insert(*announced);
+                }
+                Kind::FenceEnded { node, error: None, .. } if node == self.node => {
+                    self.is_fenced = true;
+                }
+                Kind::Restarted { .. } if event.author == self.node => has_restarted = true,
+                Kind::Members { members, quorate, .. }
+                    if members.iter().any(|member| member == self.node) =>
+                {
+                    // A membership that contains the node may be just its own side of the split. The
+                    // node is back once it meets a survivor. But all survivors may be down by now,
+                    // so it is also back if it has quorum after a restart.
+                    let meets_survivor = members.iter().any(|member| self.is_survivor(member));
+                    let is_new_daemon = has_restarted || was_shutdown == Some(true);
+                    if meets_survivor || (is_new_daemon && *quorate) {
+                        self.back_ms = Some(event.at_ms);
+                        break;
+                    }
+                }
+                Kind::Members { members, quorate: true, .. } => {
+                    let has_only_survivors = members.iter().all(|member| self.is_survivor(member));
+                    self.survivors_continued |= has_only_survivors;
+                }
+                _ => {}
+            }
+        }
+
+        self.is_failure = was_shutdown == Some(false);
     }
 }
 
 /// The losses as seen by the side that continued, or by every side if none did. The oldest is first.
 pub(super) fn of(events: &[Event]) -> Vec<Loss<'_>> {
-    let mut all = Vec::new();
-    for (ix, event) in events.iter().enumerate() {
+    let reports = all_reports(events);
+
+    let mut losses = Vec::new();
+    for loss in &reports {
+        let mirrors: Vec<&Loss<'_>> = reports.iter().filter(|other| loss.mirrors(other)).collect();
+
+        // A mirrored report shows that the lost node kept running, unless the node made it only
+        // just before it rejoined: then it had been paused.
+        let is_cut_off = mirrors.iter().any(|mirror| loss.lasts_beyond(mirror.at_ms + RESUME_MS));
+        let any_side_continued =
+            || reports.iter().any(|other| other.survivors_continued && other.overlaps(loss));
+        let is_mutual = is_cut_off && !any_side_continued();
+
+        let outranks_mirrors = mirrors.iter().all(|mirror| mirror.rank() < loss.rank());
+        if is_mutual || outranks_mirrors {
+            losses.push(Loss { is_cut_off, is_mutual, ..loss.clone() });
+        }
+    }
+    losses
+}
+
+/// Every report of a lost node, from all sides. `is_cut_off` and `is_mutual` are not set yet, because
+/// they depend on the other reports.
+fn all_reports(events: &[Event]) -> Vec<Loss<'_>> {
+    let mut reports = Vec::new();
+    for (index, event) in events.iter().enumerate() {
         let Kind::Members { members, quorate, left } = &event.kind else { continue };
+
         for (node, active) in left {
             let mut loss = Loss {
-                event: ix,
+                event: index,
                 node,
                 active,
                 at_ms: event.at_ms,
@@ -64,56 +147,14 @@ pub(super) fn of(events: &[Event]) -> Vec<Loss<'_>> {
                 is_failure: false,
                 is_cut_off: false,
                 is_mutual: false,
-                have_continued: *quorate,
-                witnesses: members,
-                quorate: *quorate,
+                survivors: members,
+                survivors_were_quorate: *quorate,
+                survivors_continued: *quorate,
                 is_fenced: false,
             };
-            follow(&mut loss, &events[ix + 1..]);
-            all.push(loss);
+            loss.read_outcome(&events[index + 1..]);
+            reports.push(loss);
         }
     }
-
-    let mut kept = Vec::new();
-    for loss in &all {
-        let mirrors: Vec<&Loss<'_>> = all.iter().filter(|other| loss.mirrors(other)).collect();
-        let is_cut_off =
-            mirrors.iter().any(|other| loss.back_ms.is_none_or(|ms| other.at_ms + RESUME_MS < ms));
-
-        let has_winner = |other: &Loss<'_>| other.have_continued && other.overlaps(loss);
-        let is_mutual = is_cut_off && !all.iter().any(has_winner);
-        if is_mutual || mirrors.iter().all(|other| other.rank() < loss.rank()) {
-            kept.push(Loss { is_cut_off, is_mutual, ..loss.clone() });
-        }
-    }
-    kept
-}
-
-/// Completes a loss from the events until the node's return.
-fn follow(loss: &mut Loss<'_>, later: &[Event]) {
-    let (mut is_shutdown, mut has_restarted) = (None, false);
-    for event in later {
-        match &event.kind {
-            Kind::Outage { node, announced, .. } if node == loss.node => {
-                is_shutdown.get_or_insert(*announced);
-            }
-            Kind::FenceEnded { node, error: None, .. } if node == loss.node => {
-                loss.is_fenced = true
-            }
-            Kind::Restarted { .. } if event.author == loss.node => has_restarted = true,
-            Kind::Members { members, quorate, .. } if members.iter().any(|n| n == loss.node) => {
-                // The witnesses may be down by now.
-                let is_anew = has_restarted || is_shutdown == Some(true);
-                if is_anew && *quorate || members.iter().any(|n| loss.witnesses.contains(n)) {
-                    loss.back_ms = Some(event.at_ms);
-                    break;
-                }
-            }
-            Kind::Members { members, quorate: true, .. } => {
-                loss.have_continued |= members.iter().all(|node| loss.witnesses.contains(node));
-            }
-            _ => {}
-        }
-    }
-    loss.is_failure = is_shutdown == Some(false);
+    reports
 }
