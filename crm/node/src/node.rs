@@ -22,6 +22,7 @@ mod names;
 mod not_ready;
 mod objections;
 mod observed;
+mod own_messages;
 mod ping;
 mod probes;
 mod procedures;
@@ -65,6 +66,7 @@ use membership_base::{Delivered, Instant, NodeId, View};
 use self::barrier::Barrier;
 use self::names::Names;
 use self::observed::Observations;
+use self::own_messages::OwnMessages;
 use self::ping::Pings;
 use self::remote::Remotes;
 use self::voting::Voters;
@@ -84,9 +86,6 @@ pub(crate) use self::watchdog_survey::SurveyMessage;
 
 /// The node attribute with the feature set of a node, which Pacemaker sets since 3.15.1.
 const FEATURE_SET_OF: &str = "#feature-set";
-
-/// Maximum number of replies waiting for earlier messages; further requests are rejected.
-const REPLIES_MAX: usize = 16_384;
 
 /// Re-evaluation interval for time-dependent rules.
 const RULES_EVERY: Duration = Duration::from_secs(60);
@@ -141,13 +140,7 @@ pub struct Node {
     requests: u64,
     cib_requests: BTreeMap<u64, Originator>,
     fence_tickets: BTreeMap<u64, Originator>,
-    /// Counts of this node's messages: sent, delivered and in flight.
-    own_sent: u64,
-    own_delivered: u64,
-    own_undelivered: u64,
-    /// Replies that wait until all earlier messages have been delivered: the number of deliveries
-    /// to wait for, the request, and the reply.
-    waiting_replies: VecDeque<(u64, u64, Response)>,
+    own_messages: OwnMessages,
     /// A plan that the controller has requested.
     plan_wanted: Option<u32>,
     /// The last plan before which [`Node::record_ending_quorum`] has written.
@@ -254,10 +247,7 @@ impl Node {
             requests: 0,
             cib_requests: BTreeMap::new(),
             fence_tickets: BTreeMap::new(),
-            own_undelivered: 0,
-            waiting_replies: VecDeque::new(),
-            own_delivered: 0,
-            own_sent: 0,
+            own_messages: OwnMessages::default(),
             plan_wanted: None,
             ending_quorum_recorded_for: None,
             config_seen: false,
@@ -643,7 +633,6 @@ impl Node {
     }
 
     fn send(&mut self, message: Message) {
-        let counts = message.is_awaited();
         match message.encode() {
             // Requests are size-limited and the CIB is sent in parts, so this message holds node attributes
             // or a node's history. If another node is the DC, it plans without them.
@@ -657,8 +646,9 @@ impl Node {
                 self.log(Level::Error, text);
             }
             Ok(bytes) => {
-                self.own_sent += u64::from(counts);
-                self.own_undelivered += u64::from(counts);
+                if message.is_awaited() {
+                    self.own_messages.note_sent();
+                }
                 self.effects.push_back(Effect::Send { bytes, guarantee: message.guarantee() });
             }
             Err(error) => {
@@ -669,12 +659,7 @@ impl Node {
 
     /// Replies to a tool once all earlier messages of this node have been delivered.
     fn reply_when_delivered(&mut self, id: u64, response: Response) {
-        self.waiting_replies.push_back((self.own_sent, id, response));
-    }
-
-    /// Backpressure: whether too many replies are waiting for the ring to accept further requests.
-    fn is_behind(&self) -> bool {
-        self.waiting_replies.len() >= REPLIES_MAX
+        self.own_messages.hold_reply(id, response);
     }
 
     fn new_ticket(&mut self, originator: Originator) -> u64 {
@@ -762,8 +747,7 @@ impl Node {
         let (since, message) = Message::decode(&delivered.bytes);
         let is_awaited = message.as_ref().map_or(true, Message::is_awaited);
         if delivered.sender == self.setup.local && is_awaited {
-            self.own_undelivered = self.own_undelivered.saturating_sub(1);
-            self.own_delivered += 1;
+            self.own_messages.note_delivered();
         }
         (since, message)
     }
@@ -800,7 +784,7 @@ impl Node {
                 self.pass_on_bmc_addresses();
                 if is_own {
                     self.save_attributes();
-                    self.observations.is_stale = true;
+                    self.observations.mark_stale();
                     self.may_inherit_waits = true;
                     self.note_questions(now);
                     self.join_full_stop(now);
@@ -944,10 +928,8 @@ impl Node {
         self.observe_recalled_fence();
         self.publish_observations();
         self.end_inherited_waits();
-        while self.waiting_replies.front().is_some_and(|(at, ..)| *at <= self.own_delivered) {
-            if let Some((_, id, response)) = self.waiting_replies.pop_front() {
-                self.reply(id, response);
-            }
+        while let Some((id, response)) = self.own_messages.release_reply() {
+            self.reply(id, response);
         }
         // Invariant: plan only from a CIB that contains all earlier writes.
         if self.is_flushed()
@@ -964,7 +946,7 @@ impl Node {
     fn is_flushed(&self) -> bool {
         let writing =
             |asker: &Originator| matches!(asker, Originator::Machine { before_plan: true, .. });
-        self.own_undelivered == 0 && !self.cib_requests.values().any(writing)
+        self.own_messages.are_all_delivered() && !self.cib_requests.values().any(writing)
     }
 
     /// Passes the configuration to the machines that cache part of it.

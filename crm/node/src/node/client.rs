@@ -94,7 +94,7 @@ impl Node {
     }
 
     pub(super) fn permitted(&mut self, now: Instant, id: u64, who: Requester, request: Request) {
-        if is_subject_to_backpressure(&request) && self.is_behind() {
+        if is_subject_to_backpressure(&request) && self.own_messages.is_backlogged() {
             let reason = "too many requests are queued for the ring; try again in a moment";
             return self.fail(id, exit::BUSY, reason);
         }

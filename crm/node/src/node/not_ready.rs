@@ -96,7 +96,8 @@ impl Node {
     /// and the timers of restarts do not. Such a node gets another try, whose failure begins a new wait.
     pub(super) fn end_inherited_waits(&mut self) {
         // An undelivered message may delete the attribute of a wait that has ended otherwise.
-        if !self.may_inherit_waits || self.own_undelivered > 0 || self.dc().is_none() {
+        if !self.may_inherit_waits || !self.own_messages.are_all_delivered() || self.dc().is_none()
+        {
             return;
         }
 

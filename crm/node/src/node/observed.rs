@@ -9,27 +9,37 @@ use crm_attributes::{Change, Message, Update};
 use crm_fencer::BmcAddresses;
 
 use super::Node;
+use super::own_messages::Position;
 use crate::Observed;
 
 pub(super) struct Observations {
     observed: Vec<Observed>,
     /// Whether the attributes may differ from the observations.
-    pub(super) is_stale: bool,
-    /// The number of this node's last message with updates. The table lacks them until it is delivered.
-    sent: u64,
+    is_stale: bool,
+    /// The position of this node's last message with updates. The table lacks them until it is delivered.
+    sent: Position,
 }
 
 impl Default for Observations {
     /// A new daemon knows of no faults, whatever its predecessor has reported.
     fn default() -> Observations {
         let none = |prefix| Observed { prefix, private: false, values: BTreeMap::new() };
-        Observations { observed: crm_api::faults::ALL.map(none).into(), is_stale: false, sent: 0 }
+        Observations {
+            observed: crm_api::faults::ALL.map(none).into(),
+            is_stale: false,
+            sent: Position::default(),
+        }
     }
 }
 
 impl Observations {
     pub(super) fn contains(&self, observed: &Observed) -> bool {
         self.observed.contains(observed)
+    }
+
+    /// Call when this node's attributes have changed, so that they are compared again.
+    pub(super) fn mark_stale(&mut self) {
+        self.is_stale = true;
     }
 }
 
@@ -55,7 +65,7 @@ impl Node {
 
     pub(super) fn publish_observations(&mut self) {
         let Observations { observed, is_stale, sent } = &self.observations;
-        let is_due = *is_stale && self.own_delivered >= *sent;
+        let is_due = *is_stale && self.own_messages.are_delivered_up_to(*sent);
         if !is_due || !self.view.members.contains(&self.setup.local) || !self.is_synced() {
             return;
         }
@@ -66,7 +76,7 @@ impl Node {
         self.observations.is_stale = false;
         if !updates.is_empty() {
             self.send(crate::Message::Attributes(Message::Update(updates)));
-            self.observations.sent = self.own_sent;
+            self.observations.sent = self.own_messages.position();
         }
     }
 }

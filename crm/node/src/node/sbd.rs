@@ -135,7 +135,7 @@ impl Node {
     }
 
     fn stop_watching_if_withdrawn(&mut self, now: Instant) -> Option<SbdOrder> {
-        let is_known = self.own_undelivered == 0
+        let is_known = self.own_messages.are_all_delivered()
             && self.controller.disks(self.setup.local).is_none_or(|own| own.sbd == Sbd::Off);
         if !self.self_fence.sbd.is_withdrawn()
             || !is_known
