@@ -23,6 +23,7 @@ mod not_ready;
 mod objections;
 mod observed;
 mod own_messages;
+mod pending_requests;
 mod ping;
 mod probes;
 mod procedures;
@@ -67,6 +68,7 @@ use self::barrier::Barrier;
 use self::names::Names;
 use self::observed::Observations;
 use self::own_messages::OwnMessages;
+use self::pending_requests::PendingRequests;
 use self::ping::Pings;
 use self::remote::Remotes;
 use self::voting::Voters;
@@ -90,15 +92,16 @@ const FEATURE_SET_OF: &str = "#feature-set";
 /// Re-evaluation interval for time-dependent rules.
 const RULES_EVERY: Duration = Duration::from_secs(60);
 
-/// The originator of a pending CIB request or fencing ticket.
+/// Who has submitted a request to the CIB store.
 enum Originator {
-    /// One of the machines, which does not wait for the result; the name is for the log.
+    /// One of the state machines, which does not wait for the result.
     Machine {
+        /// The machine's name, for the log.
         name: &'static str,
-        /// A write that has to be applied before the next plan is made.
+        /// Whether the write has to be applied before the next plan is made.
         before_plan: bool,
     },
-    /// [`Node::roll_back`].
+    /// The rollback of a change that was not confirmed in time.
     Rollback,
     /// A step of a rolling update.
     Update,
@@ -108,8 +111,6 @@ enum Originator {
     Order(u64, Vec<String>),
     /// A tool, by its client id.
     Client(u64),
-    /// The controller's own ticket.
-    Controller(u64),
 }
 
 /// One node; see the crate documentation.
@@ -137,9 +138,7 @@ pub struct Node {
     remotes: Remotes,
     remote_watch: remote_watch::RemoteWatch,
     controller: Controller,
-    requests: u64,
-    cib_requests: BTreeMap<u64, Originator>,
-    fence_tickets: BTreeMap<u64, Originator>,
+    pending_requests: PendingRequests,
     own_messages: OwnMessages,
     /// A plan that the controller has requested.
     plan_wanted: Option<u32>,
@@ -244,9 +243,7 @@ impl Node {
             remotes: Remotes::default(),
             remote_watch: remote_watch::RemoteWatch::default(),
             controller,
-            requests: 0,
-            cib_requests: BTreeMap::new(),
-            fence_tickets: BTreeMap::new(),
+            pending_requests: PendingRequests::default(),
             own_messages: OwnMessages::default(),
             plan_wanted: None,
             ending_quorum_recorded_for: None,
@@ -662,12 +659,6 @@ impl Node {
         self.own_messages.hold_reply(id, response);
     }
 
-    fn new_ticket(&mut self, originator: Originator) -> u64 {
-        self.requests += 1;
-        self.fence_tickets.insert(self.requests, originator);
-        self.requests
-    }
-
     /// Sets the first value of [`Input::GraceExtension`].
     #[must_use]
     pub fn with_grace_extension(mut self, time: Duration) -> Node {
@@ -883,9 +874,7 @@ impl Node {
         op: Operation,
         force: bool,
     ) {
-        self.requests += 1;
-        let id = self.requests;
-        self.cib_requests.insert(id, asker);
+        let id = self.pending_requests.begin_cib(asker);
         let now_seconds = i64::try_from(self.wall_ms(now) / 1000).unwrap_or(0);
         self.store.handle(now, cib_store::Input::Request { id, who, op, force, now_seconds });
     }
@@ -946,7 +935,7 @@ impl Node {
     fn is_flushed(&self) -> bool {
         let writing =
             |asker: &Originator| matches!(asker, Originator::Machine { before_plan: true, .. });
-        self.own_messages.are_all_delivered() && !self.cib_requests.values().any(writing)
+        self.own_messages.are_all_delivered() && !self.pending_requests.has_cib_request(writing)
     }
 
     /// Passes the configuration to the machines that cache part of it.

@@ -7,6 +7,7 @@ use membership_base::{Instant, NodeId};
 
 use super::authors::fence_client;
 use super::log::Topic;
+use super::pending_requests::FenceOriginator;
 use super::{Node, Originator};
 use crate::authorization::{self, Authorization, is_restricted};
 use crate::query::{Answer, Asked, Outcome, Query};
@@ -161,7 +162,7 @@ impl Node {
                     Err(reason) => return self.fail(id, exit::USAGE, &reason),
                 };
                 let input = crm_fencer::Input::Request {
-                    ticket: self.new_ticket(Originator::Client(id)),
+                    ticket: self.pending_requests.begin_fence(FenceOriginator::Client(id)),
                     incarnation: self.controller.incarnation(&target),
                     target,
                     action,

@@ -11,6 +11,7 @@ use crm_fencer::{Ready, State};
 use crm_history::Fact;
 use membership_base::Instant;
 
+use super::pending_requests::FenceOriginator;
 use super::{Node, Originator};
 use crate::query::refusal;
 use crate::secrets::{self, Secrets};
@@ -89,7 +90,7 @@ impl Node {
                 }
                 self.effects.push_back(Effect::Persist { save, version });
             }
-            E::Reply { id, result } => match self.cib_requests.remove(&id) {
+            E::Reply { id, result } => match self.pending_requests.finish_cib(id) {
                 Some(Originator::Client(client)) => {
                     let result = result.map_err(|error| self.with_reason_for_wait(error));
                     self.reply(client, result.map_or_else(refusal, |()| Response::Cib(None)));
@@ -108,7 +109,7 @@ impl Node {
                 Some(Originator::Order(client, progress)) => {
                     self.order_stored(client, progress, result)
                 }
-                Some(Originator::Controller(_)) | None => {}
+                None => {}
             },
             E::Changed { old, new, patch, config_changed, origin, asked } => {
                 self.forget_removed(now);
@@ -272,22 +273,15 @@ impl Node {
                 };
                 let mut own = Vec::new();
                 for ticket in tickets {
-                    match self.fence_tickets.remove(&ticket) {
-                        Some(Originator::Client(client)) => match &error {
+                    match self.pending_requests.finish_fence(ticket) {
+                        Some(FenceOriginator::Client(client)) => match &error {
                             None => self.reply(client, Response::Done),
                             Some(reason) => {
                                 self.fail(client, crm_api::exit::of_fencing(record.cause), reason)
                             }
                         },
-                        Some(Originator::Controller(ticket)) => own.push(ticket),
-                        Some(
-                            Originator::Machine { .. }
-                            | Originator::Rollback
-                            | Originator::Update
-                            | Originator::Step(_)
-                            | Originator::Order(..),
-                        )
-                        | None => {}
+                        Some(FenceOriginator::Controller(ticket)) => own.push(ticket),
+                        None => {}
                     }
                 }
                 let fence = history::fence(self.wall_ms(now), &record, error.as_deref());
@@ -436,7 +430,7 @@ impl Node {
                     None => delay_ms,
                 };
                 let input = crm_fencer::Input::Request {
-                    ticket: self.new_ticket(Originator::Controller(own)),
+                    ticket: self.pending_requests.begin_fence(FenceOriginator::Controller(own)),
                     target,
                     action,
                     incarnation,
@@ -451,11 +445,8 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::CheckPower { target, timeout_ms });
             }
             E::WithdrawFence { ticket: own } => {
-                let asked =
-                    |asker: &Originator| matches!(asker, Originator::Controller(t) if *t == own);
-                // An earlier term of this node as DC may have used the same number.
-                let found = self.fence_tickets.iter().rev().find(|(_, asker)| asked(asker));
-                if let Some(ticket) = found.map(|(ticket, _)| *ticket) {
+                let originator = FenceOriginator::Controller(own);
+                if let Some(ticket) = self.pending_requests.latest_fence_of(originator) {
                     self.fencer.handle(now, crm_fencer::Input::Withdraw { ticket });
                 }
             }

@@ -94,7 +94,8 @@ impl Node {
 
     /// Has the driver make a round of decisions, unless the previous one is still being made or stored.
     pub(super) fn begin_round(&mut self, now: Instant) {
-        let is_writing = self.cib_requests.values().any(|by| matches!(by, Originator::Step(_)));
+        let is_writing =
+            self.pending_requests.has_cib_request(|by| matches!(by, Originator::Step(_)));
         if is_writing || self.procedures.asked_in.is_some() {
             return;
         }

@@ -171,7 +171,8 @@ impl Node {
 
         let active = self.updates.active.as_ref()?;
         let (basis, services) = active.report.as_ref()?;
-        let is_writing = self.cib_requests.values().any(|by| matches!(by, Originator::Update));
+        let is_writing =
+            self.pending_requests.has_cib_request(|by| matches!(by, Originator::Update));
         if is_writing || basis.record != active.record || basis.view != self.view.id {
             return None;
         }
