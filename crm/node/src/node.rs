@@ -25,6 +25,7 @@ mod observed;
 mod own_messages;
 mod pending_requests;
 mod ping;
+mod plan_request;
 mod probes;
 mod procedures;
 mod prospects;
@@ -70,6 +71,7 @@ use self::observed::Observations;
 use self::own_messages::OwnMessages;
 use self::pending_requests::PendingRequests;
 use self::ping::Pings;
+use self::plan_request::PlanRequest;
 use self::remote::Remotes;
 use self::voting::Voters;
 use crate::host_waits::HostWaits;
@@ -140,10 +142,7 @@ pub struct Node {
     controller: Controller,
     pending_requests: PendingRequests,
     own_messages: OwnMessages,
-    /// A plan that the controller has requested.
-    plan_wanted: Option<u32>,
-    /// The last plan before which [`Node::record_ending_quorum`] has written.
-    ending_quorum_recorded_for: Option<u32>,
+    plan_request: PlanRequest,
     config_seen: bool,
     /// Read from the configuration when needed.
     monitor_timeouts: Option<timeouts::Timeouts>,
@@ -245,8 +244,7 @@ impl Node {
             controller,
             pending_requests: PendingRequests::default(),
             own_messages: OwnMessages::default(),
-            plan_wanted: None,
-            ending_quorum_recorded_for: None,
+            plan_request: PlanRequest::default(),
             config_seen: false,
             monitor_timeouts: None,
             monitor_retries: None,
@@ -922,7 +920,7 @@ impl Node {
         }
         // Invariant: plan only from a CIB that contains all earlier writes.
         if self.is_flushed()
-            && let Some(plan) = self.plan_wanted.take()
+            && let Some(plan) = self.plan_request.take()
         {
             let cib = self.store.snapshot();
             let now = self.local_time(now);

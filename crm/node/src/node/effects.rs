@@ -422,7 +422,7 @@ impl Node {
                 self.alert_remote_node(now, node, up);
             }
             E::RemotesTold => self.remote_watch.changed(now),
-            E::Schedule { plan } => self.plan_wanted = Some(plan),
+            E::Schedule { plan } => self.plan_request.set(plan),
             E::KeepInput => self.effects.push_back(Effect::KeepInput),
             E::Fence { ticket: own, target, action, incarnation, timeout_ms, delay_ms, rival } => {
                 let delay_ms = match rival {

@@ -27,10 +27,7 @@ impl Node {
     /// Before a plan, records in the CIB whether the leaving members take quorum with them. Returns whether it has
     /// begun a write, which the plan waits for.
     pub(super) fn record_ending_quorum(&mut self, now: Instant) -> bool {
-        // One attempt per plan, so that a failing write cannot hold up planning.
-        let is_due =
-            self.plan_wanted.is_some() && self.plan_wanted != self.ending_quorum_recorded_for;
-        if !is_due || !self.is_flushed() {
+        if !self.plan_request.allows_quorum_write() || !self.is_flushed() {
             return false;
         }
         let is_ending = self.leavers_end_quorum();
@@ -38,7 +35,7 @@ impl Node {
             return false;
         }
 
-        self.ending_quorum_recorded_for = self.plan_wanted;
+        self.plan_request.note_quorum_write();
         let update = Update::QuorumEnding { dc: self.setup.local.to_string(), is_ending };
         let asker = Originator::Machine { name: "controller", before_plan: true };
         let who = cib::internal(cib::CONTROLLER);
