@@ -4,6 +4,7 @@ mod alerts;
 mod authors;
 mod barrier;
 mod client;
+mod config_cache;
 mod devices;
 mod disk_faults;
 mod edits;
@@ -66,6 +67,7 @@ use crm_procedures::reprobes::Reprobes;
 use membership_base::{Delivered, Instant, NodeId, View};
 
 use self::barrier::Barrier;
+use self::config_cache::ConfigCache;
 use self::names::Names;
 use self::observed::Observations;
 use self::own_messages::OwnMessages;
@@ -90,9 +92,6 @@ pub(crate) use self::watchdog_survey::SurveyMessage;
 
 /// The node attribute with the feature set of a node, which Pacemaker sets since 3.15.1.
 const FEATURE_SET_OF: &str = "#feature-set";
-
-/// Re-evaluation interval for time-dependent rules.
-const RULES_EVERY: Duration = Duration::from_secs(60);
 
 /// Who has submitted a request to the CIB store.
 enum Originator {
@@ -143,16 +142,9 @@ pub struct Node {
     pending_requests: PendingRequests,
     own_messages: OwnMessages,
     plan_request: PlanRequest,
-    config_seen: bool,
-    /// Read from the configuration when needed.
-    monitor_timeouts: Option<timeouts::Timeouts>,
-    monitor_retries: Option<cib_model::monitor_retries::Retries>,
+    config_cache: ConfigCache,
     /// This node is in sync with the view but has not reported it yet; see [`Node::report_synced`].
     sync_unreported: bool,
-    /// See [`cib_model::Fencing::has_rules`].
-    devices_have_rules: bool,
-    /// Time at which to reapply the configuration, because the result of a rule may have changed.
-    configured_until: Option<Instant>,
     /// The unsupported configuration items that have been logged.
     unsupported: Vec<String>,
     unconfirmed: unconfirmed::Waiting,
@@ -245,12 +237,8 @@ impl Node {
             pending_requests: PendingRequests::default(),
             own_messages: OwnMessages::default(),
             plan_request: PlanRequest::default(),
-            config_seen: false,
-            monitor_timeouts: None,
-            monitor_retries: None,
+            config_cache: ConfigCache::default(),
             sync_unreported: false,
-            devices_have_rules: false,
-            configured_until: None,
             unsupported: Vec::new(),
             unconfirmed: unconfirmed::Waiting::default(),
             updates: update::Updates::default(),
@@ -475,7 +463,7 @@ impl Node {
         self.roll_back(now);
         self.procedures_timeout(now);
         self.objections_timeout(now);
-        if self.configured_until.is_some_and(|at| at <= now) {
+        if self.config_cache.deadline().is_some_and(|at| at <= now) {
             self.configure(now);
         }
         self.settle(now);
@@ -519,7 +507,7 @@ impl Node {
             self.procedures_deadline(),
             self.vote_wait_deadline(),
             self.objections.deadline(),
-            self.configured_until,
+            self.config_cache.deadline(),
         ]
         .into_iter()
         .flatten()
@@ -938,15 +926,11 @@ impl Node {
 
     /// Passes the configuration to the machines that cache part of it.
     fn configure(&mut self, now: Instant) {
-        self.config_seen = true;
         self.read_remote_hosts(now);
-        self.monitor_timeouts = None;
-        self.monitor_retries = None;
-        self.configured_until = None;
         let at = self.local_time(now);
         let root = self.store.doc().root();
         let fencing = cib_model::fencing_on(root, at, Some(self.name()));
-        self.devices_have_rules = fencing.has_rules;
+        self.config_cache.reset(fencing.has_rules);
         let mut devices = crm_fencer::Configuration::from(fencing);
         devices.without_watchdog = self.without_watchdog(&devices);
         if *self.fencer.configuration() != devices {
@@ -979,8 +963,7 @@ impl Node {
     /// Like [`Node::configure`], but for a single change.
     fn reconfigure(&mut self, now: Instant, patch: &cib_xml::Doc) {
         self.note_added_remotes(now, patch);
-        self.monitor_timeouts = None;
-        self.monitor_retries = None;
+        self.config_cache.invalidate();
         self.note_used_disks();
         self.self_fence.lease.failed_drill =
             watchdog_drill::failed_device(self.store.doc(), self.name());
@@ -1003,10 +986,8 @@ impl Node {
     fn set_options(&mut self, now: Instant, options: &cib_model::Options) {
         self.note_unconfirmed();
         self.note_procedures(now);
-        let is_timed = cib_model::depends_on_time(self.store.doc().root());
-        // Frequent unrelated changes must not postpone rule evaluation.
-        let until = self.configured_until.unwrap_or(now + RULES_EVERY);
-        self.configured_until = is_timed.then_some(until);
+        let depends_on_time = cib_model::depends_on_time(self.store.doc().root());
+        self.config_cache.set_depends_on_time(now, depends_on_time);
         self.self_fence.device = options.watchdog_device().map(str::to_owned);
         self.self_fence.sbd.wanted = SbdTerms::of(options);
         self.self_fence.fence_timeout_ms = options.duration_ms("fencing-timeout").into();

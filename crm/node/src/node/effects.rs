@@ -113,7 +113,7 @@ impl Node {
             },
             E::Changed { old, new, patch, config_changed, origin, asked } => {
                 self.forget_removed(now);
-                if !self.config_seen {
+                if !self.config_cache.was_applied() {
                     self.configure(now);
                     self.warn_of_unsupported();
                 } else if config_changed {
@@ -126,7 +126,7 @@ impl Node {
                 change.maintained_changed |=
                     config_changed && !internal && (self.lists_voters() || self.lists_abandoned());
                 // The DC re-reads the devices with each plan, but other members do not plan.
-                if change.attributes && self.devices_have_rules {
+                if change.attributes && self.config_cache.devices_have_rules() {
                     self.configure(now);
                 }
                 let changes = cib::changes(new, &patch);

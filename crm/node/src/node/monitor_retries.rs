@@ -21,7 +21,7 @@ impl Node {
 
         let time = self.local_time(now);
         let cib = self.store.doc();
-        let retries = self.monitor_retries.get_or_insert_with(|| {
+        let retries = self.config_cache.monitor_retries(|| {
             if Retries::are_mentioned(cib.root()) {
                 Retries::read(&Model::from_doc(&Arc::new(cib.clone()), time))
             } else {

@@ -72,7 +72,7 @@ impl Node {
         }
 
         for node in self.read_remote_hosts(now) {
-            if self.config_seen && self.recorded_remote(&node).is_none() {
+            if self.config_cache.was_applied() && self.recorded_remote(&node).is_none() {
                 self.controller.handle(now, crm_controller::Input::RemoteAdded { node });
             }
         }

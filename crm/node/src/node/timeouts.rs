@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cib_model::{Attrs, Model, OpDef, ResourceDef, RuleInput, container, timeout_ms};
+use cib_model::{Attrs, Model, OpDef, ResourceDef, RuleInput, Time, container, timeout_ms};
+use cib_xml::Doc;
 use crm_executor::{Input, code};
 use membership_base::Instant;
 
@@ -23,6 +24,10 @@ struct Settings {
 }
 
 impl Timeouts {
+    fn read(cib: &Doc, time: Time, action: &str) -> Timeouts {
+        configured(&Model::from_doc(&Arc::new(cib.clone()), time), action)
+    }
+
     fn settings(&self, resource: &str) -> Option<&Settings> {
         let id = resource.rsplit_once(':').map_or(resource, |(id, _)| id);
         let of_bundle = container::bundle_of(id).and_then(|bundle| self.0.get(bundle));
@@ -39,8 +44,7 @@ const OTHERS: &str = "";
 
 impl Node {
     pub(super) fn timeouts(&self, now: Instant, action: &str) -> Timeouts {
-        let cib = Arc::new(self.store.doc().clone());
-        configured(&Model::from_doc(&cib, self.local_time(now)), action)
+        Timeouts::read(self.store.doc(), self.local_time(now), action)
     }
 
     /// Gives an unplanned probe, here or on a remote node, what a plan would. The executor adds the start parameters.
@@ -54,13 +58,15 @@ impl Node {
             Input::Execute(probe) if probe.is_unplanned_probe() => probe,
             other => return other,
         };
-        let known = self.monitor_timeouts.take().unwrap_or_else(|| self.timeouts(now, "monitor"));
+
+        let time = self.local_time(now);
+        let cib = self.store.doc();
+        let known = self.config_cache.monitor_timeouts(|| Timeouts::read(cib, time, "monitor"));
         probe.timeout_ms = probe.timeout_ms.max(known.of(&probe.resource));
         let mut meta = known
             .settings(&probe.resource)
             .map(|settings| settings.meta.clone())
             .unwrap_or_default();
-        self.monitor_timeouts = Some(known);
 
         meta.set("timeout", &probe.timeout_ms.to_string());
         meta.set("on_node", remote.unwrap_or(self.name()));
@@ -122,9 +128,6 @@ fn configured(model: &Model, action: &str) -> Timeouts {
 
 #[cfg(test)]
 mod tests {
-    use cib_model::Time;
-    use cib_xml::Doc;
-
     use super::*;
 
     #[test]
