@@ -10,6 +10,7 @@ mod disk_faults;
 mod edits;
 mod effects;
 mod emergency_stop;
+mod fatal_errors;
 mod fence_waits;
 mod full_stop;
 mod health;
@@ -68,6 +69,7 @@ use membership_base::{Delivered, Instant, NodeId, View};
 
 use self::barrier::Barrier;
 use self::config_cache::ConfigCache;
+use self::fatal_errors::FatalErrors;
 use self::names::Names;
 use self::observed::Observations;
 use self::own_messages::OwnMessages;
@@ -172,10 +174,7 @@ pub struct Node {
     may_inherit_waits: bool,
     /// See [`Node::with_readiness_checks`].
     readiness: Option<crm_readiness::Checker>,
-    /// The node has left the ring and is stopping its resources: see [`Node::emergency_stop`].
-    emergency: bool,
-    /// The node is leaving because it could not write the CIB.
-    disk_failed: bool,
+    fatal_errors: FatalErrors,
     /// Makes the ids of the requests in the history unique.
     recorded_requests: u64,
     /// Other nodes that are leaving or have left because of their disks, with the cause.
@@ -260,8 +259,7 @@ impl Node {
             tasks: tasks::Tasks::default(),
             may_inherit_waits: true,
             readiness: None,
-            emergency: false,
-            disk_failed: false,
+            fatal_errors: FatalErrors::default(),
             recorded_requests: 0,
             failed_disks: BTreeMap::new(),
             voting: None,
@@ -272,7 +270,7 @@ impl Node {
 
     /// Handles one input. Drain [`Node::poll_effect`] before the next one.
     pub fn handle(&mut self, now: Instant, input: Input) {
-        if self.emergency {
+        if self.is_in_emergency() {
             return self.handle_in_emergency(now, input);
         }
         match self.when_named(now, input) {
@@ -440,7 +438,7 @@ impl Node {
         self.barrier_timeout(now);
         self.pings_timeout(now);
         self.finish_surveys(now);
-        if self.emergency {
+        if self.is_in_emergency() {
             self.executor.handle_timeout(now);
             return self.settle_emergency(now);
         }
@@ -482,7 +480,7 @@ impl Node {
             self.surveys.deadline(),
         ];
         let tools = tools.into_iter().flatten().min();
-        if self.emergency {
+        if self.is_in_emergency() {
             return self.executor.poll_timeout().into_iter().chain(tools).min();
         }
         if self.only_votes() {
@@ -531,7 +529,7 @@ impl Node {
 
     /// Whether the node has left the cluster in an emergency. It then ignores delivered messages.
     pub fn is_in_emergency(&self) -> bool {
-        self.emergency
+        self.fatal_errors.is_emergency()
     }
 
     /// Whether non-members may also have quorum until they are fenced.
@@ -868,7 +866,7 @@ impl Node {
     /// Routes the machines' output until none is left.
     fn settle(&mut self, now: Instant) {
         loop {
-            if self.emergency {
+            if self.is_in_emergency() {
                 return self.settle_emergency(now);
             } else if let Some(effect) = self.store.poll_effect() {
                 self.store_effect(now, effect);

@@ -52,7 +52,9 @@ impl Node {
     /// Takes a start that has waited long enough. In an emergency stop, the executor kills those that are left.
     pub(super) fn take_device_start(&mut self) -> Option<Effect> {
         let is_due = |start: &Effect| match start {
-            Effect::Run { operation, .. } => !self.emergency && !self.awaits_first_login(operation),
+            Effect::Run { operation, .. } => {
+                !self.is_in_emergency() && !self.awaits_first_login(operation)
+            }
             _ => false,
         };
         let at = self.device_starts.iter().position(is_due)?;

@@ -322,7 +322,7 @@ impl Node {
             E::Run { run, mut operation, keep } => {
                 // During an emergency stop, the other nodes recover this node's resources.
                 assert!(
-                    !self.emergency || !operation.may_activate(),
+                    !self.is_in_emergency() || !operation.may_activate(),
                     "{} of {} after this node has left the cluster",
                     operation.action,
                     operation.resource

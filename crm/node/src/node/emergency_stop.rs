@@ -17,9 +17,11 @@ use crate::{Effect, Exit, Input};
 impl Node {
     /// Begins the emergency stop.
     pub(super) fn emergency_stop(&mut self, now: Instant, reason: &str) {
-        if std::mem::replace(&mut self.emergency, true) {
+        if self.is_in_emergency() {
             return;
         }
+        self.fatal_errors.note_emergency();
+
         let text =
             format!("{reason}: leaving the cluster immediately and stopping local resources");
         self.log(Level::Error, text);
@@ -38,9 +40,11 @@ impl Node {
     /// A node that cannot persist changes must not continue. Its resources are healthy, so it leaves
     /// gracefully.
     pub(super) fn cannot_write(&mut self, now: Instant, reason: &str) {
-        if std::mem::replace(&mut self.disk_failed, true) {
+        if self.fatal_errors.has_disk_failed() {
             return;
         }
+        self.fatal_errors.note_disk_failure();
+
         let cause = format!("the CIB cannot be written to {reason}");
         self.report_own_fault(crm_api::faults::DISK_FAILED, Some(cause));
 

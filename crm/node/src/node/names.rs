@@ -127,7 +127,7 @@ impl Node {
         }
         self.rename(now);
         for input in held {
-            if !self.emergency {
+            if !self.is_in_emergency() {
                 self.handle_now(now, input);
             }
         }

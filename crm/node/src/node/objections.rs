@@ -62,7 +62,7 @@ impl Node {
     }
 
     pub(super) fn end_daemon(&mut self) {
-        let exit = if self.disk_failed { Exit::CannotWrite } else { Exit::Left };
+        let exit = if self.fatal_errors.has_disk_failed() { Exit::CannotWrite } else { Exit::Left };
         self.effects.push_back(Effect::End(exit));
     }
 

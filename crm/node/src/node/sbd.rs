@@ -82,7 +82,7 @@ impl Node {
     pub fn sbd_order(&mut self, now: Instant) -> Option<SbdOrder> {
         self.record_if_unwatched(now);
         match self.self_fence.sbd.phase {
-            _ if self.emergency || self.only_votes() => None,
+            _ if self.is_in_emergency() || self.only_votes() => None,
             Phase::Starting(_) => None,
             Phase::Failed { at } if now < at + RETRY => None,
             Phase::Watching(_) => self.stop_watching_if_withdrawn(now),
@@ -93,7 +93,7 @@ impl Node {
 
     fn record_if_unwatched(&mut self, now: Instant) {
         if now < self.self_fence.sbd.record_at
-            || self.emergency
+            || self.is_in_emergency()
             || !self.view.quorate
             || self.dc().is_none()
         {

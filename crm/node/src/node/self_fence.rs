@@ -108,7 +108,7 @@ impl Node {
     /// Records that all members of the last view were still in its ring at this time. The driver calls this
     /// at least once per [`timers::CONFIRMATION_AGE`], unless the ring is ahead of that view.
     pub fn confirm_view(&mut self, at: Instant) {
-        if self.emergency || self.awaits_names() {
+        if self.is_in_emergency() || self.awaits_names() {
             return;
         }
         let state = &mut self.self_fence;
@@ -127,7 +127,7 @@ impl Node {
     /// Whether the node has no resources, and gets none before it has processed a view with quorum. In a view
     /// that had quorum, an order to start one may still be queued.
     fn is_idle(&self) -> bool {
-        (!self.view.quorate || self.emergency) && !self.executor.holds_resources()
+        (!self.view.quorate || self.is_in_emergency()) && !self.executor.holds_resources()
     }
 
     /// Whether the driver must call [`Node::watchdog_order`] once per [`timers::FEED_INTERVAL`].
@@ -172,7 +172,9 @@ impl Node {
 
     pub(super) fn announce_watchdog(&mut self, now: Instant) {
         let promise = self.self_fence.lease.promise();
-        if self.emergency || std::mem::replace(&mut self.self_fence.announced, promise) == promise {
+        if self.is_in_emergency()
+            || std::mem::replace(&mut self.self_fence.announced, promise) == promise
+        {
             return;
         }
         self.controller.handle(now, crm_controller::Input::Watchdog(promise));
@@ -208,7 +210,7 @@ impl Node {
         let SelfFence { lease, disks, vouched_at, .. } = &self.self_fence;
         let time = disks.map(|disks| disks.vouches_for(self.setup.grace_period, lease.lag));
         let is_recent = vouched_at.is_some_and(|at| now <= at + time.unwrap_or_default());
-        let is_in_charge = is_recent && !self.emergency;
+        let is_in_charge = is_recent && !self.is_in_emergency();
         let is_idle = !self.view.quorate && self.is_idle();
         (is_in_charge || is_idle) && !self.is_being_fenced()
     }
