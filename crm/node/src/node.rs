@@ -674,7 +674,7 @@ impl Node {
         self.forget_last_standing_unless_alone();
         self.sync_unreported = false;
         let changes = self.silences.changes(now, &before, &view);
-        self.witness_view(now, &changes);
+        self.record_incident_view(now, &changes);
         for change in changes {
             let input = crm_controller::Input::Silent { nodes: change.lost, since: change.at };
             self.controller.handle(now, input);
@@ -735,7 +735,7 @@ impl Node {
         }
         let name = self.setup.nodes.get(&sender).cloned().unwrap_or_default();
         if let Ok(message) = &message {
-            self.witness_message(now, message);
+            self.record_incident_message(now, message);
         }
         match message {
             Ok(Message::VotesOnly { view, nodes }) => {

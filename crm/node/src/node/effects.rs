@@ -286,7 +286,7 @@ impl Node {
                 }
                 let fence = history::fence(self.wall_ms(now), &record, error.as_deref());
                 self.record(now, Fact::Fenced(fence));
-                self.witness_fence(now, &record, error.clone());
+                self.record_incident_fence(now, &record, error.clone());
                 self.effects.push_back(Effect::Event(EventKind::FencingEnded {
                     target: record.target.clone(),
                     action: record.action.to_string(),
@@ -462,7 +462,7 @@ impl Node {
             E::WatchdogWithdrawn => self.self_fence.lease.withdrawn(),
             E::Note(note) => self.send(Message::History(note)),
             E::Absence(absence) => {
-                self.witness_absence(now, &absence);
+                self.record_incident_absence(now, &absence);
                 self.record(now, Fact::Absence(absence));
             }
             E::LeaveAnyway if self.executor.runs_anything() => {

@@ -19,12 +19,12 @@ use super::{Node, silences};
 use crate::{Message, cib};
 
 impl Node {
-    pub(super) fn witness(&mut self, now: Instant, kind: Kind) {
+    pub(super) fn record_incident_event(&mut self, now: Instant, kind: Kind) {
         self.record(now, Fact::Incident(Input::Shared(kind)));
     }
 
     /// Call before the controller handles the view: it erases the history of nodes that are down.
-    pub(super) fn witness_view(&mut self, now: Instant, changes: &[silences::Change]) {
+    pub(super) fn record_incident_view(&mut self, now: Instant, changes: &[silences::Change]) {
         let members = self.names_of(&self.view.members);
         let transitional = self.names_of(&self.view.transitional_members);
         let view = View { id: self.view.id, members, transitional };
@@ -37,11 +37,14 @@ impl Node {
                 left.push((node, active));
             }
             let members = self.names_of(&change.members);
-            self.witness(change.at, Kind::Members { members, quorate: self.view.quorate, left });
+            self.record_incident_event(
+                change.at,
+                Kind::Members { members, quorate: self.view.quorate, left },
+            );
         }
     }
 
-    pub(super) fn witness_message(&mut self, now: Instant, message: &Message) {
+    pub(super) fn record_incident_message(&mut self, now: Instant, message: &Message) {
         let kind = match message {
             Message::Controller(crm_controller::Message::Result { report }) => {
                 let Some(operation) = operation(report) else { return };
@@ -51,16 +54,21 @@ impl Node {
                 to, operation, remote, ..
             }) if matches!(&*operation.action, "stop" | "demote") => {
                 if let Some(node) = remote.clone().or_else(|| self.name_of(*to)) {
-                    self.witness_finding(now, &operation.resource, &node, Finding::Withdrawn);
+                    self.record_incident_finding(
+                        now,
+                        &operation.resource,
+                        &node,
+                        Finding::Withdrawn,
+                    );
                 }
                 return;
             }
             Message::Attributes(crm_attributes::Message::Update(updates)) => {
                 for update in updates {
                     if let Some((resource, finding)) = self.finding_in(update) {
-                        self.witness_finding(now, resource, &update.node, finding);
+                        self.record_incident_finding(now, resource, &update.node, finding);
                     } else if let Some(fault) = host_fault(update) {
-                        self.witness(now, Kind::Operation(fault));
+                        self.record_incident_event(now, Kind::Operation(fault));
                     }
                 }
                 return;
@@ -88,10 +96,16 @@ impl Node {
             },
             _ => return,
         };
-        self.witness(now, kind);
+        self.record_incident_event(now, kind);
     }
 
-    fn witness_finding(&mut self, now: Instant, resource: &str, node: &str, finding: Finding) {
+    fn record_incident_finding(
+        &mut self,
+        now: Instant,
+        resource: &str,
+        node: &str,
+        finding: Finding,
+    ) {
         let found = Input::Found { resource: resource.to_owned(), node: node.to_owned(), finding };
         self.record(now, Fact::Incident(found));
     }
@@ -147,7 +161,7 @@ impl Node {
         })
     }
 
-    pub(super) fn witness_fence(
+    pub(super) fn record_incident_fence(
         &mut self,
         now: Instant,
         record: &crm_fencer::Record,
@@ -155,15 +169,15 @@ impl Node {
     ) {
         if record.action.cuts_off() {
             let (node, device) = (record.target.clone(), record.device.clone());
-            self.witness(now, Kind::FenceEnded { node, device, error });
+            self.record_incident_event(now, Kind::FenceEnded { node, device, error });
         }
     }
 
-    pub(super) fn witness_absence(&mut self, now: Instant, absence: &Absence) {
+    pub(super) fn record_incident_absence(&mut self, now: Instant, absence: &Absence) {
         if absence.back_ms.is_none() {
             let (node, announced) = (absence.node.clone(), absence.announced);
             let lost = absence.given_up.as_ref().map(|declared| declared.reason);
-            self.witness(now, Kind::Outage { node, announced, lost });
+            self.record_incident_event(now, Kind::Outage { node, announced, lost });
         }
     }
 }

@@ -62,7 +62,7 @@ impl Node {
             failure: Some(Failure { code: code::ERROR, timed_out: false, reason }),
             ..Operation::default()
         };
-        self.witness(now, Kind::Operation(finding));
+        self.record_incident_event(now, Kind::Operation(finding));
     }
 
     /// As [`Node::facts`], for verdicts that people and load balancers see; see [`reprobes`].
