@@ -1,4 +1,15 @@
-//! Routes inputs and messages to the machines.
+//! [`Node`], which owns the state machines of one cluster node and routes between them.
+//!
+//! Every input takes the same path:
+//!
+//! 1. [`Node::handle`] passes it to the machines that it concerns. Requests of tools go through
+//!    `client.rs`, and messages from the ring through [`Node::delivered`].
+//! 2. [`Node::settle`] routes the output of each machine (`effects.rs`), which may be input for
+//!    another, until all machines are idle.
+//! 3. The driver collects the remaining, external effects with [`Node::poll_effect`].
+//!
+//! Most submodules add one feature to `Node`. State with an invariant of its own is kept in a type
+//! with private fields, such as [`OwnMessages`], whose module states that invariant.
 
 mod alerts;
 mod authors;
@@ -60,9 +71,10 @@ use cib_store::{Operation, Requester, Store};
 use crm_alerts::Alerts;
 use crm_api::{EventKind, Response};
 use crm_attributes::Attributes;
-use crm_controller::{Controller, Level};
+use crm_controller::{Controller, Level, WireReport};
 use crm_executor::Executor;
 use crm_fencer::Fencer;
+use crm_graph::Transition;
 use crm_history::{Fact, Note, incident};
 use crm_procedures::reprobes::Reprobes;
 use membership_base::{Delivered, Instant, NodeId, View};
@@ -93,7 +105,7 @@ pub use self::self_fence::{DiskTimeouts, SelfFencing};
 pub(crate) use self::watchdog_survey::SurveyMessage;
 
 /// The node attribute with the feature set of a node, which Pacemaker sets since 3.15.1.
-const FEATURE_SET_OF: &str = "#feature-set";
+const FEATURE_SET_ATTRIBUTE: &str = "#feature-set";
 
 /// Who has submitted a request to the CIB store.
 enum Originator {
@@ -118,11 +130,40 @@ enum Originator {
 
 /// One node; see the crate documentation.
 pub struct Node {
+    /// The startup parameters. The list of nodes, the votes and the clock are kept up to date.
     setup: Setup,
-    view: View,
+    /// The external effects that the driver has not collected yet.
+    effects: VecDeque<Effect>,
+    fatal_errors: FatalErrors,
+
+    // The main state machines.
+    store: Store,
+    attributes: Attributes,
+    fencer: Fencer,
+    executor: Executor,
+    /// An executor for each remote node that this node is connected to.
+    remotes: Remotes,
+    controller: Controller,
+    alerts: Alerts,
     secrets: Secrets,
+    /// See [`Node::with_readiness_checks`].
+    readiness: Option<crm_readiness::Checker>,
+
+    // Work that waits for the ring, the store or the fencer.
+    own_messages: OwnMessages,
+    pending_requests: PendingRequests,
+    plan_request: PlanRequest,
+
+    // Membership and quorum.
+    /// The current membership, without vote-only nodes.
+    view: View,
+    /// This node is in sync with the view but has not reported it yet; see [`Node::report_synced`].
+    sync_unreported: bool,
     names: Names,
+    /// The vote-only nodes.
     voters: Voters,
+    /// See [`Input::Voting`].
+    voting: Option<crm_api::prospects::Voting>,
     vote_wait: Option<vote_wait::VoteWait>,
     silences: silences::Silences,
     splits: splits::Splits,
@@ -132,56 +173,52 @@ pub struct Node {
     removed: BTreeSet<NodeId>,
     /// See [`Input::Abandoned`].
     abandoned: Vec<NodeId>,
-    store: Store,
-    attributes: Attributes,
-    alerts: Alerts,
-    health_checks: health::HealthChecks,
-    fencer: Fencer,
-    executor: Executor,
-    remotes: Remotes,
+    /// Other nodes that are leaving or have left because of their disks, with the cause.
+    failed_disks: BTreeMap<String, String>,
     remote_watch: remote_watch::RemoteWatch,
-    controller: Controller,
-    pending_requests: PendingRequests,
-    own_messages: OwnMessages,
-    plan_request: PlanRequest,
+
+    // The configuration, and planned changes to it.
     config_cache: ConfigCache,
-    /// This node is in sync with the view but has not reported it yet; see [`Node::report_synced`].
-    sync_unreported: bool,
     /// The unsupported configuration items that have been logged.
     unsupported: Vec<String>,
+    /// The change that is rolled back unless it is confirmed in time.
     unconfirmed: unconfirmed::Waiting,
     updates: update::Updates,
     procedures: procedures::Procedures,
+    tasks: tasks::Tasks,
+
+    // Fencing.
+    /// Waits for the watchdogs of other nodes.
     watchdogs: Watchdogs,
+    /// This node's own watchdog and SBD disks.
     self_fence: self_fence::SelfFence,
+    /// When the failures of fence devices were last cleared here.
+    cleaned_devices: BTreeMap<String, Instant>,
+    /// The starts of fence devices that wait for a first check. The executor bounds their number and their time.
+    device_starts: Vec<crm_executor::Effect>,
+
+    // Preparing and retrying the starts of resources.
+    host_waits: HostWaits,
+    /// See [`Node::end_inherited_waits`].
+    may_inherit_waits: bool,
+    restarts: Restarts,
+    /// The starts that a deployment is trying out.
+    trials: crm_procedures::demands::Requests,
+    preparations: Preparations,
+    reprobes: Reprobes,
+
+    // Requests of tools that wait for other members.
     surveys: watchdog_survey::Surveys,
     /// This node's recent log queries to all members.
     log_queries: BTreeMap<log::Topic, log::LogQuery>,
     barrier: Barrier,
     pings: Pings,
+
+    // Reporting.
     observations: Observations,
-    host_waits: HostWaits,
-    restarts: Restarts,
-    trials: crm_procedures::demands::Requests,
-    preparations: Preparations,
-    reprobes: Reprobes,
-    /// When the failures of fence devices were last cleared here.
-    cleaned_devices: BTreeMap<String, Instant>,
-    /// The starts of fence devices that wait for a first check. The executor bounds their number and their time.
-    device_starts: Vec<crm_executor::Effect>,
-    tasks: tasks::Tasks,
-    /// See [`Node::end_inherited_waits`].
-    may_inherit_waits: bool,
-    /// See [`Node::with_readiness_checks`].
-    readiness: Option<crm_readiness::Checker>,
-    fatal_errors: FatalErrors,
+    health_checks: health::HealthChecks,
     /// Makes the ids of the requests in the history unique.
     recorded_requests: u64,
-    /// Other nodes that are leaving or have left because of their disks, with the cause.
-    failed_disks: BTreeMap<String, String>,
-    /// See [`Input::Voting`].
-    voting: Option<crm_api::prospects::Voting>,
-    effects: VecDeque<Effect>,
 }
 
 impl Node {
@@ -190,6 +227,7 @@ impl Node {
         let voters = Voters::new(&mut setup);
         let names = Names::new(setup.local, &mut setup.nodes, &setup.unnamed, setup.cib.root());
         let name = setup.nodes[&setup.local].clone();
+
         let store = Store::new(cib_store::Setup {
             local: setup.local,
             uname: name.clone(),
@@ -199,6 +237,7 @@ impl Node {
             doc: setup.cib.clone(),
             part_max: MESSAGE_MAX / 2,
         });
+
         let self_fence = self_fence::SelfFence::new(&setup);
         let started = setup.started.iter().map(|(id, with)| (id.clone(), with.agent.clone()));
         let controller = Controller::new(crm_controller::Setup {
@@ -212,6 +251,7 @@ impl Node {
             start_standby: setup.start_standby,
             watchdog: self_fence.lease.promise(),
         });
+
         Node {
             view: View::default(),
             secrets: Secrets::default(),
@@ -225,7 +265,8 @@ impl Node {
             objections: objections::Objections::default(),
             last_standing: last_standing::Memory::None,
             store,
-            attributes: Attributes::new(&name).with_own(FEATURE_SET_OF, cib_model::FEATURE_SET),
+            attributes: Attributes::new(&name)
+                .with_own(FEATURE_SET_ATTRIBUTE, cib_model::FEATURE_SET),
             alerts: Alerts::new(&setup.version),
             health_checks: health::HealthChecks::default(),
             fencer: Fencer::new(&name, setup.incarnation, setup.wall_ms).with_left(setup.left_by),
@@ -273,14 +314,24 @@ impl Node {
         if self.is_in_emergency() {
             return self.handle_in_emergency(now, input);
         }
+
+        // An input is held back while the names of some members are unknown.
         match self.when_named(now, input) {
             Some(input) => self.handle_now(now, input),
             None => self.settle(now),
         }
     }
 
+    /// Handles an input that no longer waits for the names of the members.
     fn handle_now(&mut self, now: Instant, input: Input) {
-        let Some(input) = self.unless_voting(now, input) else { return self.settle(now) };
+        // A vote-only node withholds the inputs that could make its machines act.
+        if let Some(input) = self.unless_voting(now, input) {
+            self.route_input(now, input);
+        }
+        self.settle(now);
+    }
+
+    fn route_input(&mut self, now: Instant, input: Input) {
         match input {
             Input::Fail { reason } => self.emergency_stop(now, &reason),
             Input::Clock { wall_ms, zone_s } => {
@@ -320,11 +371,14 @@ impl Node {
                 self.voters.configure(&votes_only, &nodes);
                 nodes.retain(|node, _| !self.voters.is_idle(*node));
                 votes.retain(|node, _| !self.voters.contains(*node));
+
                 self.setup.grace_period = grace_period;
                 self.remotes.set_grace_period(grace_period);
+
                 self.setup.votes.clone_from(&votes);
                 self.setup.expected_votes = expected_votes;
                 self.store.handle(now, cib_store::Input::Votes { votes, expected_votes });
+
                 self.configure_nodes(now, &nodes, unnamed);
                 self.review_watchdogs(now);
             }
@@ -362,17 +416,7 @@ impl Node {
             }
             Input::AlertAgentEnded { id, result } => self.alerts.ended(id, result),
             Input::HealthChecked(findings) => self.health_checked(now, findings),
-            Input::Planned { plan, mut result, input } => {
-                // Settings that depend on the time or on node attributes are re-evaluated with each plan.
-                if cib_model::has_rules(self.cib().root()) {
-                    self.configure(now);
-                }
-                if let Ok(transition) = &mut result {
-                    self.share_stakes(now, std::mem::take(&mut transition.stakes));
-                }
-                let planned = crm_controller::Input::Planned { plan, result, input };
-                self.controller.handle(now, planned);
-            }
+            Input::Planned { plan, result, input } => self.planned(now, plan, result, input),
             Input::ProceduresDecided(round) => self.round_decided(now, round),
             Input::Persisted { version } => {
                 self.store.handle(now, cib_store::Input::Persisted { version });
@@ -421,13 +465,34 @@ impl Node {
             Input::Shutdown => self.shut_down(now),
             Input::Objections(objections) => self.heard_objections(now, objections),
         }
-        self.settle(now);
     }
 
+    /// Passes a computed plan to the controller.
+    fn planned(
+        &mut self,
+        now: Instant,
+        plan: u32,
+        mut result: Result<Transition, String>,
+        input_file: Option<String>,
+    ) {
+        // Settings that depend on the time or on node attributes are re-evaluated with each plan.
+        if cib_model::has_rules(self.cib().root()) {
+            self.configure(now);
+        }
+
+        if let Ok(transition) = &mut result {
+            self.share_stakes(now, std::mem::take(&mut transition.stakes));
+        }
+        self.controller
+            .handle(now, crm_controller::Input::Planned { plan, result, input: input_file });
+    }
+
+    /// Begins a graceful shutdown. A vote-only node has no resources to stop, so it exits at once.
     fn shut_down(&mut self, now: Instant) {
-        match self.only_votes() {
-            true => self.effects.push_back(Effect::End(Exit::Left)),
-            false => self.controller.handle(now, crm_controller::Input::Shutdown),
+        if self.only_votes() {
+            self.effects.push_back(Effect::End(Exit::Left));
+        } else {
+            self.controller.handle(now, crm_controller::Input::Shutdown);
         }
     }
 
@@ -438,6 +503,7 @@ impl Node {
         self.barrier_timeout(now);
         self.pings_timeout(now);
         self.finish_surveys(now);
+
         if self.is_in_emergency() {
             self.executor.handle_timeout(now);
             return self.settle_emergency(now);
@@ -445,6 +511,7 @@ impl Node {
         if self.only_votes() {
             return;
         }
+
         self.store.handle_timeout(now);
         self.attributes.handle_timeout(now);
         self.fencer.handle_timeout(now);
@@ -467,25 +534,28 @@ impl Node {
         self.settle(now);
     }
 
+    /// Takes the next effect for the driver to execute.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
     /// When [`Node::handle_timeout`] has to be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let tools = [
+        // Only the timers that `handle_timeout` handles in the current state may be reported.
+        let tool_deadlines = [
             self.logs_deadline(),
             self.barrier.deadline(),
             self.pings.deadline(),
             self.surveys.deadline(),
         ];
-        let tools = tools.into_iter().flatten().min();
+        let tool_deadline = tool_deadlines.into_iter().flatten().min();
         if self.is_in_emergency() {
-            return self.executor.poll_timeout().into_iter().chain(tools).min();
+            return self.executor.poll_timeout().into_iter().chain(tool_deadline).min();
         }
         if self.only_votes() {
-            return tools;
+            return tool_deadline;
         }
+
         [
             self.store.poll_timeout(),
             self.attributes.poll_timeout(),
@@ -499,7 +569,7 @@ impl Node {
             self.controller.poll_timeout(),
             self.secrets.poll_timeout(),
             self.readiness.as_ref().and_then(crm_readiness::Checker::poll_timeout),
-            tools,
+            tool_deadline,
             self.watchdogs.poll_timeout(),
             self.unconfirmed_deadline(),
             self.procedures_deadline(),
@@ -538,7 +608,9 @@ impl Node {
     }
 
     /// Notifies the vote counter that this node is in sync, after which it may continue without the other
-    /// members. Deferred while lost nodes may also have quorum: they may have fenced this node without
+    /// members.
+    ///
+    /// This is deferred while lost nodes may also have quorum. They may have fenced this node without
     /// knowing that it is back, and will acknowledge changes once they have fenced the other members too.
     fn report_synced(&mut self, now: Instant) {
         if self.sync_unreported && !self.awaits_cib() && !self.is_contested(now) {
@@ -554,9 +626,12 @@ impl Node {
         if !cib_model::cluster_options(root, self.local_time(now)).flag("fencing-enabled") {
             return BTreeSet::new();
         }
-        let seen = cib::seen_nodes(root, &self.store.rivals()).into_iter();
-        let lost = seen.filter(|seen| !seen.down && !self.view.members.contains(&seen.node));
-        lost.map(|seen| seen.node).collect()
+
+        cib::seen_nodes(root, &self.store.rivals())
+            .into_iter()
+            .filter(|seen| !seen.down && !self.view.members.contains(&seen.node))
+            .map(|seen| seen.node)
+            .collect()
     }
 
     /// Operations that were requested from this node and have not been reported yet.
@@ -604,6 +679,7 @@ impl Node {
         self.effects.push_back(Effect::Log(level, text));
     }
 
+    /// Adds a fact to the history.
     fn record(&mut self, now: Instant, fact: Fact) {
         let at_ms = self.wall_ms(now);
         self.effects.push_back(Effect::History { at_ms, fact });
@@ -613,6 +689,7 @@ impl Node {
         nodes.into_iter().filter_map(|id| self.setup.nodes.get(id).cloned()).collect()
     }
 
+    /// Broadcasts a message to all members, including this node.
     fn send(&mut self, message: Message) {
         match message.encode() {
             // Requests are size-limited and the CIB is sent in parts, so this message holds node attributes
@@ -653,7 +730,9 @@ impl Node {
         self
     }
 
+    /// Passes a new membership to all machines.
     fn view_changed(&mut self, now: Instant, view: View) {
+        // These steps need the ring's view, which includes the vote-only nodes.
         self.end_vote_wait(&view);
         self.alert_members(now, &view);
         self.watchdogs.view_changed(now, &view, &self.setup);
@@ -662,23 +741,27 @@ impl Node {
             let has_any = cib_model::has_unprotected_resources(self.cib().root());
             self.controller.handle(now, crm_controller::Input::Unprotected(has_any));
         }
+
         let view = self.without_voters(now, view);
         let lost = self.names_of(self.view.members.iter().filter(|m| !view.members.contains(m)));
         let members = self.names_of(&view.members);
-        let quorate = view.quorate;
-        let before = std::mem::replace(&mut self.view, view.clone());
-        if (before.id, &before.members) != (view.id, &view.members) {
+        let previous = std::mem::replace(&mut self.view, view.clone());
+
+        if previous.id != view.id || previous.members != view.members {
             self.barrier.view_changed();
             self.pings_view_changed();
         }
         self.forget_last_standing_unless_alone();
         self.sync_unreported = false;
-        let changes = self.silences.changes(now, &before, &view);
+
+        // A loss is dated by when the member fell silent, not by the arrival of this view.
+        let changes = self.silences.changes(now, &previous, &view);
         self.record_incident_view(now, &changes);
         for change in changes {
             let input = crm_controller::Input::Silent { nodes: change.lost, since: change.at };
             self.controller.handle(now, input);
         }
+
         if !lost.is_empty() {
             self.reprobes = Reprobes::default();
         }
@@ -686,35 +769,54 @@ impl Node {
         self.effects.push_back(Effect::Event(EventKind::Membership {
             members: members.clone(),
             lost,
-            quorate,
+            quorate: view.quorate,
         }));
+
         self.readiness_input(now, crm_readiness::Input::View(view.clone()));
         self.store.handle(now, cib_store::Input::View(view.clone()));
         self.controller.handle(now, crm_controller::Input::View(view));
         self.resume_if_alone(now);
-        let ours = &self.view.transitional_members;
-        let newcomers = self.names_of(self.view.members.iter().filter(|id| !ours.contains(id)));
-        let (id, apart) = (self.view.id, !newcomers.is_empty());
-        let speaker = ours.iter().min().and_then(|id| self.setup.nodes.get(id).cloned());
-        let attributes = crm_attributes::Input::View {
-            id,
-            members: members.clone(),
-            nodes: self.setup.nodes.values().cloned().collect(),
-            speaker: speaker.or_else(|| Some(self.name().to_owned())),
-            apart,
-            // A transitional set without a majority of the previous view may have missed changes.
-            was_quorate: before.quorate && 2 * ours.len() > before.members.len(),
-        };
-        self.attributes.handle(now, attributes);
+
+        // A newcomer has joined, restarted or come from another partition, so its state may differ.
+        let transitional = &self.view.transitional_members;
+        let newcomers =
+            self.names_of(self.view.members.iter().filter(|id| !transitional.contains(id)));
+        self.pass_view_to_attributes(now, &previous, &members, &newcomers);
         self.report_failed_disks(&newcomers);
         self.pass_on_bmc_addresses();
         self.update_standing(now);
+
         // Order matters: `View` sends the new members the operations that remain valid after `Newcomers`.
         self.fencer.handle(now, crm_fencer::Input::Newcomers(newcomers));
         self.fencer.handle(now, crm_fencer::Input::View(members));
     }
 
-    /// Decodes a message and, if this node sent it, counts it as delivered.
+    fn pass_view_to_attributes(
+        &mut self,
+        now: Instant,
+        previous: &View,
+        members: &[String],
+        newcomers: &[String],
+    ) {
+        // The transitional member with the lowest id broadcasts the attributes of remote nodes.
+        let transitional = &self.view.transitional_members;
+        let lowest = transitional.iter().min().and_then(|id| self.setup.nodes.get(id));
+        let speaker = lowest.map_or(self.name(), String::as_str).to_owned();
+
+        let input = crm_attributes::Input::View {
+            id: self.view.id,
+            members: members.to_vec(),
+            nodes: self.setup.nodes.values().cloned().collect(),
+            speaker: Some(speaker),
+            apart: !newcomers.is_empty(),
+            // A transitional set without a majority of the previous view may have missed changes.
+            was_quorate: previous.quorate && 2 * transitional.len() > previous.members.len(),
+        };
+        self.attributes.handle(now, input);
+    }
+
+    /// Decodes a message and, if this node sent it, counts it as delivered. Also returns the protocol
+    /// version that the message requires.
     fn decode_delivered(
         &mut self,
         delivered: &Delivered,
@@ -727,16 +829,20 @@ impl Node {
         (since, message)
     }
 
+    /// Passes a message from the ring to the machine that it is for.
     fn delivered(&mut self, now: Instant, delivered: Delivered) {
-        let (since, message) = self.decode_delivered(&delivered);
-        let sender = delivered.sender;
-        if since > self.view.version {
+        let (required_version, message) = self.decode_delivered(&delivered);
+        // Some member of this view cannot decode the message, so all members ignore it.
+        if required_version > self.view.version {
             return;
         }
+
+        let sender = delivered.sender;
         let name = self.setup.nodes.get(&sender).cloned().unwrap_or_default();
         if let Ok(message) = &message {
             self.record_incident_message(now, message);
         }
+
         match message {
             Ok(Message::VotesOnly { view, nodes }) => {
                 self.vote_only_announced(now, sender, view, &nodes);
@@ -748,73 +854,12 @@ impl Node {
                 // The message may have recorded the last lost node as down.
                 self.report_synced(now);
             }
-            Ok(Message::Attributes(message)) => {
-                self.note_failed_disk(&name, &message);
-                let is_own = self.concerns_own_attributes(&message);
-                let has_report = self.has_report(&message);
-                self.attributes.handle(now, crm_attributes::Input::Delivered(name, message));
-                if has_report {
-                    self.propose_turns(now);
-                }
-                self.pass_on_bmc_addresses();
-                if is_own {
-                    self.save_attributes();
-                    self.observations.mark_stale();
-                    self.may_inherit_waits = true;
-                    self.note_questions(now);
-                    self.join_full_stop(now);
-                }
-            }
-            Ok(Message::Fencer(message)) => {
-                if let crm_fencer::Message::Begin { target, action, .. } = &message {
-                    let (target, action) = (target.clone(), action.to_string());
-                    self.effects
-                        .push_back(Effect::Event(EventKind::FencingBegun { target, action }));
-                }
-                let checks = match &message {
-                    crm_fencer::Message::Verified(checks) => checks.clone(),
-                    _ => Vec::new(),
-                };
-                self.fencer.handle(now, crm_fencer::Input::Delivered(name, message));
-                self.clean_up_verified_devices(now, &checks);
-            }
+            Ok(Message::Attributes(message)) => self.attributes_delivered(now, name, message),
+            Ok(Message::Fencer(message)) => self.fencer_delivered(now, name, message),
             Ok(Message::Controller(message)) => {
-                self.note_probes(now, &message);
-                if let crm_controller::Message::Result { report } = &message {
-                    self.doubt_failed_device(now, report);
-                    self.effects.push_back(Effect::Event(EventKind::Operation {
-                        node: report.node.clone(),
-                        resource: report.operation.resource.clone(),
-                        action: report.operation.action.clone(),
-                        interval_ms: report.operation.interval_ms,
-                        code: report.outcome.code,
-                        reason: report.outcome.reason.clone(),
-                    }));
-                    let action = history::result(self.wall_ms(now), report);
-                    self.record(now, Fact::Result { key: report.operation.tag.clone(), action });
-                }
-                if let crm_controller::Message::Hello(hello) = &message
-                    && hello.view == self.view.id
-                {
-                    let joined = crm_fencer::Input::Joined {
-                        node: name,
-                        incarnation: hello.incarnation,
-                        has_rebooted: !hello.inherited,
-                    };
-                    self.fencer.handle(now, joined);
-                }
-                self.barrier.controller_message(&message);
-                self.controller.handle(now, crm_controller::Input::Delivered { sender, message });
+                self.controller_delivered(now, sender, name, message)
             }
-            Ok(Message::History(note)) => {
-                let ended = match &note {
-                    Note::Ended { id, .. } => Some(id.to_string()),
-                    Note::Begun { .. } => None,
-                };
-                self.record(now, Fact::Note { dc: name, note });
-                let event = ended.map(|id| Effect::Event(EventKind::TransitionEnded { id }));
-                self.effects.extend(event);
-            }
+            Ok(Message::History(note)) => self.history_delivered(now, name, note),
             Ok(Message::Secret(message)) => {
                 self.with_secrets(now, |secrets, cx| secrets.delivered(cx, sender, message))
             }
@@ -830,15 +875,13 @@ impl Node {
             Ok(Message::Name(name)) => self.named(now, sender, name),
             Ok(Message::Log(message)) => self.log_delivered(sender, message),
             Ok(Message::Incident(message)) => {
-                self.record(
-                    now,
-                    Fact::Incident(incident::Input::Delivered { sender: name, message }),
-                );
+                let input = incident::Input::Delivered { sender: name, message };
+                self.record(now, Fact::Incident(input));
             }
             Ok(Message::Survey(message)) => self.survey_delivered(now, sender, message),
             Ok(Message::ExpireWatchdog { target }) => self.begin_watchdog_drill(now, &target),
             Ok(Message::Requested(request)) => self.author_delivered(now, sender, request),
-            // The DC's own stakes may be newer by now.
+            // The sender keeps its own stakes, which a later plan may have updated since.
             Ok(Message::Stakes(_)) if sender == self.setup.local => {}
             Ok(Message::Stakes(stakes)) => self.splits.stakes = Some(*stakes),
             Ok(Message::Ping(message)) => self.ping_delivered(sender, message),
@@ -850,60 +893,145 @@ impl Node {
         }
     }
 
+    fn attributes_delivered(
+        &mut self,
+        now: Instant,
+        sender_name: String,
+        message: crm_attributes::Message,
+    ) {
+        self.note_failed_disk(&sender_name, &message);
+        let concerns_this_node = self.concerns_own_attributes(&message);
+        let has_workload_report = self.has_report(&message);
+        self.attributes.handle(now, crm_attributes::Input::Delivered(sender_name, message));
+
+        // A workload reports which nodes have its data, which decides who yields in a split.
+        if has_workload_report {
+            self.propose_turns(now);
+        }
+        self.pass_on_bmc_addresses();
+
+        if concerns_this_node {
+            self.save_attributes();
+            self.observations.mark_stale();
+            self.may_inherit_waits = true;
+            self.note_questions(now);
+            self.join_full_stop(now);
+        }
+    }
+
+    fn fencer_delivered(
+        &mut self,
+        now: Instant,
+        sender_name: String,
+        message: crm_fencer::Message,
+    ) {
+        if let crm_fencer::Message::Begin { target, action, .. } = &message {
+            let event =
+                EventKind::FencingBegun { target: target.clone(), action: action.to_string() };
+            self.effects.push_back(Effect::Event(event));
+        }
+
+        let checks = match &message {
+            crm_fencer::Message::Verified(checks) => checks.clone(),
+            _ => Vec::new(),
+        };
+        self.fencer.handle(now, crm_fencer::Input::Delivered(sender_name, message));
+        self.clean_up_verified_devices(now, &checks);
+    }
+
+    fn controller_delivered(
+        &mut self,
+        now: Instant,
+        sender: NodeId,
+        sender_name: String,
+        message: crm_controller::Message,
+    ) {
+        self.note_probes(now, &message);
+
+        match &message {
+            crm_controller::Message::Result { report } => {
+                self.doubt_failed_device(now, report);
+                self.publish_result(now, report);
+            }
+            crm_controller::Message::Hello(hello) if hello.view == self.view.id => {
+                let joined = crm_fencer::Input::Joined {
+                    node: sender_name,
+                    incarnation: hello.incarnation,
+                    has_rebooted: !hello.inherited,
+                };
+                self.fencer.handle(now, joined);
+            }
+            _ => {}
+        }
+
+        self.barrier.controller_message(&message);
+        self.controller.handle(now, crm_controller::Input::Delivered { sender, message });
+    }
+
+    /// Reports the result of a resource operation on any node to the subscribers and the history.
+    fn publish_result(&mut self, now: Instant, report: &WireReport) {
+        self.effects.push_back(Effect::Event(EventKind::Operation {
+            node: report.node.clone(),
+            resource: report.operation.resource.clone(),
+            action: report.operation.action.clone(),
+            interval_ms: report.operation.interval_ms,
+            code: report.outcome.code,
+            reason: report.outcome.reason.clone(),
+        }));
+
+        let action = history::result(self.wall_ms(now), report);
+        self.record(now, Fact::Result { key: report.operation.tag.clone(), action });
+    }
+
+    /// Records the DC's note that a transition has begun or ended.
+    fn history_delivered(&mut self, now: Instant, dc: String, note: Note) {
+        let ended_transition = match &note {
+            Note::Ended { id, .. } => Some(id.to_string()),
+            Note::Begun { .. } => None,
+        };
+        self.record(now, Fact::Note { dc, note });
+
+        if let Some(id) = ended_transition {
+            self.effects.push_back(Effect::Event(EventKind::TransitionEnded { id }));
+        }
+    }
+
+    /// Submits a request to the CIB store. Its result is routed to `originator`.
     fn submit_to_store(
         &mut self,
         now: Instant,
-        asker: Originator,
+        originator: Originator,
         who: Requester,
         op: Operation,
         force: bool,
     ) {
-        let id = self.pending_requests.begin_cib(asker);
+        let id = self.pending_requests.begin_cib(originator);
         let now_seconds = i64::try_from(self.wall_ms(now) / 1000).unwrap_or(0);
         self.store.handle(now, cib_store::Input::Request { id, who, op, force, now_seconds });
     }
 
-    /// Routes the machines' output until none is left.
+    /// Routes the machines' output until none is left, then does the work that was waiting for that.
     fn settle(&mut self, now: Instant) {
         loop {
+            // Any effect can begin an emergency stop, after which only the executor may run.
             if self.is_in_emergency() {
                 return self.settle_emergency(now);
-            } else if let Some(effect) = self.store.poll_effect() {
-                self.store_effect(now, effect);
-            } else if let Some(effect) = self.attributes.poll_effect() {
-                self.attributes_effect(now, effect);
-            } else if let Some(effect) = self.fencer.poll_effect() {
-                self.fencer_effect(now, effect);
-            } else if let Some(effect) = self.executor.poll_effect() {
-                self.executor_effect(now, effect);
-            } else if let Some(start) = self.take_device_start() {
-                self.executor_effect(now, start);
-            } else if let Some((node, effect)) = self.remotes.poll_effect() {
-                self.remote_effect(now, node, effect);
-            } else if let Some((host, operation)) = self.preparations.poll_effect() {
-                self.run_job(now, host.as_deref(), operation);
-            } else if let Some((place, effect)) = self.host_waits.poll_effect() {
-                self.host_wait_effect(now, place, effect);
-            } else if let Some((place, effect)) = self.restarts.poll_effect() {
-                self.restart_effect(now, place, effect);
-            } else if let Some(effect) = self.controller.poll_effect() {
-                self.controller_effect(now, effect);
-            } else if !self.with_watchdogs(now, Watchdogs::check)
-                && !self.alerts_effect()
-                && !self.exchange_disk_facts(now)
-                && !self.record_ending_quorum(now)
-            {
+            }
+            if !self.route_next_effect(now) {
                 break;
             }
         }
+
         self.note_last_standing();
         self.observe_fence_waits();
         self.observe_recalled_fence();
         self.publish_observations();
         self.end_inherited_waits();
+
         while let Some((id, response)) = self.own_messages.release_reply() {
             self.reply(id, response);
         }
+
         // Invariant: plan only from a CIB that contains all earlier writes.
         if self.is_flushed()
             && let Some(plan) = self.plan_request.take()
@@ -915,20 +1043,56 @@ impl Node {
         self.advance_barrier();
     }
 
-    /// Whether this node's messages have been delivered, and its writes of the status applied.
+    /// Routes one effect of the first machine that has any. Returns `false` if there was nothing to do.
+    fn route_next_effect(&mut self, now: Instant) -> bool {
+        if let Some(effect) = self.store.poll_effect() {
+            self.store_effect(now, effect);
+        } else if let Some(effect) = self.attributes.poll_effect() {
+            self.attributes_effect(now, effect);
+        } else if let Some(effect) = self.fencer.poll_effect() {
+            self.fencer_effect(now, effect);
+        } else if let Some(effect) = self.executor.poll_effect() {
+            self.executor_effect(now, effect);
+        } else if let Some(start) = self.take_device_start() {
+            self.executor_effect(now, start);
+        } else if let Some((node, effect)) = self.remotes.poll_effect() {
+            self.remote_effect(now, node, effect);
+        } else if let Some((host, operation)) = self.preparations.poll_effect() {
+            self.run_job(now, host.as_deref(), operation);
+        } else if let Some((place, effect)) = self.host_waits.poll_effect() {
+            self.host_wait_effect(now, place, effect);
+        } else if let Some((place, effect)) = self.restarts.poll_effect() {
+            self.restart_effect(now, place, effect);
+        } else if let Some(effect) = self.controller.poll_effect() {
+            self.controller_effect(now, effect);
+        } else {
+            // These steps run only when the machines above are idle. Each returns whether it did
+            // anything; if so, those machines are polled again before the next step.
+            return self.with_watchdogs(now, Watchdogs::check)
+                || self.alerts_effect()
+                || self.exchange_disk_facts(now)
+                || self.record_ending_quorum(now);
+        }
+        true
+    }
+
+    /// Whether this node's messages have been delivered, and its writes to the CIB's status section applied.
     fn is_flushed(&self) -> bool {
-        let writing =
-            |asker: &Originator| matches!(asker, Originator::Machine { before_plan: true, .. });
-        self.own_messages.are_all_delivered() && !self.pending_requests.has_cib_request(writing)
+        let blocks_plan = |originator: &Originator| {
+            matches!(originator, Originator::Machine { before_plan: true, .. })
+        };
+        self.own_messages.are_all_delivered() && !self.pending_requests.has_cib_request(blocks_plan)
     }
 
     /// Passes the configuration to the machines that cache part of it.
     fn configure(&mut self, now: Instant) {
         self.read_remote_hosts(now);
-        let at = self.local_time(now);
+
+        let time = self.local_time(now);
         let root = self.store.doc().root();
-        let fencing = cib_model::fencing_on(root, at, Some(self.name()));
+        let fencing = cib_model::fencing_on(root, time, Some(self.name()));
         self.config_cache.reset(fencing.has_rules);
+
         let mut devices = crm_fencer::Configuration::from(fencing);
         devices.without_watchdog = self.without_watchdog(&devices);
         if *self.fencer.configuration() != devices {
@@ -937,12 +1101,14 @@ impl Node {
             }
             self.fencer.handle(now, crm_fencer::Input::Configure(devices));
         }
+
         let root = self.store.doc().root();
         self.self_fence.lease.failed_drill =
             watchdog_drill::failed_device(self.store.doc(), self.name());
-        self.alerts.configure(cib_model::alerts(root, at));
-        let options = cib_model::cluster_options(root, at);
-        // The devices already reflect these options.
+        self.alerts.configure(cib_model::alerts(root, time));
+
+        let options = cib_model::cluster_options(root, time);
+        // The result, whether the fence devices must be read again, is not needed: they were just read.
         self.watchdogs.options_changed(&options);
         self.set_options(now, &options);
         self.note_used_disks();
@@ -958,7 +1124,8 @@ impl Node {
         }
     }
 
-    /// Like [`Node::configure`], but for a single change.
+    /// Applies a single change of the configuration. It avoids the full [`Node::configure`] if the
+    /// patch cannot have affected the fence devices or the alerts.
     fn reconfigure(&mut self, now: Instant, patch: &cib_xml::Doc) {
         self.note_added_remotes(now, patch);
         self.config_cache.invalidate();
@@ -967,39 +1134,52 @@ impl Node {
             watchdog_drill::failed_device(self.store.doc(), self.name());
 
         let root = self.store.doc().root();
-        if cib_model::preserves_devices_and_alerts(patch.root(), root) {
-            if cib_model::preserves_options(patch.root(), root) {
-                self.note_procedures(now);
-                return self.note_unconfirmed();
-            }
-            let options = cib_model::cluster_options(root, self.local_time(now));
-            if !self.watchdogs.options_changed(&options) {
-                return self.set_options(now, &options);
-            }
+        if !cib_model::preserves_devices_and_alerts(patch.root(), root) {
+            return self.configure(now);
         }
-        self.configure(now);
+        if cib_model::preserves_options(patch.root(), root) {
+            self.note_procedures(now);
+            self.note_unconfirmed();
+            return;
+        }
+
+        // The options for watchdog fencing also determine the fence devices.
+        let options = cib_model::cluster_options(root, self.local_time(now));
+        let affects_devices = self.watchdogs.options_changed(&options);
+        if affects_devices {
+            self.configure(now);
+        } else {
+            self.set_options(now, &options);
+        }
     }
 
     /// The part of [`Node::configure`] that depends on the cluster options.
     fn set_options(&mut self, now: Instant, options: &cib_model::Options) {
         self.note_unconfirmed();
         self.note_procedures(now);
+
         let depends_on_time = cib_model::depends_on_time(self.store.doc().root());
         self.config_cache.set_depends_on_time(now, depends_on_time);
+
         self.self_fence.device = options.watchdog_device().map(str::to_owned);
         self.self_fence.sbd.wanted = SbdTerms::of(options);
         self.self_fence.fence_timeout_ms = options.duration_ms("fencing-timeout").into();
-        let of_controller = cib::controller_options(options);
-        self.controller.handle(now, crm_controller::Input::Options(of_controller));
-        let every = cib::verification_interval(options);
-        self.fencer.handle(now, crm_fencer::Input::VerifyEvery(every));
+
+        let controller_options = cib::controller_options(options);
+        self.controller.handle(now, crm_controller::Input::Options(controller_options));
+        let interval = cib::verification_interval(options);
+        self.fencer.handle(now, crm_fencer::Input::VerifyEvery(interval));
         self.readiness_input(now, crm_readiness::Input::Interval(cib::readiness_interval(options)));
     }
 
+    /// Logs each unsupported item of the configuration, unless the previous call has found it too.
     fn warn_of_unsupported(&mut self) {
         let found = cib_model::unsupported(self.store.doc().root());
-        let new = found.iter().filter(|text| !self.unsupported.contains(text));
-        self.effects.extend(new.map(|text| Effect::Log(Level::Warning, text.clone())));
+        for text in &found {
+            if !self.unsupported.contains(text) {
+                self.log(Level::Warning, text.clone());
+            }
+        }
         self.unsupported = found;
     }
 }
