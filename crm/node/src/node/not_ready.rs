@@ -20,7 +20,12 @@ const RETRY: &str = "; the cluster tries again by itself";
 
 impl Node {
     /// Call with each result before it is recorded.
-    pub(super) fn note_lack(&mut self, now: Instant, node: &str, report: &mut Report) {
+    pub(super) fn note_result_for_retries(
+        &mut self,
+        now: Instant,
+        node: &str,
+        report: &mut Report,
+    ) {
         let Report { operation, outcome, .. } = report;
         let place = Place { node: node.to_owned(), resource: operation.resource.clone() };
         // A deployment may undo the definition instead, and a timeout has no reason to add to.

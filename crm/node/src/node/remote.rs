@@ -52,7 +52,11 @@ impl Remotes {
     }
 
     /// The remote daemon enforces an operation's timeout. So a result is awaited for as long as the connection is.
-    pub(super) fn note_patience(&mut self, input: &crm_executor::Input, grace_period: Duration) {
+    pub(super) fn note_result_timeout(
+        &mut self,
+        input: &crm_executor::Input,
+        grace_period: Duration,
+    ) {
         if let crm_executor::Input::Execute(monitor) = input
             && monitor.interval_ms > 0
             && monitor.agent.is_remote_connection()
@@ -175,12 +179,12 @@ impl Node {
                 {
                     remote.executor.allow_retries(&operation, retries);
                 }
-                self.brief_start(&mut operation);
+                self.add_start_context(&mut operation);
                 self.effects.push_back(Effect::RunRemotely { node, run, operation });
             }
             E::Kill { run } => self.effects.push_back(Effect::KillRemotely { node, run }),
             E::Report(mut report) => {
-                self.note_lack(now, &node, &mut report);
+                self.note_result_for_retries(now, &node, &mut report);
                 self.end_tolerated(&node, &report);
                 self.alert_result(now, node.clone(), &report);
                 self.controller.handle(now, crm_controller::Input::RemoteReport { node, report });

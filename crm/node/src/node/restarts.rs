@@ -15,7 +15,7 @@ use crate::restarts::{Effect, NextTry, Situation, is_of_service};
 
 impl Node {
     /// Tells the start of a service's container what only the cluster knows.
-    pub(super) fn brief_start(&self, operation: &mut Operation) {
+    pub(super) fn add_start_context(&self, operation: &mut Operation) {
         if operation.action != "start" || !is_of_service(operation) {
             return;
         }
