@@ -1,4 +1,10 @@
-//! Handles client requests.
+//! Handles the requests of tools, such as `systole` and `crm_mon`.
+//!
+//! [`Node::client`] validates and authorizes a request. Reading the CIB and evaluating ACLs can be slow,
+//! so the driver does both on a snapshot ([`Effect::Ask`]), and the result arrives in
+//! [`Node::answered`]. [`Node::permitted`] then executes the request.
+//!
+//! Throughout this file, `id` is the driver's id for the request, which its reply must carry.
 
 use cib_store::Requester;
 use crm_api::{EventKind, Info, Request, Response, exit};
@@ -13,7 +19,22 @@ use crate::authorization::{self, Authorization, is_restricted};
 use crate::query::{Answer, Asked, Outcome, Query};
 use crate::{Effect, Message, REQUEST_MAX};
 
+/// A node on which a request acts.
+struct Target {
+    name: String,
+    /// The cluster node that runs the target's executor: the target itself, or its connection host.
+    host: NodeId,
+    is_remote: bool,
+}
+
+impl Target {
+    fn remote_name(&self) -> Option<String> {
+        self.is_remote.then(|| self.name.clone())
+    }
+}
+
 impl Node {
+    /// Validates and authorizes a new request.
     pub(super) fn client(&mut self, now: Instant, id: u64, who: Requester, request: Request) {
         // Reject a request that is too large for the ring before anything waits for its delivery.
         let size = postcard::to_extend(&request, Vec::new()).map_or(usize::MAX, |b| b.len());
@@ -25,19 +46,13 @@ impl Node {
             self.fail(id, exit::DATAERR, &reason);
             return;
         }
-        let is_answered = matches!(
-            request,
-            Request::Info
-                | Request::Absences
-                | Request::CibProblems
-                | Request::StopWaitingForCib
-                | Request::Shutdown
-        );
-        if self.only_votes() && !is_answered {
+
+        if self.only_votes() && !is_served_by_vote_only_node(&request) {
             let reason = "this is a vote-only node (votes_only in corosync.conf) and has no cluster \
                 status: run this command on another node";
             return self.fail(id, exit::DISCONNECT, reason);
         }
+
         let request = self.with_known_names(request);
         let asked = match (self.authorize(&who, &request), request) {
             (Authorization::Denied(response), _) => return self.reply(id, response),
@@ -72,7 +87,7 @@ impl Node {
         }
     }
 
-    /// Handles the result of a query.
+    /// Continues a request once the driver has evaluated its [`Effect::Ask`].
     pub(super) fn answered(&mut self, now: Instant, id: u64, answer: Answer) {
         match answer.0 {
             Outcome::Reply(response) => self.reply(id, response),
@@ -83,7 +98,7 @@ impl Node {
         }
     }
 
-    /// Sends the part of `response` that the user may see.
+    /// Replies with the part of `response` that the ACLs let the user see.
     pub(super) fn show(&mut self, id: u64, who: Requester, response: Response) {
         if is_restricted(self.cib(), &who) {
             let query =
@@ -94,6 +109,7 @@ impl Node {
         }
     }
 
+    /// Executes a request that has been authorized.
     pub(super) fn permitted(&mut self, now: Instant, id: u64, who: Requester, request: Request) {
         if is_subject_to_backpressure(&request) && self.own_messages.is_backlogged() {
             let reason = "too many requests are queued for the ring; try again in a moment";
@@ -109,7 +125,7 @@ impl Node {
             Request::Watchdogs { test } => self.begin_survey(now, id, test),
             Request::SharedDisks => self.reply(id, Response::SharedDisks(self.members_disks())),
             Request::ExpireWatchdog { target } => {
-                self.send(crate::Message::ExpireWatchdog { target });
+                self.send(Message::ExpireWatchdog { target });
                 self.reply_when_delivered(id, Response::Done);
             }
             Request::Procedures => self.list_procedures(now, id, &who),
@@ -122,25 +138,12 @@ impl Node {
             Request::KeepSecret(change) => {
                 self.with_secrets(now, |secrets, cx| secrets.request_change(cx, id, change))
             }
-            Request::UpdateAttributes(updates) => {
-                let is_known = |u: &Update| self.knows(&u.node);
-                if let Some(unknown) = updates.iter().find(|u| !is_known(u)) {
-                    let reason = format!("node {} is not known", unknown.node);
-                    return self.fail(id, exit::NOSUCH, &reason);
-                }
-                if let Some(update) = updates.iter().find(|update| self.is_futile_shutdown(update))
-                {
-                    let reason =
-                        format!("{} is in maintenance, so nothing is stopped there", update.node);
-                    return self.fail(id, exit::ERROR, &reason);
-                }
-                self.send(Message::Attributes(crm_attributes::Message::Update(updates)));
-                self.reply_when_delivered(id, Response::Done);
-            }
+            Request::UpdateAttributes(updates) => self.request_attribute_updates(id, updates),
             Request::ClearAttributes { node, prefix } => {
                 self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
                 self.reply_when_delivered(id, Response::Done);
             }
+            // This name is not a real attribute: it queries the histories of resources that are being probed again.
             Request::QueryAttributes { name: Some(name), .. }
                 if name == crm_procedures::reprobes::ATTRIBUTE =>
             {
@@ -173,23 +176,11 @@ impl Node {
                 };
                 self.fencer.handle(now, input);
             }
-            Request::ConfirmFenced { target } if !self.may_need_fencing(&target) => {
-                let nodes: Vec<&str> = self.setup.nodes.values().map(String::as_str).collect();
-                let reason = format!(
-                    "node {target} is not known, so nothing was confirmed; the nodes are {}",
-                    nodes.join(", ")
-                );
-                self.fail(id, exit::NOSUCH, &reason);
-            }
-            Request::ConfirmFenced { target } => {
-                let client = format!("{} ({})", who.client, who.user);
-                let incarnation = self.controller.incarnation(&target);
-                self.fencer.handle(now, crm_fencer::Input::Confirm { target, incarnation, client });
-                self.reply_when_delivered(id, Response::Done);
-            }
+            Request::ConfirmFenced { target } => self.confirm_fenced(now, id, &who, target),
             Request::FencingHistory => {
-                let all = self.fencer.history().map(|r| (r.clone(), r.at_s)).collect();
-                self.show(id, who, Response::Fencing(all));
+                let records =
+                    self.fencer.history().map(|record| (record.clone(), record.at_s)).collect();
+                self.show(id, who, Response::Fencing(records));
             }
             Request::ClearFencingHistory { target } => {
                 self.fencer.handle(now, crm_fencer::Input::Forget { target });
@@ -208,7 +199,10 @@ impl Node {
                 let ids = self.fencer.devices_for(target.as_deref());
                 self.show(id, who, Response::Devices(ids));
             }
-            Request::ForgetResource { node, resource } => self.forget_request(id, node, resource),
+            Request::ForgetResource { node, resource } => match self.forget(node, resource) {
+                Ok(()) => self.reply_when_delivered(id, Response::Done),
+                Err(reason) => self.fail(id, exit::NOSUCH, &reason),
+            },
             Request::FailResource { node, resource } => {
                 let reason =
                     format!("Simulated failure, requested by {} ({})", who.client, who.user);
@@ -253,26 +247,61 @@ impl Node {
         }
     }
 
+    fn request_attribute_updates(&mut self, id: u64, updates: Vec<Update>) {
+        if let Some(update) = updates.iter().find(|update| !self.is_known_node(&update.node)) {
+            let reason = format!("node {} is not known", update.node);
+            return self.fail(id, exit::NOSUCH, &reason);
+        }
+        if let Some(update) = updates.iter().find(|update| self.is_futile_shutdown(update)) {
+            let reason = format!("{} is in maintenance, so nothing is stopped there", update.node);
+            return self.fail(id, exit::ERROR, &reason);
+        }
+
+        self.send(Message::Attributes(crm_attributes::Message::Update(updates)));
+        self.reply_when_delivered(id, Response::Done);
+    }
+
+    /// Accepts an operator's statement that a node is down, in place of a fence.
+    fn confirm_fenced(&mut self, now: Instant, id: u64, who: &Requester, target: String) {
+        if !self.may_need_fencing(&target) {
+            let nodes: Vec<&str> = self.setup.nodes.values().map(String::as_str).collect();
+            let reason = format!(
+                "node {target} is not known, so nothing was confirmed; the nodes are {}",
+                nodes.join(", ")
+            );
+            return self.fail(id, exit::NOSUCH, &reason);
+        }
+
+        let client = format!("{} ({})", who.client, who.user);
+        let incarnation = self.controller.incarnation(&target);
+        self.fencer.handle(now, crm_fencer::Input::Confirm { target, incarnation, client });
+        self.reply_when_delivered(id, Response::Done);
+    }
+
     /// Passes an operator's order to the store, and replies once its broadcast has been delivered.
     fn order_store(&mut self, now: Instant, id: u64, order: cib_store::Input) {
         self.store.handle(now, order);
+        // Settling sends the broadcast, which the reply has to wait for.
         self.settle(now);
         self.reply_when_delivered(id, Response::Done);
     }
 
-    /// The values of one attribute or all, on one node or all: name, node and value.
+    /// The matching attributes as `(name, node, value)`. `None` matches every name or node.
     fn attribute_values(
         &self,
         name: Option<String>,
         node: Option<String>,
     ) -> Vec<(String, String, String)> {
-        let wanted =
-            |have: &str, want: &Option<String>| want.as_deref().is_none_or(|want| want == have);
-        let all = self.attributes.all();
-        let found: Vec<_> = all
-            .filter(|(n, host, _)| wanted(n, &name) && wanted(host, &node))
-            .map(|(n, host, value)| (n.to_owned(), host.to_owned(), value.to_owned()))
-            .collect();
+        let mut found = Vec::new();
+        for (attribute, host, value) in self.attributes.all() {
+            let name_matches = name.as_deref().is_none_or(|name| name == attribute);
+            let node_matches = node.as_deref().is_none_or(|node| node == host);
+            if name_matches && node_matches {
+                found.push((attribute.to_owned(), host.to_owned(), value.to_owned()));
+            }
+        }
+
+        // An attribute that exists, but has no value on the requested node, is reported as empty.
         match (name, node) {
             (Some(name), Some(node)) if found.is_empty() && self.attributes.exists(&name) => {
                 vec![(name, node, String::new())]
@@ -284,22 +313,14 @@ impl Node {
     /// Canonicalizes the node names in a request. As in Pacemaker, names are case-insensitive, and an
     /// attribute request with no node or `localhost` refers to this node.
     fn with_known_names(&self, mut request: Request) -> Request {
-        let (nodes, may_be_local): (Vec<&mut String>, bool) = match &mut request {
-            Request::UpdateAttributes(updates) => {
-                (updates.iter_mut().map(|update| &mut update.node).collect(), true)
-            }
-            Request::ClearAttributes { node, .. }
-            | Request::QueryAttributes { node: Some(node), .. } => (vec![node], true),
-            Request::Fence { target: node, .. }
-            | Request::ConfirmFenced { target: node }
-            | Request::ClearFencingHistory { target: Some(node) }
-            | Request::FencingDevices { target: Some(node) }
-            | Request::ForgetResource { node: Some(node), .. }
-            | Request::FailResource { node, .. }
-            | Request::Ping { node, .. } => (vec![node], false),
-            _ => (Vec::new(), false),
-        };
-        for node in nodes {
+        let may_be_local = matches!(
+            request,
+            Request::UpdateAttributes(_)
+                | Request::ClearAttributes { .. }
+                | Request::QueryAttributes { .. }
+        );
+
+        for node in node_names_in(&mut request) {
             match self.known_name(node) {
                 Some(name) => *node = name,
                 None if may_be_local && (node.is_empty() || node == "localhost") => {
@@ -316,72 +337,60 @@ impl Node {
         if node.is_empty() {
             return None;
         }
-        // Two names may differ only in case.
-        if self.knows(node) {
+        // An exact match comes first, because two names may differ only in case.
+        if self.is_known_node(node) {
             return Some(node.to_owned());
         }
+
         let remotes = cib_model::remote_nodes(self.cib().root()).map(|remote| remote.name);
         let connected = self.controller.remote_nodes().map(|(name, _)| name.clone());
         let mut names = self.setup.nodes.values().cloned().chain(remotes).chain(connected);
         names.find(|name| name.eq_ignore_ascii_case(node))
     }
 
-    /// Whether the cluster could be waiting to fence this node, which may no longer be configured.
+    /// Whether the cluster could be waiting to fence the named node, which may no longer be configured.
     fn may_need_fencing(&self, node: &str) -> bool {
         let root = self.cib().root();
-        self.knows(node)
+        self.is_known_node(node)
             || cib_model::node_names(root).any(|(_, name)| name == node)
             || self.fencer.history().any(|record| record.target == node)
     }
 
-    fn forget_request(&mut self, id: u64, node: Option<String>, resource: Option<String>) {
-        match self.forget(node, resource) {
-            Ok(()) => self.reply_when_delivered(id, Response::Done),
-            Err(reason) => self.fail(id, exit::NOSUCH, &reason),
-        }
-    }
-
-    /// Clears fail counts and history. Fails if the node is unknown or not connected.
+    /// Cleans up a resource on a node: clears its fail counts and its operation history. `None` means all
+    /// nodes or all resources. Fails if the node is unknown or not connected.
     pub(super) fn forget(
         &mut self,
         node: Option<String>,
         resource: Option<String>,
     ) -> Result<(), String> {
-        let is_meant = |name: &String| node.as_ref().is_none_or(|n| n == name);
-        let members = self.setup.nodes.iter().filter(|(_, name)| is_meant(name));
-        let members = members.map(|(id, name)| (*id, name.clone(), None));
-        let remotes = self.controller.remote_nodes().filter(|(name, _)| is_meant(name));
-        let remotes = remotes.map(|(name, router)| (router, name.clone(), Some(name.clone())));
-        let mut targets: Vec<(NodeId, String, Option<String>)> = members.chain(remotes).collect();
-        // A remote node that was shut down has no connection host, but the DC also receives this message.
-        if let (Some(name), Some(resource)) = (&node, &resource)
-            && targets.is_empty()
-            && self.is_locked_to(name, resource)
-        {
-            targets.push((self.setup.local, name.clone(), Some(name.clone())));
-        }
+        let targets = self.cleanup_targets(node.as_deref(), resource.as_deref());
         if targets.is_empty() {
+            // The history of a disconnected remote node is kept until the node can be probed again.
             let name = node.unwrap_or_default();
-            // Keep the node's history until the node can be probed again.
-            let reason = match self.knows(&name) {
-                true => format!("no node is connected to remote node {name}"),
-                false => format!("node {name} is not known"),
-            };
-            return Err(reason);
+            return Err(if self.is_known_node(&name) {
+                format!("no node is connected to remote node {name}")
+            } else {
+                format!("node {name} is not known")
+            });
         }
-        for (to, name, remote) in targets {
-            let suffix = resource.as_ref().map_or_else(String::new, |r| format!("{r}#"));
-            for prefix in ["fail-count-", "last-failure-"] {
-                let (node, prefix) = (name.clone(), format!("{prefix}{suffix}"));
-                self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
+
+        let suffix = resource.as_ref().map_or_else(String::new, |resource| format!("{resource}#"));
+        for target in targets {
+            for kind in ["fail-count-", "last-failure-"] {
+                let clear = crm_attributes::Message::Clear {
+                    node: target.name.clone(),
+                    prefix: format!("{kind}{suffix}"),
+                };
+                self.send(Message::Attributes(clear));
             }
-            self.forget_tolerated(&name, resource.as_deref());
+            self.forget_tolerated(&target.name, resource.as_deref());
+
             // For a node that was shut down, this releases the resource's `shutdown-lock`, so the node must
             // be named explicitly.
-            if node.is_some() || self.view.members.contains(&to) {
+            if node.is_some() || self.view.members.contains(&target.host) {
                 self.send(Message::Controller(crm_controller::Message::Forget {
-                    to,
-                    remote,
+                    to: target.host,
+                    remote: target.remote_name(),
                     resource: resource.clone(),
                     tag: None,
                 }));
@@ -390,22 +399,62 @@ impl Node {
         Ok(())
     }
 
+    /// The nodes that a cleanup applies to: the named one, or all.
+    fn cleanup_targets(&self, node: Option<&str>, resource: Option<&str>) -> Vec<Target> {
+        let mut targets = self.targets();
+        if let Some(name) = node {
+            targets.retain(|target| target.name == name);
+        }
+
+        // A remote node that was shut down has no connection host, but may hold a `shutdown-lock`. The
+        // message is then addressed to this node, which suffices because the DC receives it too.
+        if targets.is_empty()
+            && let Some(name) = node
+            && let Some(resource) = resource
+            && self.is_locked_to(name, resource)
+        {
+            targets.push(Target { name: name.to_owned(), host: self.setup.local, is_remote: true });
+        }
+        targets
+    }
+
+    /// All configured cluster nodes, followed by the connected remote nodes.
+    fn targets(&self) -> Vec<Target> {
+        let mut targets = Vec::new();
+        for (id, name) in &self.setup.nodes {
+            targets.push(Target { name: name.clone(), host: *id, is_remote: false });
+        }
+        for (name, host) in self.controller.remote_nodes() {
+            targets.push(Target { name: name.clone(), host, is_remote: true });
+        }
+        targets
+    }
+
+    /// Makes a node report a simulated failure of a resource.
     fn fail_resource(&mut self, id: u64, node: &str, resource: String, reason: String) {
-        let named = |id: &&NodeId| self.setup.nodes.get(id).is_some_and(|name| name == node);
-        let member = self.view.members.iter().find(named).map(|to| (*to, None));
-        let router = || self.controller.remote_nodes().find(|(name, _)| *name == node);
-        let remote = || router().map(|(name, router)| (router, Some(name.clone())));
-        let Some((to, remote)) = member.or_else(remote) else {
+        let is_online =
+            |target: &Target| target.is_remote || self.view.members.contains(&target.host);
+        let target =
+            self.targets().into_iter().find(|target| target.name == node && is_online(target));
+        let Some(target) = target else {
             return self.fail(id, exit::NOSUCH, &format!("node {node} is not a member"));
         };
-        let order = crm_controller::Message::FailResource { to, remote, resource, reason };
+
+        let order = crm_controller::Message::FailResource {
+            to: target.host,
+            remote: target.remote_name(),
+            resource,
+            reason,
+        };
         self.send(Message::Controller(order));
         self.reply_when_delivered(id, Response::Done);
     }
 
-    /// Whether this is a node of the cluster or a remote node. A remote node outlives its definition: its agents
-    /// run until its connection has stopped, and a guest's machine is stopped even later.
-    fn knows(&self, node: &str) -> bool {
+    /// Whether the name is that of a cluster node or a remote node.
+    ///
+    /// A remote node stays known after its definition is deleted: its agents run until its connection has
+    /// stopped, and a guest's machine is stopped even later.
+    fn is_known_node(&self, node: &str) -> bool {
         let root = self.cib().root();
         self.setup.nodes.values().any(|name| name == node)
             || self.controller.remote_nodes().any(|(name, _)| name == node)
@@ -416,7 +465,7 @@ impl Node {
     /// The state of this node and of the cluster.
     pub(super) fn info(&self, now: Instant) -> Info {
         let name_of = |id| self.setup.nodes.get(&id).cloned();
-        let node =
+        let describe_node =
             |(id, name): (&NodeId, &String)| (*id, name.clone(), self.view.members.contains(id));
         Info {
             local: self.setup.local,
@@ -425,7 +474,7 @@ impl Node {
             dc: self.controller.dc().and_then(name_of),
             state: self.controller.phase().name().to_owned(),
             quorate: self.view.quorate,
-            nodes: self.setup.nodes.iter().map(node).collect(),
+            nodes: self.setup.nodes.iter().map(describe_node).collect(),
             awaited: self.controller.awaited(now),
             fenced: self.controller.fenced_nodes(),
             detained: self.detained_nodes(),
@@ -434,6 +483,7 @@ impl Node {
         }
     }
 
+    /// Replies at once. Procedures make requests too, but take no replies.
     pub(super) fn reply(&mut self, id: u64, response: Response) {
         if id != super::procedures::OWN_CLIENT {
             self.effects.push_back(Effect::Reply { id, response });
@@ -443,6 +493,37 @@ impl Node {
     pub(super) fn fail(&mut self, id: u64, code: i32, reason: &str) {
         self.reply(id, Response::Failed { code, reason: reason.to_owned() });
     }
+}
+
+/// The node names in a request.
+fn node_names_in(request: &mut Request) -> Vec<&mut String> {
+    match request {
+        Request::UpdateAttributes(updates) => {
+            updates.iter_mut().map(|update| &mut update.node).collect()
+        }
+        Request::ClearAttributes { node, .. }
+        | Request::QueryAttributes { node: Some(node), .. }
+        | Request::Fence { target: node, .. }
+        | Request::ConfirmFenced { target: node }
+        | Request::ClearFencingHistory { target: Some(node) }
+        | Request::FencingDevices { target: Some(node) }
+        | Request::ForgetResource { node: Some(node), .. }
+        | Request::FailResource { node, .. }
+        | Request::Ping { node, .. } => vec![node],
+        _ => Vec::new(),
+    }
+}
+
+/// A vote-only node keeps no cluster state, so it serves only requests about itself.
+fn is_served_by_vote_only_node(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::Info
+            | Request::Absences
+            | Request::CibProblems
+            | Request::StopWaitingForCib
+            | Request::Shutdown
+    )
 }
 
 /// Whether a request is refused while too many replies wait for the ring. Queries are not, and changes of
