@@ -1,11 +1,23 @@
-//! Replication of secrets. A change is broadcast, and acknowledged once every member has stored it.
+//! Replicates secret resource parameters, such as passwords, which are kept in files on each node
+//! instead of in the CIB. A [`Place`] identifies a secret. The driver accesses the files ([`SecretJob`]).
 //!
-//! When members merge, each reports its secrets with their timestamps, and a member with the newest value
-//! broadcasts it. A member sends its join message only after storing the values that it lacks, and nothing
-//! is started before all members have sent theirs.
+//! # Changing a secret
+//!
+//! The node that gets the request broadcasts `Keep`. Every member stores the value and answers `Kept`.
+//! The tool gets its reply once all members have answered.
 //!
 //! The ring's order, not the members' clocks, determines the newest value: on delivery, a change gets a
 //! timestamp later than that of every earlier change known to the members.
+//!
+//! # Synchronizing after a node joins
+//!
+//! 1. Once its CIB is in sync, each member lists its secrets with their timestamps, and broadcasts `Have`.
+//! 2. When all lists have arrived, each member compares them. For every secret that some member lacks,
+//!    one member with the newest value broadcasts `Fill`.
+//! 3. A member emits [`Effect::Synced`] once it has stored the values that it lacked.
+//!
+//! Only then does its controller send the join message, and no resource is started before all members
+//! have sent theirs. Waits for the disk and for values time out, so that they cannot block the cluster.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -23,14 +35,14 @@ use serde::{Deserialize, Serialize};
 use crate::{Observed, SecretJob, Setup};
 
 /// Timeout for listing the secrets on the local disk, and for receiving missing values from other members.
-const FILL_TIME: Duration = Duration::from_secs(10);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for all members to store a change.
-const KEEP_TIME: Duration = Duration::from_secs(20);
+const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long a new secret is sent to joining nodes although the CIB does not name it. Tools store the value
 /// first, and a node may join before they have changed the CIB.
-const MARK_TIME: Duration = Duration::from_secs(60);
+const RECENT_PERIOD: Duration = Duration::from_secs(60);
 
 /// The messages between members about secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -57,49 +69,62 @@ pub(crate) enum SecretMessage {
     Fill { at_ms: u64, change: Change },
 }
 
-/// The node's state, as far as this machine reads it.
+/// The parts of the node's state that [`Secrets`] reads.
 pub(crate) struct Context<'a> {
     pub(crate) now: Instant,
-    /// The wall clock in milliseconds since the epoch, and as the time by which rules are evaluated.
+    /// The wall clock in milliseconds since the epoch.
     pub(crate) wall_ms: u64,
+    /// The time by which rules are evaluated.
     pub(crate) time: Time,
     pub(crate) setup: &'a Setup,
     pub(crate) view: &'a View,
     pub(crate) store: &'a Store,
 }
 
+impl Context<'_> {
+    /// The name of a node; empty if it is no longer configured.
+    fn name_of(&self, node: NodeId) -> &str {
+        self.setup.nodes.get(&node).map_or("", String::as_str)
+    }
+}
+
+/// The output of [`Secrets`], which the node routes.
 pub(crate) enum Effect {
     Broadcast(SecretMessage),
     Run(SecretJob),
     /// Reply to the tool with this client id.
     Reply(u64, Response),
     Log(Level, String),
-    /// Both the CIB and the secrets are in sync; contains the previously seen nodes.
+    /// Both the CIB and the secrets are in sync; contains the nodes that the CIB records as former
+    /// or current members, for the controller.
     Synced(Vec<Seen>),
 }
+
+/// A member's secrets, each with its timestamp in milliseconds since the epoch.
+type Inventory = BTreeMap<Place, u64>;
 
 /// The state machine. Drain [`Secrets::poll_effect`] after each call.
 #[derive(Default)]
 pub(crate) struct Secrets {
-    /// Changes that local tools are waiting for.
-    asked: BTreeMap<u64, PendingChange>,
-    count: u64,
-    /// Previously seen nodes, held until this node has checked its secrets; only then is the controller
-    /// notified that the CIB is in sync.
-    synced: Option<Vec<Seen>>,
+    /// The changes that local tools are waiting for, by their numbers.
+    pending: BTreeMap<u64, PendingChange>,
+    /// How many changes this daemon has broadcast.
+    change_count: u64,
+    /// The contents of [`Effect::Synced`], held from the time the CIB is in sync until the secrets are too.
+    held_sync_report: Option<Vec<Seen>>,
     /// The timestamp of the newest known value of each secret.
     newest: BTreeMap<Place, u64>,
-    /// Whether all members have reported their secrets since the last merge.
-    compared: bool,
+    /// Whether all members have reported their secrets since a node last joined.
+    is_compared: bool,
     /// The secrets that each member of this view has reported.
-    had: BTreeMap<NodeId, BTreeMap<Place, u64>>,
+    inventories: BTreeMap<NodeId, Inventory>,
     /// Secrets of which this node has no value, or an older one than another member.
     lacking: BTreeSet<Place>,
     /// Secrets that some member lacks and that have not been delivered yet. This is the same on all members.
     undelivered: BTreeSet<Place>,
     /// Secrets whose value may be outdated, each with the absent nodes that may have a newer one.
     doubtful: BTreeMap<Place, BTreeSet<NodeId>>,
-    /// Secrets that were set recently, each with the end of its [`MARK_TIME`].
+    /// Secrets that were set recently, each with the end of its [`RECENT_PERIOD`].
     recent: BTreeMap<Place, Instant>,
     /// Whether the local disk has missed its deadline in this view. The join does not wait for it twice.
     is_disk_stalled: bool,
@@ -108,6 +133,7 @@ pub(crate) struct Secrets {
     effects: VecDeque<Effect>,
 }
 
+/// A change that this node has broadcast for a tool.
 struct PendingChange {
     client: u64,
     /// Members that have not replied; empty until the ring has delivered the change.
@@ -118,15 +144,17 @@ struct PendingChange {
 }
 
 impl Secrets {
-    fn know(&mut self, place: &Place, at_ms: u64) {
+    /// Remembers that a value with this timestamp exists.
+    fn note_timestamp(&mut self, place: &Place, at_ms: u64) {
         let newest = self.newest.entry(place.clone()).or_default();
         *newest = at_ms.max(*newest);
     }
 
+    /// Starts the [`RECENT_PERIOD`] of a secret that was set, or ends that of one that was removed.
     fn note_recent(&mut self, cx: &Context<'_>, change: &Change) {
         self.recent.retain(|place, until| *until > cx.now && *place != change.place);
         if change.value.is_some() {
-            self.recent.insert(change.place.clone(), cx.now + MARK_TIME);
+            self.recent.insert(change.place.clone(), cx.now + RECENT_PERIOD);
         }
     }
 
@@ -143,19 +171,23 @@ impl Secrets {
         if let Err(reason) = self.may_change(cx) {
             return self.fail(client, exit::QUORUM, &reason);
         }
-        self.count += 1;
+
+        self.change_count += 1;
         // A random base keeps replies to an earlier incarnation from matching these numbers.
-        let first = Rng::new(cx.setup.incarnation.0).next_u64();
-        let number = first.wrapping_add(self.count);
-        let asked =
+        let base = Rng::new(cx.setup.incarnation.0).next_u64();
+        let number = base.wrapping_add(self.change_count);
+
+        let pending =
             PendingChange { client, waiting: BTreeSet::new(), errors: Vec::new(), deadline: None };
-        self.asked.insert(number, asked);
+        self.pending.insert(number, pending);
         let at_ms = cx.wall_ms;
         self.effects.push_back(Effect::Broadcast(SecretMessage::Keep { number, at_ms, change }));
     }
 
-    /// Checks that a change made now is newer than every earlier one on all members: a quorate partition
-    /// whose members have compared their secrets knows every acknowledged change. All members reach the same
+    /// Checks that secrets may be changed now.
+    ///
+    /// A change must get a later timestamp than all earlier ones, so the members must know those. They do
+    /// if they are the only quorate partition and have compared their secrets. All members reach the same
     /// result at the same point in the total order.
     fn may_change(&self, cx: &Context<'_>) -> Result<(), String> {
         if !cx.view.quorate {
@@ -169,7 +201,7 @@ impl Secrets {
                 "lost nodes may also have quorum: cannot change secrets until they are fenced";
             return Err(reason.to_owned());
         }
-        if !self.compared {
+        if !self.is_compared {
             let reason =
                 "the members are synchronizing their secrets after a membership change: try again";
             return Err(reason.to_owned());
@@ -177,109 +209,171 @@ impl Secrets {
         Ok(())
     }
 
+    /// Handles a message from the ring, including this node's own.
     pub(crate) fn delivered(&mut self, cx: &Context<'_>, sender: NodeId, message: SecretMessage) {
         match message {
             SecretMessage::Keep { number, at_ms, change } => {
-                if sender == cx.setup.local
-                    && let Some(asked) = self.asked.get_mut(&number)
-                {
-                    asked.deadline = Some(cx.now + KEEP_TIME);
-                    asked.waiting = cx.view.members.iter().copied().collect();
-                }
-                match change.check().and_then(|()| self.may_change(cx)) {
-                    Ok(()) => {
-                        // A clock that is behind must not make the latest change look old.
-                        let newest = self.newest.entry(change.place.clone()).or_default();
-                        let at_ms = at_ms.max(newest.saturating_add(1));
-                        *newest = at_ms;
-                        self.note_recent(cx, &change);
-                        self.doubtful.remove(&change.place);
-                        let job = SecretJob::Keep { asker: sender, number, at_ms, change };
-                        self.effects.push_back(Effect::Run(job));
-                    }
-                    Err(error) => self.stored(sender, number, Some(error)),
+                self.change_delivered(cx, sender, number, at_ms, change)
+            }
+            SecretMessage::Kept { asker, number, error } => {
+                if asker == cx.setup.local {
+                    self.member_answered(cx, sender, number, error);
                 }
             }
-            SecretMessage::Kept { asker, number, error } if asker == cx.setup.local => {
-                let name = cx.setup.nodes.get(&sender).cloned().unwrap_or_default();
-                if let Some(asked) = self.asked.get_mut(&number) {
-                    asked.waiting.remove(&sender);
-                    asked.errors.extend(error.map(|e| format!("node {name}: {e}")));
-                }
-                self.reply_if_complete(number);
-            }
-            SecretMessage::Kept { .. } => {}
             SecretMessage::Have { view, secrets } => {
                 if view == cx.view.id {
-                    for (place, at_ms) in &secrets {
-                        self.know(place, *at_ms);
-                    }
-                    self.had.insert(sender, secrets.into_iter().collect());
-                    self.compare(cx);
+                    self.inventory_delivered(cx, sender, secrets);
                 }
             }
             SecretMessage::Fill { at_ms, change } => {
-                self.undelivered.remove(&change.place);
-                if sender != cx.setup.local && change.check().is_ok() && change.value.is_some() {
-                    self.know(&change.place, at_ms);
-                    if self.is_disk_stalled {
-                        self.lacking.remove(&change.place);
-                    }
-                    self.effects.push_back(Effect::Run(SecretJob::Fill { at_ms, change }));
-                    self.report_synced();
-                }
+                self.value_delivered(cx, sender, at_ms, change)
             }
         }
     }
 
-    /// Called once the CIB is in sync. Members that have just merged first exchange their lists of secrets.
+    /// Stores a change that any member has broadcast, or answers with the reason for refusing it.
+    fn change_delivered(
+        &mut self,
+        cx: &Context<'_>,
+        sender: NodeId,
+        number: u64,
+        at_ms: u64,
+        change: Change,
+    ) {
+        if sender == cx.setup.local
+            && let Some(pending) = self.pending.get_mut(&number)
+        {
+            pending.deadline = Some(cx.now + STORE_TIMEOUT);
+            pending.waiting = cx.view.members.iter().copied().collect();
+        }
+
+        // The sender has checked this too, but the membership may have changed since.
+        if let Err(error) = change.check().and_then(|()| self.may_change(cx)) {
+            return self.stored(sender, number, Some(error));
+        }
+
+        // A clock that is behind must not make the latest change look old.
+        let newest = self.newest.entry(change.place.clone()).or_default();
+        let at_ms = at_ms.max(newest.saturating_add(1));
+        *newest = at_ms;
+
+        self.note_recent(cx, &change);
+        self.doubtful.remove(&change.place);
+        let job = SecretJob::Keep { asker: sender, number, at_ms, change };
+        self.effects.push_back(Effect::Run(job));
+    }
+
+    /// Handles a member's answer to a change that this node has broadcast.
+    fn member_answered(
+        &mut self,
+        cx: &Context<'_>,
+        member: NodeId,
+        number: u64,
+        error: Option<String>,
+    ) {
+        if let Some(pending) = self.pending.get_mut(&number) {
+            pending.waiting.remove(&member);
+            if let Some(error) = error {
+                pending.errors.push(format!("node {}: {error}", cx.name_of(member)));
+            }
+        }
+        self.reply_if_complete(number);
+    }
+
+    fn inventory_delivered(
+        &mut self,
+        cx: &Context<'_>,
+        sender: NodeId,
+        secrets: Vec<(Place, u64)>,
+    ) {
+        for (place, at_ms) in &secrets {
+            self.note_timestamp(place, *at_ms);
+        }
+        self.inventories.insert(sender, secrets.into_iter().collect());
+        self.compare(cx);
+    }
+
+    /// Stores a value that another member has broadcast because some member lacks it.
+    fn value_delivered(&mut self, cx: &Context<'_>, sender: NodeId, at_ms: u64, change: Change) {
+        self.undelivered.remove(&change.place);
+        let is_valid = change.check().is_ok() && change.value.is_some();
+        if sender == cx.setup.local || !is_valid {
+            return;
+        }
+
+        self.note_timestamp(&change.place, at_ms);
+        // The join normally waits until the value is stored, but not for a disk that has already timed out.
+        if self.is_disk_stalled {
+            self.lacking.remove(&change.place);
+        }
+        self.effects.push_back(Effect::Run(SecretJob::Fill { at_ms, change }));
+        self.report_synced();
+    }
+
+    /// Called once the CIB is in sync. Begins the synchronization, unless the members have compared their
+    /// secrets already or an unencrypted ring cannot carry them.
     pub(crate) fn cib_synced(&mut self, cx: &Context<'_>, seen: Vec<Seen>) {
-        if self.compared || !cx.setup.encrypted {
+        if self.is_compared || !cx.setup.encrypted {
             return self.effects.push_back(Effect::Synced(seen));
         }
-        self.synced = Some(seen);
+        self.held_sync_report = Some(seen);
 
-        let mut places = marked(cx.store.doc(), cx.time);
-        places.extend(crm_procedures::demands::secrets(cx.setup.workloads, cx.store.doc()));
-        // Only a node that joins can lack it, so a failover does not wait for the disk.
-        let may_have_witness = cx.setup.expected_votes > cx.setup.votes.values().sum();
-        if may_have_witness && cx.view.transitional_members != cx.view.members {
-            places.push(Place::of_witness());
-        }
-        if cx.view.transitional_members != cx.view.members
-            && cib_model::remote_nodes(cx.store.doc().root()).next().is_some()
-        {
-            places.push(Place::of_remote_key());
-        }
         self.recent.retain(|_, until| *until > cx.now);
-        places.extend(self.recent.keys().cloned());
-        places.sort();
-        places.dedup();
-
+        let places = self.places_to_compare(cx);
         if places.is_empty() {
             self.found(cx, cx.view.id, Vec::new());
         } else {
             let job = SecretJob::Look { view: cx.view.id, places };
             self.effects.push_back(Effect::Run(job));
-            self.sync_deadline = Some(cx.now + FILL_TIME);
+            self.sync_deadline = Some(cx.now + SYNC_TIMEOUT);
         }
     }
 
-    /// Handles the result of [`SecretJob::Look`].
-    pub(crate) fn found(&mut self, cx: &Context<'_>, view: u64, secrets: Vec<(Place, u64)>) {
-        if view == cx.view.id {
-            if !self.compared {
-                self.sync_deadline = None;
+    /// The secrets that every member should have, sorted.
+    fn places_to_compare(&self, cx: &Context<'_>) -> Vec<Place> {
+        let cib = cx.store.doc();
+        let mut places = secret_parameters(cib, cx.time);
+        places.extend(crm_procedures::demands::secrets(cx.setup.workloads, cib));
+        places.extend(self.recent.keys().cloned());
+
+        // Only a joining node can lack the keys for the witness and for remote nodes. They are left out
+        // otherwise, so that a failover does not wait for the disk.
+        let has_newcomers = cx.view.transitional_members != cx.view.members;
+        if has_newcomers {
+            let may_have_witness = cx.setup.expected_votes > cx.setup.votes.values().sum();
+            if may_have_witness {
+                places.push(Place::of_witness());
             }
-            self.effects.push_back(Effect::Broadcast(SecretMessage::Have { view, secrets }));
+            if cib_model::remote_nodes(cib.root()).next().is_some() {
+                places.push(Place::of_remote_key());
+            }
         }
+
+        places.sort();
+        places.dedup();
+        places
+    }
+
+    /// Broadcasts the result of [`SecretJob::Look`], unless the view has changed meanwhile.
+    pub(crate) fn found(&mut self, cx: &Context<'_>, view: u64, secrets: Vec<(Place, u64)>) {
+        if view != cx.view.id {
+            return;
+        }
+
+        // After the comparison, the deadline is that for the missing values, which must keep running.
+        if !self.is_compared {
+            self.sync_deadline = None;
+        }
+        self.effects.push_back(Effect::Broadcast(SecretMessage::Have { view, secrets }));
     }
 
     /// Reports that this node's secrets are in sync, unless some are still missing.
     fn report_synced(&mut self) {
-        if self.compared && self.lacking.is_empty() {
+        if self.is_compared && self.lacking.is_empty() {
             self.sync_deadline = None;
-            self.effects.extend(self.synced.take().map(Effect::Synced));
+            if let Some(seen) = self.held_sync_report.take() {
+                self.effects.push_back(Effect::Synced(seen));
+            }
         }
     }
 
@@ -288,21 +382,21 @@ impl Secrets {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.asked.values().filter_map(|asked| asked.deadline).chain(self.sync_deadline).min()
+        self.pending.values().filter_map(|pending| pending.deadline).chain(self.sync_deadline).min()
     }
 
     /// Fails the changes that a member has not stored in time.
     fn expire_changes(&mut self, cx: &Context<'_>) {
         let mut expired = Vec::new();
-        for (number, asked) in &mut self.asked {
-            if asked.deadline.is_none_or(|at| at > cx.now) {
+        for (number, pending) in &mut self.pending {
+            if pending.deadline.is_none_or(|at| at > cx.now) {
                 continue;
             }
-            for member in std::mem::take(&mut asked.waiting) {
-                let name = cx.setup.nodes.get(&member).cloned().unwrap_or_default();
-                asked.errors.push(format!(
+            for member in std::mem::take(&mut pending.waiting) {
+                let name = cx.name_of(member);
+                pending.errors.push(format!(
                     "node {name} has not stored the change within {} s: check its state disk",
-                    KEEP_TIME.as_secs()
+                    STORE_TIMEOUT.as_secs()
                 ));
             }
             expired.push(*number);
@@ -313,23 +407,33 @@ impl Secrets {
         }
     }
 
-    /// Continues without the secrets that were not received; agents that need them are not started here. All
-    /// members wait for every list, so a node with an unresponsive disk reports an empty one.
     pub(crate) fn handle_timeout(&mut self, cx: &Context<'_>) {
         self.expire_changes(cx);
         if self.sync_deadline.is_none_or(|at| at > cx.now) {
             return;
         }
-        if !self.compared {
-            let text = format!(
-                "reading this node's secrets from disk timed out after {} s, so the node joins as if it \
-                 had none: check the disk",
-                FILL_TIME.as_secs()
-            );
-            self.effects.push_back(Effect::Log(Level::Warning, text));
-            self.is_disk_stalled = true;
-            return self.found(cx, cx.view.id, Vec::new());
+
+        if self.is_compared {
+            self.give_up_on_missing_values();
+        } else {
+            self.give_up_on_disk(cx);
         }
+    }
+
+    /// Reports an empty inventory, because all members wait for this node's and its disk does not respond.
+    fn give_up_on_disk(&mut self, cx: &Context<'_>) {
+        let text = format!(
+            "reading this node's secrets from disk timed out after {} s, so the node joins as if it \
+             had none: check the disk",
+            SYNC_TIMEOUT.as_secs()
+        );
+        self.effects.push_back(Effect::Log(Level::Warning, text));
+        self.is_disk_stalled = true;
+        self.found(cx, cx.view.id, Vec::new());
+    }
+
+    /// Joins without the values that were not received. Agents that need them are not started on this node.
+    fn give_up_on_missing_values(&mut self) {
         let missing = std::mem::take(&mut self.lacking);
         let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
         let text = format!(
@@ -343,70 +447,88 @@ impl Secrets {
     /// Once all members have reported, determines which secrets this node lacks and which it must broadcast.
     /// A value that any member lacks is broadcast by the lowest-id member that has the newest version.
     fn compare(&mut self, cx: &Context<'_>) {
-        let had = &self.had;
-        if !cx.view.members.iter().all(|id| had.contains_key(id)) {
+        if !cx.view.members.iter().all(|id| self.inventories.contains_key(id)) {
             return;
         }
-        let Some(own) = had.get(&cx.setup.local) else { return };
-        let places: BTreeSet<&Place> = had.values().flat_map(BTreeMap::keys).collect();
-        let (mut lacking, mut wanted) = (BTreeSet::new(), Vec::new());
-        self.undelivered.clear();
-        for place in places {
-            let newest = had.values().filter_map(|has| has.get(place)).max();
-            let has_it = |has: &BTreeMap<Place, u64>| has.get(place) == newest;
-            let sender = had.iter().find(|(_, has)| has_it(has)).map(|(id, _)| *id);
-            if !had.values().all(has_it) {
-                self.undelivered.insert(place.clone());
+        let Some(own) = self.inventories.get(&cx.setup.local) else { return };
+
+        let mut lacking = BTreeSet::new();
+        let mut undelivered = BTreeSet::new();
+        let mut to_send = Vec::new();
+        for (place, newest_ms) in self.newest_reported() {
+            let is_up_to_date = |inventory: &Inventory| inventory.get(place) == Some(&newest_ms);
+            if self.inventories.values().all(is_up_to_date) {
+                continue;
             }
-            if !has_it(own) {
+
+            undelivered.insert(place.clone());
+            let sender = self.inventories.iter().find(|(_, inventory)| is_up_to_date(inventory));
+            if !is_up_to_date(own) {
                 lacking.insert(place.clone());
-            } else if sender == Some(cx.setup.local) && !had.values().all(has_it) {
-                wanted.extend(newest.map(|at_ms| (place.clone(), *at_ms)));
+            } else if sender.is_some_and(|(id, _)| *id == cx.setup.local) {
+                to_send.push((place.clone(), newest_ms));
             }
         }
+
         self.warn_of_outdated_values(cx);
-        self.compared = true;
-        self.sync_deadline = (!lacking.is_empty()).then(|| cx.now + FILL_TIME);
+        self.is_compared = true;
+        self.sync_deadline = if lacking.is_empty() { None } else { Some(cx.now + SYNC_TIMEOUT) };
         self.lacking = lacking;
-        if !wanted.is_empty() {
-            self.effects.push_back(Effect::Run(SecretJob::Read { places: wanted }));
+        self.undelivered = undelivered;
+
+        if !to_send.is_empty() {
+            self.effects.push_back(Effect::Run(SecretJob::Read { places: to_send }));
         }
         self.report_synced();
     }
 
-    /// A change was stored by nodes with a majority of the votes. If the members that can read a secret have
-    /// fewer, an absent node may be the only one with its newest value.
-    fn warn_of_outdated_values(&mut self, cx: &Context<'_>) {
-        let is_absent =
-            |id: &NodeId| cx.setup.nodes.contains_key(id) && !cx.view.members.contains(id);
-        for suspects in self.doubtful.values_mut() {
-            suspects.retain(is_absent);
+    /// Every secret that a member of this view has reported, with its newest timestamp.
+    fn newest_reported(&self) -> BTreeMap<&Place, u64> {
+        let mut newest = BTreeMap::new();
+        for (place, at_ms) in self.inventories.values().flatten() {
+            let newest_ms = newest.entry(place).or_insert(*at_ms);
+            *newest_ms = (*newest_ms).max(*at_ms);
         }
+        newest
+    }
 
-        let absent_ids = BTreeSet::from_iter(cx.setup.nodes.keys().copied().filter(is_absent));
-        let absent = Vec::from_iter(absent_ids.iter().map(|id| cx.setup.nodes[id].as_str()));
+    /// Warns of secrets whose newest value may exist only on absent nodes.
+    ///
+    /// Every change was stored by nodes with a majority of the votes. So a secret is in doubt if some
+    /// member has no copy, and the members that have one do not form a majority.
+    fn warn_of_outdated_values(&mut self, cx: &Context<'_>) {
+        let absent: BTreeSet<NodeId> =
+            cx.setup.nodes.keys().copied().filter(|id| !cx.view.members.contains(id)).collect();
+        for suspects in self.doubtful.values_mut() {
+            suspects.retain(|id| absent.contains(id));
+        }
         if absent.is_empty() {
             return;
         }
 
-        let places: BTreeSet<&Place> = self.had.values().flat_map(BTreeMap::keys).collect();
+        let absent_names: Vec<&str> = absent.iter().map(|id| cx.name_of(*id)).collect();
+        let places: BTreeSet<&Place> = self.inventories.values().flat_map(BTreeMap::keys).collect();
         for place in places {
-            let holders = self.had.iter().filter(|(_, has)| has.contains_key(place));
+            let holders =
+                self.inventories.iter().filter(|(_, inventory)| inventory.contains_key(place));
             let votes: u32 = holders.clone().filter_map(|(id, _)| cx.setup.votes.get(id)).sum();
-            if holders.count() == self.had.len() || 2 * votes > cx.setup.expected_votes {
+            let is_held_by_majority = 2 * votes > cx.setup.expected_votes;
+            let is_held_by_all = holders.count() == self.inventories.len();
+            if is_held_by_all || is_held_by_majority {
                 continue;
             }
+
             let text = format!(
                 "the secret value of {place} may be outdated, because a member has no intact copy: start {}, \
                  or set the secret again",
-                absent.join(", ")
+                absent_names.join(", ")
             );
             self.effects.push_back(Effect::Log(Level::Warning, text));
-            self.doubtful.insert(place.clone(), absent_ids.clone());
+            self.doubtful.insert(place.clone(), absent.clone());
         }
     }
 
-    /// The attribute from which the health learns of the values that may be outdated.
+    /// The node attribute that lists the secrets that may be outdated, for the health report.
     pub(crate) fn doubts(&self, setup: &Setup) -> Observed {
         let mut places = Vec::new();
         for (place, suspects) in &self.doubtful {
@@ -422,14 +544,14 @@ impl Secrets {
         Observed { prefix: DOUBTFUL_VALUES, private: false, values }
     }
 
-    /// Handles one result of [`SecretJob::Read`].
+    /// Broadcasts a value that [`SecretJob::Read`] has read for the other members.
     pub(crate) fn read(&mut self, at_ms: u64, change: Change) {
         self.effects.push_back(Effect::Broadcast(SecretMessage::Fill { at_ms, change }));
     }
 
     /// Handles the result of [`SecretJob::Fill`].
     pub(crate) fn filled(&mut self, place: &Place, error: Option<String>) {
-        // After an error, waiting any longer would not help.
+        // The join stops waiting for this value even if storing it has failed, because nothing retries it.
         let was_lacking = self.lacking.remove(place);
         self.report_synced();
 
@@ -450,42 +572,56 @@ impl Secrets {
         self.effects.push_back(Effect::Log(level, text));
     }
 
-    /// Reports the local result of a change.
+    /// Tells the node that has broadcast a change whether this node has stored it.
     pub(crate) fn stored(&mut self, asker: NodeId, number: u64, error: Option<String>) {
         self.effects.push_back(Effect::Broadcast(SecretMessage::Kept { asker, number, error }));
     }
 
-    /// Stops waiting for members that have left or are outside the transitional set; the latter may have
-    /// replied in another view.
+    /// Abandons any synchronization in progress, and decides whether the new view needs one.
     pub(crate) fn view_changed(&mut self, cx: &Context<'_>) {
-        self.synced = None;
-        self.had.clear();
+        self.held_sync_report = None;
+        self.inventories.clear();
         self.lacking.clear();
         self.sync_deadline = None;
         self.is_disk_stalled = false;
 
-        // The member that was to send a value may have left.
-        if !self.undelivered.is_empty() {
-            self.compared = false;
+        // The members compare their secrets again if one has joined, or if a value is still undelivered:
+        // the member that was to send it may have left.
+        let stayed: BTreeSet<NodeId> = cx
+            .view
+            .members
+            .iter()
+            .copied()
+            .filter(|id| cx.view.transitional_members.contains(id))
+            .collect();
+        let has_newcomers = cx.view.members.iter().any(|id| !stayed.contains(id));
+        if has_newcomers || !self.undelivered.is_empty() {
+            self.is_compared = false;
         }
 
-        let ours = &cx.view.transitional_members;
-        self.compared &= cx.view.members.iter().all(|id| ours.contains(id));
-        let stayed: BTreeSet<NodeId> =
-            cx.view.members.iter().copied().filter(|id| ours.contains(id)).collect();
-        let mut numbers = Vec::new();
-        for (number, asked) in &mut self.asked {
-            let before = asked.waiting.len();
-            for lost in asked.waiting.difference(&stayed) {
-                let name = cx.setup.nodes.get(lost).cloned().unwrap_or_default();
-                asked.errors.push(format!("node {name} was lost before it responded"));
+        self.stop_waiting_for_lost_members(cx, &stayed);
+    }
+
+    /// Fails the pending changes for each awaited member that has not `stayed`. That includes a member that
+    /// was in another view meanwhile, because it may have sent its answer there.
+    fn stop_waiting_for_lost_members(&mut self, cx: &Context<'_>, stayed: &BTreeSet<NodeId>) {
+        let mut affected = Vec::new();
+        for (number, pending) in &mut self.pending {
+            if pending.waiting.is_subset(stayed) {
+                continue;
             }
-            asked.waiting.retain(|id| stayed.contains(id));
-            if asked.waiting.len() < before {
-                numbers.push(*number);
+
+            for lost in pending.waiting.difference(stayed) {
+                let name = cx.name_of(*lost);
+                pending.errors.push(format!("node {name} was lost before it responded"));
             }
+            pending.waiting.retain(|id| stayed.contains(id));
+            affected.push(*number);
         }
-        numbers.into_iter().for_each(|number| self.reply_if_complete(number));
+
+        for number in affected {
+            self.reply_if_complete(number);
+        }
     }
 
     fn fail(&mut self, client: u64, code: i32, reason: &str) {
@@ -493,13 +629,15 @@ impl Secrets {
         self.effects.push_back(Effect::Reply(client, response));
     }
 
+    /// Replies to the tool once no member's answer to its change is outstanding.
     fn reply_if_complete(&mut self, number: u64) {
-        if !self.asked.get(&number).is_some_and(|asked| asked.waiting.is_empty()) {
+        if !self.pending.get(&number).is_some_and(|pending| pending.waiting.is_empty()) {
             return;
         }
-        let Some(PendingChange { client, errors, .. }) = self.asked.remove(&number) else {
+        let Some(PendingChange { client, errors, .. }) = self.pending.remove(&number) else {
             return;
         };
+
         if errors.is_empty() {
             self.effects.push_back(Effect::Reply(client, Response::Done));
         } else {
@@ -509,19 +647,25 @@ impl Secrets {
 }
 
 /// The parameters of resources that the CIB marks as secret.
-fn marked(cib: &Doc, now: Time) -> Vec<Place> {
+fn secret_parameters(cib: &Doc, now: Time) -> Vec<Place> {
     // Fast path: most configurations have no secrets, and building the model is slower.
     if !cib_model::has_resource_value(cib.root(), MARK) {
         return Vec::new();
     }
+
     let model = Model::from_doc(&Arc::new(cib.clone()), now);
     let mut found = Vec::new();
-    let mut defs: Vec<&Arc<ResourceDef>> = model.resources.iter().collect();
-    while let Some(def) = defs.pop() {
-        defs.extend(&def.children);
-        let pairs = def.params.0.iter().flat_map(|block| &block.pairs);
-        let names = pairs.filter(|pair| &*pair.value == MARK).map(|pair| &*pair.name);
-        found.extend(names.filter_map(|name| Place::new(&def.id, name).ok()));
+    let mut unvisited: Vec<&Arc<ResourceDef>> = model.resources.iter().collect();
+    while let Some(resource) = unvisited.pop() {
+        unvisited.extend(&resource.children);
+
+        for pair in resource.params.0.iter().flat_map(|block| &block.pairs) {
+            if &*pair.value == MARK
+                && let Ok(place) = Place::new(&resource.id, &pair.name)
+            {
+                found.push(place);
+            }
+        }
     }
     found
 }
