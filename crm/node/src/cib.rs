@@ -1,10 +1,13 @@
-//! Translates between the typed view of the CIB and the inputs of the machines.
+//! Converts between the CIB and the types of the node's state machines.
+//!
+//! The controller and the attribute manager do not read XML. The functions here extract their inputs
+//! from the CIB or from a patch, and turn changed attributes into updates of the CIB.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cib_model::write::{NodeIdentity, Update};
-use cib_model::{MaintainedChange, NoQuorumPolicy as Policy, RecordedNode, TransientAttribute};
+use cib_model::{MaintainedChange, NoQuorumPolicy as Policy, RecordedNode};
 use cib_store::{Requester, Version};
 use cib_xml::{Doc, Node};
 use crm_api::{CibChanges, ElementChange};
@@ -14,15 +17,20 @@ use membership_base::{NodeId, View};
 
 use crate::Setup;
 
-/// The client name for changes by the cluster itself.
+/// The client names under which the controller and the attribute manager change the CIB.
 pub(crate) const CONTROLLER: &str = "controller";
 pub(crate) const ATTRIBUTES: &str = "attributes";
 
-/// Limits of a change event: the number of listed elements, and the total size of their paths in bytes.
-const NAMED_MAX: usize = 20;
-const PATHS_MAX: usize = 4096;
+/// The most elements that an event lists for one change of the CIB.
+const LISTED_ELEMENTS_MAX: usize = 20;
+/// The limit for the total size of their paths, in bytes.
+const PATH_BYTES_MAX: usize = 4096;
 
-/// Access rights of the cluster itself.
+/// The timeouts that apply if the options for them are zero.
+const HELLO_TIMEOUT_FALLBACK_MS: u64 = 120_000;
+const PUBLISHING_TIMEOUT_FALLBACK_MS: u64 = 1_800_000;
+
+/// The requester for a change that the cluster itself makes, with full access.
 pub(crate) fn internal(client: &str) -> Requester {
     Requester {
         user: "root".to_owned(),
@@ -37,12 +45,17 @@ pub(crate) fn attribute_updates(
     written: Vec<Written>,
     nodes: &BTreeMap<NodeId, String>,
 ) -> Vec<Update> {
-    let update = |Written { node: name, name: attribute, value, set, utilization }| {
-        let id = nodes.iter().find(|(_, n)| **n == name).map(|(id, _)| id.to_string());
-        let node = NodeIdentity { id: id.unwrap_or_else(|| name.clone()), name };
-        Update::Attribute { node, set, name: attribute, value, utilization }
-    };
-    written.into_iter().map(update).collect()
+    let mut updates = Vec::new();
+    for Written { node, name, value, set, utilization } in written {
+        // The CIB identifies a cluster node by its number, and a remote node by its name.
+        let id = match nodes.iter().find(|(_, known)| **known == node) {
+            Some((id, _)) => id.to_string(),
+            None => node.clone(),
+        };
+        let node = NodeIdentity { id, name: node };
+        updates.push(Update::Attribute { node, set, name, value, utilization });
+    }
+    updates
 }
 
 /// Classifies a patchset's impact on the plan and on the machines that own part of the CIB. `cib` is the
@@ -54,84 +67,122 @@ pub(crate) fn classify(
     config_changed: bool,
     internal: bool,
 ) -> CibChange {
-    let MaintainedChange { attributes, tickets, history_deleted, state } =
-        MaintainedChange::of(patch);
-    let node =
-        |(id, name): (&NodeId, &String)| NodeIdentity { id: id.to_string(), name: name.clone() };
-    let lacks = || {
-        let nodes: Vec<NodeIdentity> = nodes.iter().map(node).collect();
-        !cib_model::has_maintained_configuration(cib, &nodes)
-    };
+    let changed = MaintainedChange::of(patch);
+
+    // The cluster maintains the node states and some entries of the configuration, such as the list of
+    // nodes. It has to restore them if a client has changed or removed any.
+    let maintained_changed =
+        !internal && (changed.state || (config_changed && lacks_maintained_entries(cib, nodes)));
+
     CibChange {
         configuration: config_changed,
-        attributes,
-        tickets,
+        attributes: changed.attributes,
+        tickets: changed.tickets,
         // A client that deletes only history entries wants the resource to be probed.
-        history_removed: !internal && history_deleted,
-        maintained_changed: !internal && (state || (config_changed && lacks())),
+        history_removed: !internal && changed.history_deleted,
+        maintained_changed,
     }
 }
 
-/// Summarizes a patchset and the resulting version for subscribers.
+fn lacks_maintained_entries(cib: Node<'_>, nodes: &BTreeMap<NodeId, String>) -> bool {
+    let nodes: Vec<NodeIdentity> = nodes
+        .iter()
+        .map(|(id, name)| NodeIdentity { id: id.to_string(), name: name.clone() })
+        .collect();
+    !cib_model::has_maintained_configuration(cib, &nodes)
+}
+
+/// Summarizes a patchset and the resulting version for subscribers. It lists the first changed elements,
+/// and only counts the rest.
 pub(crate) fn changes(version: Version, patch: &Doc) -> CibChanges {
-    let (mut elements, mut more, mut length) = (Vec::new(), 0, 0);
+    let mut elements = Vec::new();
+    let mut unlisted = 0;
+    let mut path_bytes = 0;
     for (change, path) in cib_xml::patch::elements(patch) {
-        length += path.len();
-        if elements.len() < NAMED_MAX && length <= PATHS_MAX {
+        path_bytes += path.len();
+        if elements.len() < LISTED_ELEMENTS_MAX && path_bytes <= PATH_BYTES_MAX {
             elements.push(ElementChange { change: change.to_owned(), path });
         } else {
-            more += 1;
+            unlisted += 1;
         }
     }
-    CibChanges { version: version.to_string(), elements, more }
+    CibChanges { version: version.to_string(), elements, more: unlisted }
 }
 
-/// The nodes that have been members, according to the CIB. A "down" state of one of `rivals` is ignored,
-/// because it may be stale.
+/// The cluster nodes that have been members according to the CIB, each with whether it is down.
+///
+/// `rivals` are absent nodes that may be running in another partition. They never count as down, because
+/// the CIB's record of them may be stale.
 pub(crate) fn seen_nodes(cib: Node<'_>, rivals: &[NodeId]) -> Vec<Seen> {
-    let seen = |state: RecordedNode<'_>| {
-        let node = NodeId(state.id()?.parse().ok()?);
-        let down = state.is_expected_down() && !rivals.contains(&node);
-        Some(Seen { node, down })
-    };
-    let members = RecordedNode::all(cib).filter(|state| state.was_member() && !state.is_remote());
-    members.filter_map(seen).collect()
+    let mut seen = Vec::new();
+    for state in RecordedNode::all(cib) {
+        if state.was_member()
+            && let Some(node) = cluster_node_id(state)
+        {
+            let down = state.is_expected_down() && !rivals.contains(&node);
+            seen.push(Seen { node, down });
+        }
+    }
+    seen
 }
 
-/// The transient attributes of members and remote nodes.
+/// The id of a cluster node; `None` for a remote node.
+fn cluster_node_id(state: RecordedNode<'_>) -> Option<NodeId> {
+    if state.is_remote() {
+        return None;
+    }
+    state.id()?.parse().ok().map(NodeId)
+}
+
+/// The transient attributes that the CIB has for members and remote nodes, without their values. The
+/// attribute manager uses them to remove stale attributes.
 pub(crate) fn stored_attributes(cib: Node<'_>, view: &View, setup: &Setup) -> Vec<Written> {
     let mut stored = Vec::new();
     for state in RecordedNode::all(cib) {
-        let id = state.id().filter(|_| !state.is_remote()).and_then(|id| id.parse().ok());
-        let member = id.map(NodeId).filter(|id| view.members.contains(id));
-        let member = member.and_then(|id| setup.nodes.get(&id).cloned());
-        let remote = state.id().filter(|_| state.is_remote()).map(str::to_owned);
-        let Some(node) = member.or(remote) else { continue };
-        let written = |attribute: TransientAttribute<'_>| Written {
-            node: node.clone(),
-            name: attribute.name.to_owned(),
-            value: None,
-            set: attribute.set.map(str::to_owned),
-            utilization: attribute.utilization,
+        let name = match cluster_node_id(state) {
+            Some(id) if view.members.contains(&id) => setup.nodes.get(&id).map(String::as_str),
+            // The id of a remote node is its name.
+            None if state.is_remote() => state.id(),
+            _ => None,
         };
-        stored.extend(state.transient_attributes().map(written));
+        let Some(name) = name else { continue };
+
+        for attribute in state.transient_attributes() {
+            stored.push(Written {
+                node: name.to_owned(),
+                name: attribute.name.to_owned(),
+                value: None,
+                set: attribute.set.map(str::to_owned),
+                utilization: attribute.utilization,
+            });
+        }
     }
     stored
 }
 
 /// The options that the controller applies, read in the same way as for plans.
-pub(crate) fn controller_options(set: &cib_model::Options) -> Options {
-    let ms = |name: &str| u64::from(set.duration_ms(name));
-    let number = |name: &str| set.get(name).and_then(|text| text.trim().parse::<u32>().ok());
-    let percentage = set.get("load-threshold").and_then(cib_model::scan_int);
-    let percentage = percentage.and_then(|percent| u32::try_from(percent).ok());
-    let policy = set.effective_no_quorum_policy();
-    let pending = ms("node-pending-timeout");
-    let joining = [ms("join-integration-timeout"), ms("election-timeout"), pending];
-    let joining = joining.into_iter().filter(|limit| *limit > 0);
-    let hello_timeout_ms = joining.min().unwrap_or(120_000);
-    // INFINITY means no limit.
-    let fence_limit = set.get("fence-limit").and_then(|limit| limit.trim().parse().ok());
+pub(crate) fn controller_options(options: &cib_model::Options) -> Options {
+    let ms = |name: &str| u64::from(options.duration_ms(name));
+    let number = |name: &str| options.get(name).and_then(|text| text.trim().parse::<u32>().ok());
+
+    let load_percent = options.get("load-threshold").and_then(cib_model::scan_int);
+    let load_percent = load_percent.and_then(|percent| u32::try_from(percent).ok());
+    let policy = options.effective_no_quorum_policy();
+    // INFINITY does not parse as a number, and so becomes 0, which means no limit.
+    let fence_limit = options.get("fence-limit").and_then(|limit| limit.trim().parse().ok());
+
+    // Three of Pacemaker's options limit how long a member may take to join. The shortest applies.
+    let pending_ms = ms("node-pending-timeout");
+    let hello_timeout_ms = [ms("join-integration-timeout"), ms("election-timeout"), pending_ms]
+        .into_iter()
+        .filter(|limit| *limit > 0)
+        .min()
+        .unwrap_or(HELLO_TIMEOUT_FALLBACK_MS);
+    let publishing_ms = match ms("join-finalization-timeout") {
+        0 => PUBLISHING_TIMEOUT_FALLBACK_MS,
+        timeout => timeout,
+    };
+
     Options {
         dc_deadtime_ms: ms("dc-deadtime"),
         recheck_ms: ms("cluster-recheck-interval"),
@@ -140,36 +191,36 @@ pub(crate) fn controller_options(set: &cib_model::Options) -> Options {
         cluster_delay_ms: ms("cluster-delay"),
         fence_limit: fence_limit.unwrap_or(0),
         fence_limit_interval_ms: ms("fence-limit-interval"),
-        load_threshold: percentage.unwrap_or(0),
+        load_threshold: load_percent.unwrap_or(0),
         node_actions: number("node-action-limit").unwrap_or(0),
-        // INFINITY does not parse as a number.
+        // INFINITY does not parse as a number, and so becomes the maximum.
         fencing_attempts: number("fencing-max-attempts").unwrap_or(u32::MAX),
-        panics: set.get("fencing-reaction").is_some_and(|v| v.trim().eq_ignore_ascii_case("panic")),
+        panics: options
+            .get("fencing-reaction")
+            .is_some_and(|v| v.trim().eq_ignore_ascii_case("panic")),
         hello_timeout_ms,
-        publishing_ms: Some(ms("join-finalization-timeout"))
-            .filter(|ms| *ms > 0)
-            .unwrap_or(1_800_000),
-        // A node that the join timeout has already evicted is no longer pending.
-        fences_pending: pending > 0 && pending <= hello_timeout_ms,
+        publishing_ms,
+        // If a shorter join timeout evicts the node first, `node-pending-timeout` never expires.
+        fences_pending: pending_ms > 0 && pending_ms <= hello_timeout_ms,
         transition_delay_ms: ms("transition-delay"),
         stops_without_quorum: matches!(policy, Policy::Stop | Policy::Demote | Policy::Fence),
         ignores_quorum: policy == Policy::Ignore,
-        ends_without_quorum: policy == Policy::Fence && set.flag("fencing-enabled"),
-        shutdown_lock: set.flag("shutdown-lock"),
-        have_watchdog: set.flag("have-watchdog"),
-        fences: set.flag("fencing-enabled"),
+        ends_without_quorum: policy == Policy::Fence && options.flag("fencing-enabled"),
+        shutdown_lock: options.flag("shutdown-lock"),
+        have_watchdog: options.flag("have-watchdog"),
+        fences: options.flag("fencing-enabled"),
     }
 }
 
-/// The device verification interval; `None` if disabled.
-pub(crate) fn verification_interval(set: &cib_model::Options) -> Option<Duration> {
-    let ms = u64::from(set.duration_ms("fencing-verify-interval"));
-    (ms > 0 && set.flag("fencing-enabled")).then(|| Duration::from_millis(ms))
+/// The interval at which fence devices are verified; `None` if disabled.
+pub(crate) fn verification_interval(options: &cib_model::Options) -> Option<Duration> {
+    let ms = u64::from(options.duration_ms("fencing-verify-interval"));
+    (ms > 0 && options.flag("fencing-enabled")).then(|| Duration::from_millis(ms))
 }
 
 /// The interval of failover readiness checks; `None` if disabled.
-pub(crate) fn readiness_interval(set: &cib_model::Options) -> Option<Duration> {
-    let ms = u64::from(set.duration_ms("readiness-check-interval"));
+pub(crate) fn readiness_interval(options: &cib_model::Options) -> Option<Duration> {
+    let ms = u64::from(options.duration_ms("readiness-check-interval"));
     (ms > 0).then(|| Duration::from_millis(ms))
 }
 
@@ -181,7 +232,7 @@ mod tests {
 
     #[test]
     fn an_event_names_the_first_of_many_changed_elements_and_counts_the_others() {
-        let tell = |paths: &[String]| {
+        let summarize = |paths: &[String]| {
             let change = |path: &String| format!("<change operation='delete' path=\"{path}\"/>");
             let list: String = paths.iter().map(change).collect();
             let patch = Doc::parse(&format!("<diff format='2'>{list}</diff>")).expect("it is XML");
@@ -189,12 +240,15 @@ mod tests {
             changes(version, &patch)
         };
         let paths: Vec<String> = (0..50).map(|n| format!("/cib/a[@id='{n}']")).collect();
-        let told = tell(&paths);
-        assert_eq!((told.version.as_str(), told.elements.len(), told.more), ("0.5.1", 20, 30));
+        let summary = summarize(&paths);
+        assert_eq!(
+            (summary.version.as_str(), summary.elements.len(), summary.more),
+            ("0.5.1", 20, 30)
+        );
         let first = ElementChange { change: "delete".into(), path: paths[0].clone() };
-        assert_eq!(told.elements[0], first);
-        let told = tell(&[paths[0].clone(), "x".repeat(1 << 20), paths[1].clone()]);
-        assert_eq!((told.elements, told.more), (vec![first], 2));
+        assert_eq!(summary.elements[0], first);
+        let summary = summarize(&[paths[0].clone(), "x".repeat(1 << 20), paths[1].clone()]);
+        assert_eq!((summary.elements, summary.more), (vec![first], 2));
     }
 
     /// Missing or invalid options get the default from the options table, which is also the controller's

@@ -1,5 +1,8 @@
-//! The effect interpreter. The daemon and the simulator each implement [`Driver`] and share [`execute`], so
-//! effects and their failures behave the same in both.
+//! The interface between a node and the outside world.
+//!
+//! A [`Node`](crate::Node) does no I/O: it emits [`Effect`]s. [`execute`] turns each effect into a call of a
+//! [`Driver`], and decides what follows if the call fails. The daemon and the simulator each implement
+//! `Driver` and share `execute`, so effects and their failures behave the same in both.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +19,8 @@ use membership_base::{Guarantee, NodeId};
 
 use crate::{AlertCall, AlertCallId, Effect, Input, LastStanding, Query, ReadinessJob, SecretJob};
 
-/// The number of records that drivers reserve space for; see [`Driver::force_start_params`].
+/// For how many resources a driver reserves disk space to record start parameters; see
+/// [`Driver::force_start_params`].
 pub const RESERVED_RECORDS: usize = 32;
 
 /// The daemon's exit reason.
@@ -27,8 +31,8 @@ pub enum Exit {
     /// The node left gracefully because it cannot write the CIB. It may be restarted, and joins once it can
     /// write again.
     CannotWrite,
-    /// The node has no resources and has left the ring, because it counts as fenced by its watchdog. It must
-    /// be restarted, and joins as a new incarnation.
+    /// The other nodes assume that the watchdog has reset this node, but it was spared because it ran no
+    /// resources. The daemon must be restarted, and joins as a new incarnation.
     Rejoin,
     /// The node left the ring without stopping everything, so its peers will fence it.
     Forced,
@@ -53,6 +57,8 @@ impl Exit {
 
 /// A node's interface to the outside world. All methods return immediately; the result of a slow operation
 /// arrives later as an [`Input`]. An error means that nothing was done, and gives the reason.
+///
+/// Where a method "sends" an input, the driver passes that input to [`Node::handle`](crate::Node::handle).
 pub trait Driver {
     /// Passes a message to the ring.
     ///
@@ -60,11 +66,14 @@ pub trait Driver {
     /// If the ring's queue is full, or was full for an earlier message: members rely on receiving a node's
     /// messages without gaps.
     fn send(&mut self, bytes: Vec<u8>, guarantee: Guarantee) -> Result<(), String>;
+
     /// Writes the CIB or its changes to disk, then sends [`Input::Persisted`], [`Input::DiskFull`] or [`Input::NotPersisted`].
     fn persist(&mut self, save: disk::Save, version: Version);
+
     /// Backs up a CIB that was superseded by another partition's CIB. The next [`Driver::persist`] must fail
     /// unless the backup is on disk.
     fn set_aside(&mut self, doc: Doc, reason: String, loss: Option<Loss>);
+
     /// Stores or removes a resource's start parameters for later daemons on this host.
     ///
     /// # Errors
@@ -74,8 +83,10 @@ pub trait Driver {
         resource: &str,
         with: Option<StartedWith>,
     ) -> Result<(), String>;
-    /// Like [`Driver::save_start_params`], for what the node cannot refuse: an inbound migration, or the result of
-    /// a probe or reload. Should succeed for [`RESERVED_RECORDS`] records even if the file system is full.
+
+    /// Like [`Driver::save_start_params`], for changes that the node cannot refuse if the write fails: an
+    /// inbound migration, or the result of a probe or reload. It should therefore succeed for
+    /// [`RESERVED_RECORDS`] resources even if the file system is full.
     ///
     /// # Errors
     /// If the record cannot be written or removed.
@@ -86,23 +97,34 @@ pub trait Driver {
     ) -> Result<(), String> {
         self.save_start_params(resource, with)
     }
+
     /// Stores the node's transient attributes until a graceful shutdown or a reboot.
     fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>);
-    /// Stores the record until the host reboots. Without it, the next daemon waits for the other nodes.
+
+    /// Stores or removes the record that this node was the last one running. The record lasts until the host
+    /// reboots. The default stores nothing, so a restarted daemon waits for the other nodes.
     fn save_last_standing(&mut self, _record: Option<LastStanding>) {}
-    /// Executes [`Effect::YieldVote`]. Without it, the witness uses its tie-breaker.
+
+    /// Tells the witness whether to prefer the other side of a split ([`Effect::YieldVote`]). The default
+    /// does nothing, so the witness uses its tie-breaker.
     fn yield_vote(&mut self, _ring: u64, _yields: bool) {}
+
     /// Runs a resource agent, then sends [`Input::AgentFinished`].
     fn run_agent(&mut self, run: crm_executor::RunId, operation: Operation);
+
     /// Kills a resource agent with its whole process group.
     fn kill_agent(&mut self, run: crm_executor::RunId);
+
     /// Runs a resource agent once on a remote node, then sends [`Input::RemoteFinished`], unless
     /// [`Input::RemoteLost`] comes first. If there is no connection, the run ends with an error.
     fn run_remotely(&mut self, node: &str, run: crm_executor::RunId, operation: Operation);
-    /// See [`Effect::AbandonRemote`].
+
+    /// Treats the connection to a remote node as broken, and sends [`Input::RemoteLost`].
     fn abandon_remote(&mut self, node: &str, reason: String);
+
     /// Kills a resource agent on a remote node, if that is possible. Its end is reported as usual.
     fn kill_remotely(&mut self, node: &str, run: crm_executor::RunId);
+
     /// Runs a fence agent, then sends [`Input::FenceAgentFinished`]. The agent is killed after
     /// `timeout_ms`.
     fn run_fence_agent(
@@ -113,67 +135,92 @@ pub trait Driver {
         options: Vec<(String, String)>,
         timeout_ms: u64,
     );
+
     /// Kills a fence agent with its whole process group. Its end is reported as usual.
     fn kill_fence_agent(&mut self, run: crm_fencer::RunId);
+
     /// Calls an alert agent, then sends [`Input::AlertAgentEnded`].
     fn call_alert_agent(&mut self, id: AlertCallId, call: AlertCall);
+
     /// Queues a job for [`SecretJob::execute`], to run in FIFO order, and sends the inputs that it
     /// returns.
     ///
     /// # Errors
     /// If the queue is full.
     fn secrets(&mut self, job: SecretJob) -> Result<(), String>;
+
     /// Starts a job of the readiness checker.
     fn check_readiness(&mut self, job: ReadinessJob);
+
     /// Computes a plan, then sends [`Input::Planned`].
     fn schedule(&mut self, plan: u32, cib: Arc<Doc>, now: Time);
-    /// Executes [`Effect::DecideProcedures`].
+
+    /// Computes the next steps of the running procedures ([`Effect::DecideProcedures`]), then sends
+    /// [`Input::ProceduresDecided`].
     fn decide_procedures(&mut self, job: Job);
-    /// Keeps the input of the latest plan.
+
+    /// Saves the CIB from which the latest plan was computed, so that an operator can examine the plan later.
     fn save_input(&mut self);
+
     /// Adds a fact to the history.
     fn record(&mut self, at_ms: u64, fact: Fact);
+
     /// Queues a query for evaluation against [`Node::snapshot`](crate::Node::snapshot) outside the machines,
     /// then sends [`Input::Answered`].
     ///
     /// # Errors
     /// If the queue is full.
     fn ask(&mut self, id: u64, query: Query) -> Result<(), String>;
+
     /// Replies to a tool.
     fn reply(&mut self, id: u64, response: Response);
+
     /// Notifies the subscribers.
     fn publish(&mut self, event: EventKind);
+
     /// Writes a line to the log.
     fn log(&mut self, level: Level, text: String);
+
     /// Writes a line to the log, tagged with its subject.
     fn log_about(&mut self, level: Level, text: String, _subject: Subject) {
         self.log(level, text);
     }
+
     /// Returns this host's log messages in a time range, in milliseconds since the epoch. The result must fit
     /// into a small message; [`NodeLog::lacks`] reports truncation.
     fn read_log(&mut self, span: (u64, u64)) -> NodeLog;
+
     /// Reads the logs of resources on this host, then sends [`Input::ResourceLogRead`]. A driver without such
     /// logs does not reply.
     fn read_resource_log(&mut self, _asker: NodeId, _selection: crm_api::LogSelection) {}
-    /// Executes [`Effect::AskForObjections`], which only a node [with such clients](crate::Node::with_library_clients) has.
+
+    /// Asks the clients of Corosync's libraries whether this node may leave, then sends [`Input::Objections`].
+    /// It is called only after [`Node::with_library_clients`](crate::Node::with_library_clients).
     fn ask_for_objections(&mut self) {}
+
     /// Leaves the ring; the daemon keeps running.
     fn leave_ring(&mut self);
+
     /// Notifies the vote counter that this node has the same CIB and secrets as the members of this view.
     fn synced(&mut self, view: u64);
-    /// Executes [`Effect::PoweredOff`]. Without it, the witness waits for its timeout.
+
+    /// Tells the witness that these nodes are off ([`Effect::PoweredOff`]). The default does nothing, so the
+    /// witness waits for them until its timeout.
     fn report_powered_off(&mut self, _ring: u64, _nodes: Vec<NodeId>) {}
-    /// Executes [`Effect::TestWatchdog`].
+
+    /// Arms and disarms a watchdog device to find out whether it works.
     ///
     /// # Errors
-    /// If the watchdog is unusable, with the remedy.
+    /// If the watchdog is unusable. The message says how to fix that.
     fn test_watchdog(
         &mut self,
         device: &str,
         timeout: Duration,
     ) -> Result<watchdog::Device, String>;
+
     /// Restarts the host immediately, if possible.
     fn restart_host(&mut self);
+
     /// Exits the daemon.
     fn end(&mut self, exit: Exit);
 }
@@ -184,8 +231,10 @@ pub trait Driver {
 pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
     match effect {
         Effect::Send { bytes, guarantee } => {
-            // The node cannot continue safely without this message.
-            return driver.send(bytes, guarantee).err().map(|reason| Input::Fail { reason });
+            if let Err(reason) = driver.send(bytes, guarantee) {
+                // The node cannot continue safely without this message.
+                return Some(Input::Fail { reason });
+            }
         }
         Effect::Persist { save, version } => driver.persist(save, version),
         Effect::SetAside { doc, reason, loss } => driver.set_aside(doc, reason, loss),
@@ -211,13 +260,14 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
         }
         Effect::CallAlertAgent { id, call } => driver.call_alert_agent(id, call),
         Effect::Secrets(job) => {
-            let Err(reason) = driver.secrets(job.clone()) else { return None };
-            let text = format!(
-                "the secrets on this node may differ from the other members': {reason}; run \
-                 'cibsecret sync'"
-            );
-            driver.log(Level::Warning, text);
-            return job.refused(reason);
+            if let Err(reason) = driver.secrets(job.clone()) {
+                let text = format!(
+                    "the secrets on this node may differ from the other members': {reason}; run \
+                     'cibsecret sync'"
+                );
+                driver.log(Level::Warning, text);
+                return job.refused(reason);
+            }
         }
         Effect::Schedule { plan, cib, now } => driver.schedule(plan, cib, now),
         Effect::DecideProcedures(job) => driver.decide_procedures(*job),
@@ -242,8 +292,10 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
         Effect::Synced { view } => driver.synced(view),
         Effect::PoweredOff { ring, nodes } => driver.report_powered_off(ring, nodes),
         Effect::TestWatchdog { asker, client, device, timeout } => {
-            let result = driver.test_watchdog(&device, timeout);
-            let state = result.map_or_else(watchdog::State::Unusable, watchdog::State::Usable);
+            let state = match driver.test_watchdog(&device, timeout) {
+                Ok(device) => watchdog::State::Usable(device),
+                Err(reason) => watchdog::State::Unusable(reason),
+            };
             return Some(Input::WatchdogTested { asker, client, state });
         }
         Effect::RestartHost => driver.restart_host(),
@@ -253,19 +305,23 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
     None
 }
 
+/// Records the start parameters, if any, and then runs the agent. Returns a failed result instead if they
+/// cannot be recorded.
 fn run_agent(
     driver: &mut impl Driver,
     run: crm_executor::RunId,
     operation: Operation,
-    keep: Option<StartedWith>,
+    start_params: Option<StartedWith>,
 ) -> Option<Input> {
-    let kept =
-        keep.map_or(Ok(()), |with| driver.save_start_params(&operation.resource, Some(with)));
-    let Err(error) = kept else {
-        driver.run_agent(run, operation);
-        return None;
-    };
-    Some(Input::AgentFinished { run, outcome: unrecorded_start(&operation.resource, &error) })
+    if start_params.is_some()
+        && let Err(error) = driver.save_start_params(&operation.resource, start_params)
+    {
+        let outcome = unrecorded_start(&operation.resource, &error);
+        return Some(Input::AgentFinished { run, outcome });
+    }
+
+    driver.run_agent(run, operation);
+    None
 }
 
 /// The result of a start that is not run because it cannot be recorded: a later daemon could not stop the

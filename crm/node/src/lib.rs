@@ -7,6 +7,16 @@
 //!
 //! The node itself authorizes requests ([`Node::authorize`]), and ensures that a plan is computed only from a
 //! CIB that contains all of this node's earlier writes.
+//!
+//! This file defines the node's interface: its [`Setup`], every [`Input`] and every [`Effect`]. It uses these
+//! terms:
+//!
+//! - The *ring* is the membership layer, which delivers messages to all members in one total order. A *view*
+//!   is one membership of the ring.
+//! - The *driver* is the daemon or the simulator. It supplies inputs and executes effects; see [`Driver`].
+//! - A *tool* is a client of the daemon, such as a command-line program.
+//! - A *plan* is the scheduler's list of actions. The *DC* is the member that computes and executes plans.
+//! - The *witness* is a quorum device: a host outside the cluster whose vote decides an even split.
 
 #![forbid(unsafe_code)]
 
@@ -62,8 +72,8 @@ pub struct Setup {
     pub local: NodeId,
     /// All configured nodes with their names; contains the local one.
     pub nodes: BTreeMap<NodeId, String>,
-    /// Nodes that have only addresses in `corosync.conf`, each with its address. If the local node is one of
-    /// them, its host name is in [`Setup::nodes`]. The others announce their names.
+    /// The nodes that have no name in `corosync.conf`, each with its address. If the local node is one of
+    /// them, its host name is in [`Setup::nodes`]. The others announce their host names when they join.
     pub unnamed: BTreeMap<NodeId, String>,
     /// The votes of each node.
     pub votes: BTreeMap<NodeId, u32>,
@@ -75,7 +85,7 @@ pub struct Setup {
     pub cluster: String,
     /// Identifies this start of the daemon.
     pub incarnation: Incarnation,
-    /// Wall-clock milliseconds since the epoch at the origin of the machine's clock.
+    /// Wall-clock milliseconds since the epoch at the time when the node's monotonic clock was zero.
     pub wall_ms: u64,
     /// The offset of local time from UTC in seconds, east positive.
     pub zone_s: i32,
@@ -94,7 +104,7 @@ pub struct Setup {
     pub start_standby: Option<bool>,
     /// The timeout of the watchdog in the host's own configuration, unless SBD disks use that watchdog.
     pub watchdog: Option<Duration>,
-    /// The name of this program.
+    /// The program's version string, which tools and alert agents are told.
     pub version: String,
 }
 
@@ -106,6 +116,7 @@ enum Message {
     Attributes(crm_attributes::Message),
     Fencer(crm_fencer::Message),
     Controller(crm_controller::Message),
+    /// From the DC, for every member's history: a transition has begun or ended.
     History(Note),
     Secret(secrets::SecretMessage),
     /// Asks a member to reboot itself, because its watchdog is its only fence device.
@@ -114,18 +125,21 @@ enum Message {
         incarnation: Option<Incarnation>,
         reason: String,
     },
-    /// The host name of a sender that has only addresses in `corosync.conf`.
+    /// The host name of a sender that has no name in `corosync.conf`.
     Name(String),
     /// These members are vote-only. If the sender is one of them, it runs no resources.
     VotesOnly {
         view: u64,
         nodes: Vec<NodeId>,
     },
+    /// Collects the members' logs for a tool.
     Log(node::LogMessage),
+    /// Determines whether the cluster is idle, for a tool that waits for that.
     Barrier(node::BarrierMessage),
     Ping(node::PingMessage),
     Readiness(crm_readiness::Message),
     Incident(crm_history::incident::Message),
+    /// Collects the state of the members' watchdogs for a tool.
     Survey(node::SurveyMessage),
     /// See [`crm_api::Request::ExpireWatchdog`].
     ExpireWatchdog {
@@ -133,7 +147,8 @@ enum Message {
     },
     /// For the history: a user has asked the sender for an action.
     Requested(crm_history::Request),
-    /// From the DC, in a cluster with a witness.
+    /// From the DC, in a cluster with a witness: where each service runs and could run. After a split, the
+    /// members use this to decide which side should yield.
     Stakes(Box<crm_graph::Stakes>),
 }
 
@@ -146,10 +161,10 @@ pub const REQUEST_MAX: usize = 32 << 20;
 /// The inputs of a node.
 #[derive(strum::IntoStaticStr)]
 pub enum Input {
-    /// The wall clock or time zone was changed, or the wall clock has drifted from the machine's clock
+    /// The wall clock or time zone was changed, or the wall clock has drifted from the monotonic clock
     /// (suspend, NTP).
     Clock {
-        /// Milliseconds since the epoch at the origin of the machine's clock, according to the
+        /// Milliseconds since the epoch when the monotonic clock was zero, according to the
         /// current wall clock.
         wall_ms: u64,
         /// The new value of [`Setup::zone_s`]: it changes with daylight saving time.
@@ -157,17 +172,21 @@ pub enum Input {
     },
     /// The ring has a new membership.
     View(View),
-    /// A member that the view with this id will lack has been silent for this long.
+    /// Precedes the view with the id `view`, which has lost `node`. The node has been silent for `time`, so
+    /// its loss is dated back by that much.
     Silent { view: u64, node: NodeId, time: Duration },
-    /// Whether the operator has chosen the `tie_breaker` of the witness.
+    /// Whether the operator has set the witness's `tie_breaker`, rather than leaving the default.
     TieBreaker { is_explicit: bool },
-    /// A ring was installed in a cluster with a witness. Its view may wait for the witness's vote.
+    /// A new ring has formed in a cluster with a witness. Its [`Input::View`] may be delayed until the witness
+    /// has voted. The node answers with [`Effect::YieldVote`].
     WitnessAsked { ring: u64, members: Vec<NodeId> },
     /// These nodes are not members, but are in contact with all members.
     Joining(Vec<NodeId>),
-    /// See [`crm_controller::Input::GraceExtension`].
+    /// How much longer than [`Setup::grace_period`] to wait for a missing node if only fencing protects
+    /// its resources.
     GraceExtension(Duration),
-    /// The settings of ring and quorum have changed. The node only passes them on to the forecast.
+    /// The settings of the ring and of quorum have changed. The node uses them only to predict quorum, for
+    /// example in the forecast of what a failure would cause.
     Voting(Box<crm_api::prospects::Voting>),
     /// The result of [`Effect::TestWatchdog`].
     WatchdogTested { asker: NodeId, client: u64, state: crm_api::watchdog::State },
@@ -210,8 +229,8 @@ pub enum Input {
     },
     /// A resource agent has exited.
     AgentFinished { run: crm_executor::RunId, outcome: Outcome },
-    /// See [`crm_executor::Input::HeldUp`].
-    AgentHeldUp { resource: String, time: std::time::Duration },
+    /// A resource's agent has spent this time waiting for a processor or a slow disk.
+    AgentHeldUp { resource: String, time: Duration },
     /// The output of a resource agent's `meta-data`; sent before the end of its first run.
     Metadata { agent: Agent, text: String },
     /// The agent of an [`Effect::RunRemotely`] has exited or was killed.
@@ -226,7 +245,7 @@ pub enum Input {
     /// A newly connected remote node requests an initial state (`PCMK_node_start_state`); sent before the
     /// connection's start completes.
     RemoteStartState { node: String, standby: bool },
-    /// A value that changes when a remote node reboots; sent like [`Input::RemoteStartState`].
+    /// A value that changes when a remote node reboots; sent before the connection's start completes.
     RemoteBootMark { node: String, mark: String },
     /// The kernel of a connected remote node has stopped answering, or answers again.
     RemoteSilence { node: String, is_silent: bool },
@@ -264,7 +283,7 @@ pub enum Input {
     },
     /// An [`Effect::Persist`] failed for lack of space. `reason` has the path and the error.
     DiskFull { reason: String },
-    /// It failed for another reason.
+    /// An [`Effect::Persist`] failed for a reason other than lack of space.
     NotPersisted {
         /// The path and the error.
         reason: String,
@@ -299,13 +318,14 @@ pub enum Input {
         span: (u64, u64),
         log: NodeLog,
     },
-    /// A result of [`Effect::ReadResourceLog`]: first those of remote nodes, with their names, then this host's.
+    /// One result of [`Effect::ReadResourceLog`]. The logs of remote nodes come first, each with its node's
+    /// name. This host's log comes last, with an empty name.
     ResourceLogRead { asker: NodeId, selection: crm_api::LogSelection, log: NodeLog },
     /// A message from this node's replica of the incident log to all members.
     Incident(crm_history::incident::Message),
     /// The load of this host; sent periodically.
     Load(Load),
-    /// An event on this host suggests that something has failed.
+    /// An event on this host suggests that a resource has failed, so it is monitored at once.
     CheckNow(Suspect),
     /// Host attributes observed by the driver. They replace earlier ones with the same prefix.
     Observed(Vec<Observed>),
@@ -317,9 +337,9 @@ pub enum Input {
     Shutdown,
     /// The result of [`Effect::AskForObjections`].
     Objections(Vec<String>),
-    /// A fatal error.
+    /// A fatal error: the node leaves the ring and stops its resources.
     Fail {
-        /// A complete sentence.
+        /// The cause for the log, as a complete sentence.
         reason: String,
     },
 }
@@ -335,7 +355,7 @@ pub struct Observed {
     pub values: BTreeMap<String, String>,
 }
 
-/// Background work for failover readiness.
+/// Background work that checks whether this host could take over resources in a failover.
 pub enum ReadinessJob {
     /// Derive a node's checks from a CIB, then send [`Input::ChecksListed`].
     List { cib: Arc<Doc>, now: Time, node: String },
@@ -367,11 +387,11 @@ pub enum Effect {
         /// Set if the CIB has acknowledged changes. It determines the file name.
         loss: Option<cib_store::Loss>,
     },
-    /// Run a resource agent.
+    /// Run a resource agent, then send [`Input::AgentFinished`].
     RunAgent {
         run: crm_executor::RunId,
         operation: Operation,
-        /// To be recorded first, as by [`Effect::KeepStarted`]. If that fails, the run ends with an
+        /// Start parameters to record first, as by [`Effect::KeepStarted`]. If that fails, the run ends with an
         /// error and the agent is not called.
         keep: Option<StartedWith>,
     },
@@ -384,9 +404,11 @@ pub enum Effect {
     /// Store the node's transient attributes for recovery after a daemon crash; see
     /// [`Node::with_attributes`].
     KeepAttributes(Vec<crm_attributes::Update>),
-    /// Store or remove the record for [`Node::with_last_standing`], before the next effect.
+    /// Store or remove the record that this node was the last one running, before executing the next effect.
+    /// A restarted daemon passes it to [`Node::with_last_standing`].
     KeepLastStanding(Option<LastStanding>),
-    /// Whether the witness should prefer the nodes that this ring has lost. It answers every [`Input::WitnessAsked`].
+    /// Tell the witness whether to give its vote to the nodes that this ring has lost, rather than to this
+    /// ring. Every [`Input::WitnessAsked`] gets this answer.
     YieldVote {
         ring: u64,
         yields: bool,
@@ -414,7 +436,7 @@ pub enum Effect {
         node: String,
         run: crm_executor::RunId,
     },
-    /// Run a fence agent.
+    /// Run a fence agent, then send [`Input::FenceAgentFinished`].
     RunFenceAgent {
         run: crm_fencer::RunId,
         device: String,
@@ -430,14 +452,17 @@ pub enum Effect {
     },
     /// Run a background job on this host's secrets; see [`SecretJob::execute`].
     Secrets(SecretJob),
+    /// Start or cancel a check of failover readiness.
     Readiness(ReadinessJob),
-    /// Compute a plan.
+    /// Compute a plan, then send [`Input::Planned`] with the same `plan` number.
     Schedule {
         plan: u32,
         cib: Arc<Doc>,
         now: Time,
     },
-    /// Add the votes to this job, run it with `crm/health/src/guard.rs`, then send [`Input::ProceduresDecided`].
+    /// Compute the next steps of the running procedures, such as a rolling reboot, then send
+    /// [`Input::ProceduresDecided`]. The driver adds the current votes to the job, and runs it with
+    /// `crm/health/src/guard.rs`.
     DecideProcedures(Box<crm_procedures::job::Job>),
     /// Save the scheduler input of the latest plan, which is now being executed.
     KeepInput,
@@ -494,7 +519,9 @@ pub enum Effect {
     },
     /// Arm and disarm a watchdog, then send [`Input::WatchdogTested`].
     TestWatchdog {
+        /// The requesting member.
         asker: NodeId,
+        /// The id of the tool's request on that member.
         client: u64,
         /// A value of `fencing-watchdog-device`.
         device: String,
