@@ -146,7 +146,7 @@ pub struct Node {
     controller: Controller,
     alerts: Alerts,
     secrets: Secrets,
-    /// See [`Node::with_readiness_checks`].
+    /// Checks whether this host could take over resources; `None` without [`Node::with_readiness_checks`].
     readiness: Option<crm_readiness::Checker>,
 
     // Work that waits for the ring, the store or the fencer.
@@ -159,19 +159,25 @@ pub struct Node {
     view: View,
     /// This node is in sync with the view but has not reported it yet; see [`Node::report_synced`].
     sync_unreported: bool,
+    /// The host names of the nodes that have no name in `corosync.conf`.
     names: Names,
     /// The vote-only nodes.
     voters: Voters,
-    /// See [`Input::Voting`].
+    /// The settings of the ring and of quorum, from [`Input::Voting`].
     voting: Option<crm_api::prospects::Voting>,
+    /// Set while a new ring waits for the witness's vote.
     vote_wait: Option<vote_wait::VoteWait>,
+    /// When each lost member fell silent.
     silences: silences::Silences,
+    /// What decides which side of an even split yields.
     splits: splits::Splits,
+    /// Whether clients of Corosync's libraries object to this node's shutdown.
     objections: objections::Objections,
+    /// Whether this node was the last one running, which outlasts a restart of the daemon.
     last_standing: last_standing::Memory,
     /// Nodes that were removed from the configuration or converted to vote-only, but may still run resources.
     removed: BTreeSet<NodeId>,
-    /// See [`Input::Abandoned`].
+    /// The nodes that an operator has declared gone for good, from [`Input::Abandoned`].
     abandoned: Vec<NodeId>,
     /// Other nodes that are leaving or have left because of their disks, with the cause.
     failed_disks: BTreeMap<String, String>,
@@ -183,8 +189,10 @@ pub struct Node {
     unsupported: Vec<String>,
     /// The change that is rolled back unless it is confirmed in time.
     unconfirmed: unconfirmed::Waiting,
+    /// The rolling update in progress.
     updates: update::Updates,
     procedures: procedures::Procedures,
+    /// The work that workloads have asked of this node.
     tasks: tasks::Tasks,
 
     // Fencing.
@@ -198,13 +206,18 @@ pub struct Node {
     device_starts: Vec<crm_executor::Effect>,
 
     // Preparing and retrying the starts of resources.
+    /// Resources whose hosts were not ready for them.
     host_waits: HostWaits,
-    /// See [`Node::end_inherited_waits`].
+    /// Whether the attributes may show waits that an earlier daemon or connection host has begun; see
+    /// [`Node::end_inherited_waits`].
     may_inherit_waits: bool,
+    /// Containers that are retried with a backoff.
     restarts: Restarts,
     /// The starts that a deployment is trying out.
     trials: crm_procedures::demands::Requests,
+    /// Pulls images and creates networks ahead of a failover.
     preparations: Preparations,
+    /// The histories of cleaned-up resources, until their new probes have a result.
     reprobes: Reprobes,
 
     // Requests of tools that wait for other members.
@@ -215,6 +228,7 @@ pub struct Node {
     pings: Pings,
 
     // Reporting.
+    /// The facts about this host that are published as node attributes.
     observations: Observations,
     health_checks: health::HealthChecks,
     /// Makes the ids of the requests in the history unique.
