@@ -1,4 +1,7 @@
-//! The agents installed on this machine.
+//! Finds the resource and fence agents that are installed on this machine.
+//!
+//! Each class has its own place: OCF agents are below `OCF_ROOT` or built into the binary, `lsb` agents are init
+//! scripts, and `systemd` agents are unit files. A `service` is either of the last two.
 
 mod run;
 mod synthetic;
@@ -56,13 +59,14 @@ fn native() -> impl Iterator<Item = String> {
     resource_agents_agents::names().map(str::to_owned)
 }
 
-fn names_in(dir: &Path) -> Vec<String> {
+/// The names in a directory, without hidden ones; empty if the directory cannot be read.
+fn file_names_in(dir: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
     names.filter(|name| !name.starts_with('.')).collect()
 }
 
-fn sorted(mut names: Vec<String>) -> Vec<String> {
+fn sorted_unique(mut names: Vec<String>) -> Vec<String> {
     names.sort();
     names.dedup();
     names
@@ -70,40 +74,42 @@ fn sorted(mut names: Vec<String>) -> Vec<String> {
 
 /// Providers of OCF agents.
 pub fn providers() -> Vec<String> {
-    let mut names = names_in(&Path::new(OCF_ROOT).join("resource.d"));
+    let mut names = file_names_in(&Path::new(OCF_ROOT).join("resource.d"));
     names.extend([NATIVE_PROVIDER, "pacemaker"].map(str::to_owned));
-    sorted(names)
+    sorted_unique(names)
 }
 
 /// Names of the OCF agents of a provider.
 pub fn ocf(provider: &str) -> Vec<String> {
-    let mut names = match is_plain(provider) {
-        true => names_in(&Path::new(OCF_ROOT).join("resource.d").join(provider)),
-        false => Vec::new(),
-    };
+    let mut names = Vec::new();
+    if is_plain(provider) {
+        names = file_names_in(&Path::new(OCF_ROOT).join("resource.d").join(provider));
+    }
+
+    // The built-in agents need no file.
     if provider == NATIVE_PROVIDER {
         names.extend(native());
     }
     if provider == "pacemaker" {
         names.push("remote".to_owned());
     }
-    sorted(names)
+    sorted_unique(names)
 }
 
 /// Names of the agents of a class other than `ocf`.
 pub fn other(class: &str) -> Vec<String> {
     let names = match class {
-        "lsb" => names_in(Path::new(INIT)),
+        "lsb" => file_names_in(Path::new(INIT)),
         "stonith" => devices::installed(),
         "systemd" => UNITS
             .iter()
-            .flat_map(|dir| names_in(&Path::new("/").join(dir)))
+            .flat_map(|dir| file_names_in(&Path::new("/").join(dir)))
             .filter_map(|name| name.strip_suffix(".service").map(str::to_owned))
             .collect(),
         "service" => [other("lsb"), other("systemd")].concat(),
         _ => Vec::new(),
     };
-    sorted(names)
+    sorted_unique(names)
 }
 
 /// All agents except those of systemd and init, which include every service of the machine.
@@ -113,21 +119,22 @@ pub fn all() -> Vec<Agent> {
 
 /// The agents of a class or provider (`ocf:PROVIDER`); `None` for an unknown class.
 pub fn of(spec: &str) -> Option<Vec<Agent>> {
-    let named = |class: &str, provider: Option<&str>, names: Vec<String>| {
-        let agent =
-            |name| Agent { class: class.to_owned(), provider: provider.map(str::to_owned), name };
-        names.into_iter().map(agent).collect::<Vec<Agent>>()
-    };
     match spec.split_once(':') {
-        Some(("ocf", provider)) => Some(named("ocf", Some(provider), ocf(provider))),
+        Some(("ocf", provider)) => Some(ocf_agents(provider)),
         None if spec == "ocf" => {
-            Some(providers().iter().flat_map(|p| named("ocf", Some(p), ocf(p))).collect())
+            Some(providers().iter().flat_map(|provider| ocf_agents(provider)).collect())
         }
         None if matches!(spec, "lsb" | "stonith" | "systemd" | "service") => {
-            Some(named(spec, None, other(spec)))
+            let agent = |name| Agent { class: spec.to_owned(), provider: None, name };
+            Some(other(spec).into_iter().map(agent).collect())
         }
         _ => None,
     }
+}
+
+fn ocf_agents(provider: &str) -> Vec<Agent> {
+    let agent = |name| Agent { class: "ocf".to_owned(), provider: Some(provider.to_owned()), name };
+    ocf(provider).into_iter().map(agent).collect()
 }
 
 /// Whether this is a valid file name in an agent directory.
@@ -174,15 +181,19 @@ impl Agent {
 
     fn unit_file_below(&self, root: &Path) -> Option<PathBuf> {
         let name = cib_model::unit_name(&self.name);
-        // An instance uses the file of its template.
-        let template = name.split_once('@').and_then(|(stem, rest)| {
-            rest.rsplit_once('.').map(|(_, suffix)| format!("{stem}@.{suffix}"))
-        });
-        let names = [Some(name), template].into_iter().flatten();
-        let mut files = names
+        // An instance such as `getty@tty1.service` may use the file of its template, `getty@.service`.
+        let mut names = vec![name.clone()];
+        if let Some((stem, instance)) = name.split_once('@')
+            && let Some((_, suffix)) = instance.rsplit_once('.')
+        {
+            names.push(format!("{stem}@.{suffix}"));
+        }
+
+        names
+            .iter()
             .filter(|name| !name.contains('/'))
-            .flat_map(|name| UNITS.map(|dir| root.join(dir).join(&name)));
-        files.find(|file| file.exists())
+            .flat_map(|name| UNITS.map(|dir| root.join(dir).join(name)))
+            .find(|file| file.exists())
     }
 }
 

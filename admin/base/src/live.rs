@@ -1,4 +1,5 @@
-//! Access to the running cluster.
+//! The tools' access to the running cluster: a [`Cib`] that is backed by the daemon, and one-off requests, each of
+//! which opens its own connection.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ struct LiveCib {
     client: Client,
 }
 
-fn failed(error: Error) -> StoreError {
+fn to_store_error(error: Error) -> StoreError {
     let code = error.exit_code();
     let kind = ErrorKind::from_exit_code(code).unwrap_or(ErrorKind::NotConnected);
     StoreError::new(kind, error.to_string())
@@ -24,31 +25,45 @@ fn failed(error: Error) -> StoreError {
 impl Cib for LiveCib {
     fn apply(&mut self, op: &Operation, force: bool) -> Result<Applied, StoreError> {
         let warnings = self.warnings(op);
+
         let request = Request::Cib { operation: op.clone(), force };
-        let output = match self.client.ask(&request).map_err(failed)? {
+        let output = match self.client.ask(&request).map_err(to_store_error)? {
             Response::Cib(Some(text)) => Some(
                 Doc::parse(&text)
                     .map_err(|e| StoreError::new(ErrorKind::Corrupt, e.to_string()))?,
             ),
             _ => None,
         };
-        warnings.iter().for_each(|text| errln!("warning: {text}"));
+        for warning in &warnings {
+            errln!("warning: {warning}");
+        }
+
+        // The daemon returns only the output of an operation, not what it has changed.
         let version = output.as_ref().map(Version::of).unwrap_or_default();
-        let (config_changed, patch, edits) = (false, None, None);
-        Ok(Applied { output, old: version, new: version, config_changed, patch, edits })
+        Ok(Applied {
+            output,
+            old: version,
+            new: version,
+            config_changed: false,
+            patch: None,
+            edits: None,
+        })
     }
 
     fn apply_all(&mut self, steps: Vec<Operation>, force: bool) -> Result<(), StoreError> {
         let Some(op) = as_one(steps) else { return Ok(()) };
-        match (self.apply(&op, force), &op) {
-            // A remote node cannot pass a transaction on to a cluster that runs Pacemaker.
-            (Err(error), Operation::Transaction(steps))
-                if error.detail.contains(crm_api::ONLY_ON_CLUSTER_NODES) =>
-            {
-                steps.iter().try_for_each(|step| self.apply(step, force).map(drop))
+        let Err(error) = self.apply(&op, force) else { return Ok(()) };
+
+        // A remote node cannot pass a transaction on to a cluster that runs Pacemaker, so send the steps one by one.
+        if let Operation::Transaction(steps) = &op
+            && error.detail.contains(crm_api::ONLY_ON_CLUSTER_NODES)
+        {
+            for step in steps {
+                self.apply(step, force)?;
             }
-            (result, _) => result.map(drop),
+            return Ok(());
         }
+        Err(error)
     }
 
     fn is_live(&self) -> bool {
@@ -100,7 +115,7 @@ fn without_effect(op: &Operation) -> Vec<String> {
 /// # Errors
 /// If no daemon can be reached.
 pub fn connect() -> Result<Box<dyn Cib>, StoreError> {
-    let client = client::connect().map_err(failed)?;
+    let client = client::connect().map_err(to_store_error)?;
     Ok(Box::new(LiveCib { client }))
 }
 
@@ -109,7 +124,7 @@ pub fn connect() -> Result<Box<dyn Cib>, StoreError> {
 /// # Errors
 /// If the cluster is unreachable or rejects the request.
 pub fn ask(request: &Request) -> Result<Response, ToolError> {
-    client::connect().and_then(|mut client| client.ask(request)).map_err(refusal)
+    client::connect().and_then(|mut client| client.ask(request)).map_err(to_tool_error)
 }
 
 /// See [`Client::await_idle`].
@@ -117,7 +132,7 @@ pub fn ask(request: &Request) -> Result<Response, ToolError> {
 /// # Errors
 /// If the cluster is unreachable.
 pub fn await_idle(timeout: Duration) -> Result<Idle, ToolError> {
-    client::connect().and_then(|mut client| client.await_idle(timeout)).map_err(refusal)
+    client::connect().and_then(|mut client| client.await_idle(timeout)).map_err(to_tool_error)
 }
 
 /// Sends a request to the daemon `name` if it runs stand-alone on this host, or else to the cluster.
@@ -134,7 +149,7 @@ pub fn request_component(name: &str, request: &Request) -> Result<Response, Tool
 /// Sends a request to the daemon `name` if it runs stand-alone on this host.
 pub fn request_standalone(name: &str, request: &Request) -> Option<Result<Response, ToolError>> {
     let mut client = Client::connect_to_standalone(name)?;
-    Some(client.ask(request).map_err(refusal))
+    Some(client.ask(request).map_err(to_tool_error))
 }
 
 /// Sends a request to the local daemon with this process's permissions, ignoring `CIB_user` as Corosync's
@@ -143,10 +158,10 @@ pub fn request_standalone(name: &str, request: &Request) -> Option<Result<Respon
 /// # Errors
 /// If the daemon is unreachable or rejects the request.
 pub fn request_as_self(request: &Request) -> Result<Response, ToolError> {
-    Client::connect().and_then(|mut client| client.ask(request)).map_err(refusal)
+    Client::connect().and_then(|mut client| client.ask(request)).map_err(to_tool_error)
 }
 
-fn refusal(error: Error) -> ToolError {
+fn to_tool_error(error: Error) -> ToolError {
     ToolError::new(error.exit_code(), error.to_string())
 }
 
@@ -188,7 +203,8 @@ mod tests {
     #[test]
     fn a_request_that_is_too_large_is_not_a_lost_connection() {
         let reason = "the request has 40000000 bytes".to_owned();
-        let error = failed(Error::Failed { code: crm_api::exit::DATAERR, reason: reason.clone() });
+        let error =
+            to_store_error(Error::Failed { code: crm_api::exit::DATAERR, reason: reason.clone() });
         assert_eq!(
             (error.kind, error.exit_code(), error.detail),
             (ErrorKind::TooLarge, 65, reason)

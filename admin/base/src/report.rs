@@ -1,6 +1,8 @@
-//! Collects diagnostic data in one archive.
+//! Collects diagnostic data in one archive, for `crm_report` and `systole support-bundle`.
 //!
-//! The archive has one directory per node. Every file is redacted by the rules of [`redaction`].
+//! The archive has one directory per node. This node's data is collected directly; for each other node, `crm_report` is
+//! run there over ssh. Every file is redacted by the rules of [`redaction`]: secrets are recognized by the name of
+//! their option, and by their value if a CIB or the secret store has revealed it.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
@@ -53,6 +55,7 @@ pub struct Options<'a> {
 
 struct Report<'a> {
     options: &'a Options<'a>,
+    /// Matches the names of options whose values are secret.
     secret: Regex,
     /// The values of the secrets that have been found so far.
     known: Vec<String>,
@@ -65,7 +68,8 @@ pub fn summary(path: &Path) -> String {
     format!("Collected results are available in {}", path.display())
 }
 
-fn io<T>(path: &Path, result: std::io::Result<T>) -> Result<T, ToolError> {
+/// Converts the result of a write, so that an error names the path.
+fn writing_to<T>(path: &Path, result: std::io::Result<T>) -> Result<T, ToolError> {
     result.map_err(|e| {
         ToolError::new(exit::CANTCREAT, format!("Couldn't write {}: {e}", path.display()))
     })
@@ -80,69 +84,89 @@ pub fn create(
     options: &Options<'_>,
     warn: &mut dyn FnMut(&str),
 ) -> Result<Option<PathBuf>, ToolError> {
-    let more: String = options.secret_names.iter().map(|pattern| format!("|{pattern}")).collect();
-    let secret = Regex::new(&format!("(?i){SECRET_NAMES}{more}")).map_err(|e| {
+    let extra_names: String =
+        options.secret_names.iter().map(|pattern| format!("|{pattern}")).collect();
+    let secret = Regex::new(&format!("(?i){SECRET_NAMES}{extra_names}")).map_err(|e| {
         ToolError::new(exit::USAGE, format!("--sanitize: invalid regular expression: {e}"))
     })?;
-    let (from, to) = (time(options.from, 12 * 3600)?, time(options.to, 0)?);
+    let from = parse_time_or_ago(options.from, 12 * 3600)?;
+    let to = parse_time_or_ago(options.to, 0)?;
     if from >= to {
         return Err(ToolError::new(exit::USAGE, "--from must be earlier than --to"));
     }
     let mut report = Report { options, secret, known: crate::secrets::known_values(), from, to };
-    let stream = options.destination == Some("-");
-    let target = match options.destination {
+
+    let to_stdout = options.destination == Some("-");
+    let directory = match options.destination {
         Some("-") | None => {
             let stamp = since_epoch(SystemTime::now());
             std::env::temp_dir().join(format!("crm_report-{stamp}-{}", std::process::id()))
         }
         Some(path) => PathBuf::from(path),
     };
-    let top = target.file_name().map(PathBuf::from);
-    let top = top.ok_or(ToolError::new(
-        exit::USAGE,
-        format!("{} is not a valid file name", target.display()),
-    ))?;
-    // Other users must neither read it nor replace its contents.
-    io(&target, fs::DirBuilder::new().mode(0o700).create(&target))?;
+    let Some(name) = directory.file_name() else {
+        let reason = format!("{} is not a valid file name", directory.display());
+        return Err(ToolError::new(exit::USAGE, reason));
+    };
+    // Other users must neither read the report nor replace its contents.
+    writing_to(&directory, fs::DirBuilder::new().mode(0o700).create(&directory))?;
+
     let local = crate::nvattrs::local_node();
-    report.collect(&target.join(&local), warn)?;
-    for node in report.others(&local) {
-        if !report.fetch(&node, &target, warn) {
+    report.collect(&directory.join(&local), warn)?;
+    for node in report.other_nodes(&local) {
+        if !report.fetch(&node, &directory, warn) {
             warn(&format!("WARNING: cannot collect from {node}: run crm_report -S there"));
         }
     }
-    if options.as_directory && !stream {
-        return Ok(Some(target));
+
+    if options.as_directory && !to_stdout {
+        return Ok(Some(directory));
     }
-    let parent = target.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let (flag, ending) = match Command::new("bzip2").arg("--version").output() {
-        Ok(_) if !stream => ("-cjf", "tar.bz2"),
-        _ => ("-czf", "tar.gz"),
-    };
+    pack(&directory, Path::new(name), to_stdout, warn)
+}
+
+/// Packs `directory`, whose last component is `name`, and removes it. Returns the path of the archive, unless that
+/// was written to standard output.
+fn pack(
+    directory: &Path,
+    name: &Path,
+    to_stdout: bool,
+    warn: &mut dyn FnMut(&str),
+) -> Result<Option<PathBuf>, ToolError> {
+    // A stream always uses gzip, which `Report::fetch` expects on the other node.
+    let has_bzip2 = Command::new("bzip2").arg("--version").output().is_ok();
+    let (flag, extension) =
+        if has_bzip2 && !to_stdout { ("-cjf", "tar.bz2") } else { ("-czf", "tar.gz") };
+    let archive = PathBuf::from(format!("{}.{extension}", directory.display()));
+
+    let parent = directory.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut tar = Command::new("tar");
-    tar.arg("-C").arg(parent).arg(flag).arg("-").arg(&top);
-    let archive = PathBuf::from(format!("{}.{ending}", target.display()));
-    if stream {
+    tar.arg("-C").arg(parent).arg(flag).arg("-").arg(name);
+    if to_stdout {
         tar.stdout(Stdio::inherit());
     } else {
         let mut open = fs::OpenOptions::new();
         let file = open.write(true).create(true).truncate(true).mode(0o600).open(&archive);
-        tar.stdout(Stdio::from(io(&archive, file)?));
+        tar.stdout(Stdio::from(writing_to(&archive, file)?));
     }
-    let packed = tar.output().map(|done| {
-        String::from_utf8_lossy(&done.stderr).lines().for_each(warn);
-        done.status
-    });
+
+    let result = tar.output();
+    if let Ok(output) = &result {
+        for line in String::from_utf8_lossy(&output.stderr).lines() {
+            warn(line);
+        }
+    }
     // Ignore errors: any leftover files are only copies.
-    let _ = fs::remove_dir_all(&target);
-    if !packed.is_ok_and(|status| status.success()) {
+    let _ = fs::remove_dir_all(directory);
+
+    if !result.is_ok_and(|output| output.status.success()) {
         return Err(ToolError::new(exit::CANTCREAT, "tar could not create the archive"));
     }
-    Ok((!stream).then_some(archive))
+    Ok(if to_stdout { None } else { Some(archive) })
 }
 
 /// The user-specified time, or else `before_s` seconds ago.
-fn time(text: Option<&str>, before_s: u64) -> Result<SystemTime, ToolError> {
+fn parse_time_or_ago(text: Option<&str>, before_s: u64) -> Result<SystemTime, ToolError> {
     let Some(text) = text else { return Ok(SystemTime::now() - Duration::from_secs(before_s)) };
     let date =
         Date::parse(text).ok_or(ToolError::new(exit::USAGE, format!("invalid time '{text}'")))?;
@@ -156,7 +180,7 @@ fn since_epoch(at: SystemTime) -> u64 {
 
 impl Report<'_> {
     /// The other nodes to collect from.
-    fn others(&self, local: &str) -> Vec<String> {
+    fn other_nodes(&self, local: &str) -> Vec<String> {
         let mut nodes: Vec<String> = match &self.options.nodes {
             Some(nodes) => nodes.iter().map(ToString::to_string).collect(),
             None => {
@@ -174,9 +198,11 @@ impl Report<'_> {
 
     /// Fetches another node's data into `target`. Returns whether that succeeded.
     fn fetch(&self, node: &str, target: &Path, warn: &mut dyn FnMut(&str)) -> bool {
+        // ssh would take such a name as an option.
         if node.starts_with('-') {
             return false;
         }
+
         let shell =
             self.options.remote_shell.unwrap_or("ssh -o BatchMode=yes -o ConnectTimeout=10");
         let mut words = shell.split_whitespace();
@@ -185,14 +211,15 @@ impl Report<'_> {
         if let Some(user) = self.options.remote_user {
             ssh.args(["-l", user]);
         }
-        let (from, to) = (since_epoch(self.from), since_epoch(self.to));
-        let utc = |s: u64| Date::from_epoch(i64::try_from(s).unwrap_or(0)).text(true);
-        let times = format!("--from '{}' --to '{}'", utc(from), utc(to));
+
+        let utc = |at| Date::from_epoch(i64::try_from(since_epoch(at)).unwrap_or(0)).text(true);
+        let times = format!("--from '{}' --to '{}'", utc(self.from), utc(self.to));
         let mut command = format!("crm_report --single-node {times} --dest -");
         for pattern in &self.options.secret_names {
             command += &format!(" --sanitize '{}'", pattern.replace('\'', r"'\''"));
         }
         ssh.arg(node).arg(command);
+
         let mut tar = Command::new("tar");
         tar.args(["-xz", "--strip-components=1", "--no-same-owner", "-f", "-", "-C"]).arg(target);
         pipeline(ssh, tar, warn).unwrap_or(false)
@@ -200,7 +227,7 @@ impl Report<'_> {
 
     /// Collects the local node's data.
     fn collect(&mut self, directory: &Path, warn: &mut dyn FnMut(&str)) -> Result<(), ToolError> {
-        io(directory, fs::DirBuilder::new().mode(0o700).create(directory))?;
+        writing_to(directory, fs::DirBuilder::new().mode(0o700).create(directory))?;
 
         // The CIBs come first, because they show which values to look for in the logs.
         let saved =
@@ -210,13 +237,13 @@ impl Report<'_> {
         if let Some(mut doc) = live.or_else(saved) {
             self.clean_cib(&mut doc);
             let path = directory.join("cib.xml");
-            io(&path, volatile::write(&path, doc.root().to_xml(Style::Pretty)))?;
+            writing_to(&path, volatile::write(&path, doc.root().to_xml(Style::Pretty)))?;
         }
-        self.inputs(directory)?;
+        self.collect_scheduler_inputs(directory)?;
 
         let put = |name: &str, text: &str| {
             let path = directory.join(name);
-            io(&path, volatile::write(&path, self.clean(text)))
+            writing_to(&path, volatile::write(&path, self.clean(text)))
         };
         put("sysinfo.txt", &format!("cib.xml is from {source}\n{}", sysinfo()))?;
         match common_fs::read_lossy(CONFIG, SETTINGS_MAX) {
@@ -224,6 +251,7 @@ impl Report<'_> {
             Err(error) if error.is_missing() => {}
             Err(error) => put("corosync.conf", &format!("# {error}\n"))?,
         }
+
         for (name, tool, args) in [
             ("crm_mon.txt", "crm_mon", &["-1", "-r", "-A", "-f", "-c"][..]),
             ("crm_verify.txt", "crm_verify", &["-V", "--live-check"]),
@@ -235,6 +263,7 @@ impl Report<'_> {
         ] {
             put(name, &own_tool_output(tool, args))?;
         }
+
         put("journal.log", &self.journal())?;
         let mut logs = configured_logs(warn);
         for (ix, path) in self.options.logs.iter().enumerate() {
@@ -250,36 +279,40 @@ impl Report<'_> {
     }
 
     /// Collects the scheduler inputs from the requested period.
-    fn inputs(&mut self, directory: &Path) -> Result<(), ToolError> {
+    fn collect_scheduler_inputs(&mut self, directory: &Path) -> Result<(), ToolError> {
         let Ok(entries) = fs::read_dir(INPUTS) else { return Ok(()) };
         let target = directory.join("pengine");
-        io(&target, fs::create_dir(&target))?;
+        writing_to(&target, fs::create_dir(&target))?;
         for path in entries.flatten().map(|e| e.path()) {
-            let changed = path.metadata().and_then(|m| m.modified());
-            let wanted = changed.is_ok_and(|at| self.from <= at && at <= self.to);
-            let text = match path.extension().and_then(|e| e.to_str()) {
-                _ if !wanted => None,
-                Some("bz2" | "xml") => crate::input::read_file(&path).ok(),
-                _ => None,
-            };
+            let modified = path.metadata().and_then(|m| m.modified());
+            let is_in_period = modified.is_ok_and(|at| self.from <= at && at <= self.to);
+            let is_input = matches!(path.extension().and_then(|e| e.to_str()), Some("bz2" | "xml"));
+            if !is_in_period || !is_input {
+                continue;
+            }
+
             // A file that cannot be read cannot be checked for secrets, so it is left out.
-            let Some(mut doc) = text.and_then(|t| Doc::parse(&t).ok()) else { continue };
+            let Ok(text) = crate::input::read_file(&path) else { continue };
+            let Ok(mut doc) = Doc::parse(&text) else { continue };
             self.clean_cib(&mut doc);
+
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
             let name = format!("{}.xml", name.trim_end_matches(".xml"));
             let path = target.join(name);
-            io(&path, volatile::write(&path, doc.root().to_xml(Style::Pretty)))?;
+            writing_to(&path, volatile::write(&path, doc.root().to_xml(Style::Pretty)))?;
         }
         Ok(())
     }
 
     fn journal(&self) -> String {
-        let (from, to) = (since_epoch(self.from), since_epoch(self.to));
+        let from = since_epoch(self.from);
+        let to = since_epoch(self.to);
+
         let mut journal = Command::new("journalctl");
         journal.args(["--no-pager", "-o", "short-iso"]);
         journal.arg(format!("--since=@{from}")).arg(format!("--until=@{to}"));
         journal.arg(format!("--lines={JOURNAL_LINES_MAX}"));
-        output(&mut journal).unwrap_or_else(|| {
+        output_of(&mut journal).unwrap_or_else(|| {
             "no journal is available on this node, or it is too large for this period\n".into()
         })
     }
@@ -294,7 +327,8 @@ impl Report<'_> {
         let sections = configuration.flat_map(Node::children).filter(|n| n.name() != "crm_config");
         for element in sections.flat_map(Node::descendants) {
             for (key, value) in element.attrs().filter(|(_, value)| *value != MARK) {
-                let name = element.attr("name").filter(|_| key == "value").unwrap_or(key);
+                // The `value` of an nvpair is judged by the pair's name, any other attribute by its own.
+                let name = if key == "value" { element.attr("name").unwrap_or(key) } else { key };
                 self.known.extend(redaction::secrets_in(name, value));
             }
         }
@@ -303,7 +337,8 @@ impl Report<'_> {
 
         redaction::document(doc, &|name| self.secret.is_match(name));
 
-        // An agent may have repeated a value, or it was in the CIB before it became a secret.
+        // Known values may occur elsewhere: an agent may have quoted one, or it was in the CIB before it became a
+        // secret.
         let mut changes = Vec::new();
         for element in doc.root().descendants() {
             for key in ["exit-reason", "value", "options", "run-command"] {
@@ -330,20 +365,27 @@ fn configured_logs(warn: &mut dyn FnMut(&str)) -> Vec<(String, PathBuf)> {
         }
         text => text.unwrap_or_default(),
     };
+
     let mut environment = Environment::default();
-    environment::FILES.into_iter().for_each(|file| environment.read(&read(file)));
-    let config = read(CONFIG);
-    let ring = membership_conf::parse(&config).ok().and_then(|config| config.logging.logfile);
-    logs_of(&environment, ring.as_deref())
+    for file in environment::FILES {
+        environment.read(&read(file));
+    }
+    let config = membership_conf::parse(&read(CONFIG)).ok();
+    let corosync_log = config.and_then(|config| config.logging.logfile);
+    logs_of(&environment, corosync_log.as_deref())
 }
 
-fn logs_of(environment: &Environment, ring: Option<&str>) -> Vec<(String, PathBuf)> {
-    let daemon = environment.get("PCMK_logfile").unwrap_or(LOGFILE);
-    let all =
-        [("pacemaker.log", Some(daemon)), ("corosync.log", ring.filter(|path| *path != daemon))];
-    let files = all.into_iter().filter_map(|(name, path)| Some((name, path?)));
-    let files = files.filter(|(_, path)| path.starts_with('/') && *path != "/dev/null");
-    files.map(|(name, path)| (name.to_owned(), PathBuf::from(path))).collect()
+fn logs_of(environment: &Environment, corosync_log: Option<&str>) -> Vec<(String, PathBuf)> {
+    let daemon_log = environment.get("PCMK_logfile").unwrap_or(LOGFILE);
+    let mut logs = vec![("pacemaker.log", daemon_log)];
+    if let Some(path) = corosync_log
+        && path != daemon_log
+    {
+        logs.push(("corosync.log", path));
+    }
+
+    logs.retain(|(_, path)| path.starts_with('/') && *path != "/dev/null");
+    logs.into_iter().map(|(name, path)| (name.to_owned(), PathBuf::from(path))).collect()
 }
 
 /// The tail of a log of any size, starting at a line boundary.
@@ -352,11 +394,13 @@ fn end_of(path: &Path, max: u64) -> std::io::Result<String> {
     if !fs::metadata(path)?.is_file() {
         return Err(std::io::ErrorKind::InvalidInput.into());
     }
+
     let mut file = fs::File::open(path)?;
     let left_out = file.metadata()?.len().saturating_sub(max);
     file.seek(SeekFrom::Start(left_out))?;
     let mut bytes = Vec::new();
     file.take(max).read_to_end(&mut bytes)?;
+
     let text = String::from_utf8_lossy(&bytes);
     Ok(match left_out {
         0 => text.into_owned(),
@@ -373,22 +417,29 @@ fn pipeline(
     mut sink: Command,
     warn: &mut dyn FnMut(&str),
 ) -> std::io::Result<bool> {
-    let ((errors, error_writer), (data, data_writer)) = (std::io::pipe()?, std::io::pipe()?);
+    let (errors, error_writer) = std::io::pipe()?;
+    let (data, data_writer) = std::io::pipe()?;
     source.stdin(Stdio::null()).stdout(data_writer).stderr(error_writer.try_clone()?);
-    let children = [source.spawn(), sink.stdin(data).stderr(error_writer).spawn()];
-    // The commands hold the ends of the pipes open.
+    sink.stdin(data).stderr(error_writer);
+    let children = [source.spawn(), sink.spawn()];
+
+    // The `Command`s hold copies of the pipes' ends. Close those, or the readers would never see the end of input.
     drop((source, sink));
     for line in BufReader::new(errors.take(LOG_MAX)).split(b'\n').map_while(Result::ok) {
         warn(String::from_utf8_lossy(&line).trim_end());
     }
+
     let statuses = children.map(|child| child?.wait());
     Ok(statuses.iter().all(|status| status.as_ref().is_ok_and(|status| status.success())))
 }
 
-/// The output of a program, if it can be run.
-fn output(command: &mut Command) -> Option<String> {
+/// The standard output of a program, if it succeeds.
+fn output_of(command: &mut Command) -> Option<String> {
     let done = bounded::output(command).ok()?;
-    done.status.success().then(|| String::from_utf8_lossy(&done.stdout).into_owned())
+    if !done.status.success() {
+        return None;
+    }
+    Some(String::from_utf8_lossy(&done.stdout).into_owned())
 }
 
 /// The output of one of our own tools, including errors.
@@ -405,11 +456,11 @@ fn own_tool_output(tool: &str, args: &[&str]) -> String {
 
 fn sysinfo() -> String {
     let mut text = format!("Systole {}\n", env!("CARGO_PKG_VERSION"));
-    text += &output(Command::new("uname").arg("-a")).unwrap_or_default();
+    text += &output_of(Command::new("uname").arg("-a")).unwrap_or_default();
     for file in ["/etc/os-release", "/proc/loadavg", "/proc/uptime", "/proc/meminfo"] {
         text += &format!("\n{file}:\n{}", fs::read_to_string(file).unwrap_or_default());
     }
-    text += &output(Command::new("df").arg("-h")).unwrap_or_default();
+    text += &output_of(Command::new("df").arg("-h")).unwrap_or_default();
     text
 }
 

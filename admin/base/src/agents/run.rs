@@ -25,7 +25,7 @@ const REMOTE: &str = include_str!("remote.xml");
 /// # Errors
 /// If this program cannot be executed.
 pub fn built_in() -> std::io::Result<Vec<(Agent, String)>> {
-    let ocf_names = super::sorted(super::native().collect());
+    let ocf_names = super::sorted_unique(super::native().collect());
     let ocf = ocf_names
         .iter()
         .map(String::as_str)

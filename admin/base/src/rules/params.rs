@@ -1,4 +1,5 @@
-//! Checks a primitive against the metadata of its agent.
+//! Checks each primitive against the metadata of its agent: the agent must be installed, its parameters known and
+//! valid, the required ones set, and its operations known. If all that holds, the agent itself may still object.
 
 use std::cell::LazyCell;
 
@@ -43,31 +44,35 @@ pub(super) fn check(input: &Input<'_>) -> Vec<Finding> {
     for primitive in input.resources_in_scope().filter(|element| element.name() == "primitive") {
         let id = primitive.attr("id").unwrap_or_default();
         let sources = sources(input.cib, primitive);
-        // Without an agent, the schema objects.
+        // Schema validation reports a primitive that names no agent.
         let Some(agent) = agent_in(&sources) else { continue };
 
-        let mut own = Vec::new();
+        let mut findings = Vec::new();
         match &*input.answers.description(&agent) {
-            // Other nodes have the agent, and the readiness checks show whether those are enough.
+            // The resource has started, so another node has the agent. The readiness checks show whether enough nodes
+            // do.
             Description::Missing(_) if started.contains(&(id, agent.name.as_str())) => continue,
             Description::Missing(remedy) => {
                 let what = format!("the agent {agent} is not installed on this node");
-                own.push(impossible(what).with_remedy(remedy.clone()));
+                findings.push(impossible(what).with_remedy(remedy.clone()));
             }
             Description::Known { metadata, .. } => {
-                own.extend(against(&agent, &sources, &metadata.parameters));
-                own.extend(operations(&sources, metadata).into_iter().map(impossible));
+                findings.extend(invalid_parameters(&agent, &sources, &metadata.parameters));
+                findings.extend(missing_parameters(&agent, &sources, &metadata.parameters));
+                findings.extend(unknown_operations(&sources, metadata).into_iter().map(impossible));
             }
+            // Without metadata, there is nothing to check against.
             Description::Mute => {}
         }
 
-        if own.is_empty() {
+        // Ask the agent only about parameters that have passed the checks above.
+        if findings.is_empty() {
             let params =
                 inherited(primitive).into_iter().chain(pairs(primitive, "instance_attributes"));
             let params = params.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-            own.extend(input.answers.objection(&agent, params).map(impossible));
+            findings.extend(input.answers.objection(&agent, params).map(impossible));
         }
-        found.extend(own.into_iter().map(|finding| finding.in_resource(id)));
+        found.extend(findings.into_iter().map(|finding| finding.in_resource(id)));
     }
     found
 }
@@ -83,10 +88,15 @@ fn agent_in(sources: &[Node<'_>]) -> Option<Agent> {
 
 /// The parameters that a primitive gets from its parents and its template. Later ones take precedence.
 pub(super) fn inherited(primitive: Node<'_>) -> Vec<(&str, &str)> {
-    let mut givers = sources(primitive.doc(), primitive).split_off(1);
+    // Collect them from the nearest to the farthest, beginning with the template.
+    let mut ancestors = sources(primitive.doc(), primitive).split_off(1);
     let parents = std::iter::successors(primitive.parent(), |parent| parent.parent());
-    givers.extend(parents.take_while(|parent| super::KINDS.contains(&parent.name())));
-    givers.into_iter().rev().flat_map(|giver| pairs(giver, "instance_attributes")).collect()
+    ancestors.extend(parents.take_while(|parent| super::KINDS.contains(&parent.name())));
+    ancestors
+        .into_iter()
+        .rev()
+        .flat_map(|ancestor| pairs(ancestor, "instance_attributes"))
+        .collect()
 }
 
 /// Parameters of fence devices that the cluster reads.
@@ -94,45 +104,76 @@ fn is_for_fencer(name: &str) -> bool {
     FENCE_DEVICE.iter().any(|o| o.name == name)
 }
 
-/// The user chooses the names of these parameters, so the metadata cannot list them.
+/// Whether this is a secret of the container agent. The user chooses the names of those, so the metadata cannot list
+/// them.
 fn is_container_secret(agent: &Agent, name: &str) -> bool {
     *agent == super::bundles::native_agent()
         && name.starts_with(cib_model::container::SECRET_PREFIX)
 }
 
-fn against(agent: &Agent, sources: &[Node<'_>], known: &[AgentParameter]) -> Vec<Finding> {
-    let is_fencing = agent.class == "stonith";
-    let given: Vec<(&str, &str)> =
-        sources.iter().flat_map(|s| pairs(*s, "instance_attributes")).collect();
-    let mut found = Vec::new();
-    for (name, value) in &given {
-        match known.iter().find(|parameter| parameter.name == *name) {
-            Some(parameter) => found.extend(value_error(parameter, value).map(impossible)),
-            None if is_fencing && is_for_fencer(name) => {}
-            None if is_container_secret(agent, name) => {}
-            None if known.is_empty() || name.starts_with("trace_") => {}
-            None => {
-                if let Some(place) = settings::in_wrong_place(name) {
-                    found.push(place);
-                    continue;
-                }
-                let fencing = FENCE_DEVICE.iter().map(|o| o.name);
-                let fencing = fencing.filter(|_| is_fencing);
-                let hint = hint(name, known.iter().map(|p| p.name.as_str()).chain(fencing));
-                found.push(impossible(format!("{agent} has no parameter '{name}'{hint}")));
-            }
-        }
-    }
+/// The parameters that are set in a primitive or its template.
+fn own_parameters<'a>(sources: &[Node<'a>]) -> Vec<(&'a str, &'a str)> {
+    sources.iter().flat_map(|source| pairs(*source, "instance_attributes")).collect()
+}
 
-    let from_parents = inherited(sources[0]);
-    let is_given = |name: &str| given.iter().chain(&from_parents).any(|(known, _)| *known == name);
+/// Findings about parameters that the agent does not know, or whose values have the wrong type.
+fn invalid_parameters(
+    agent: &Agent,
+    sources: &[Node<'_>],
+    known: &[AgentParameter],
+) -> Vec<Finding> {
+    let is_fencing = agent.class == "stonith";
+
+    let mut found = Vec::new();
+    for (name, value) in own_parameters(sources) {
+        if let Some(parameter) = known.iter().find(|parameter| parameter.name == name) {
+            found.extend(value_error(parameter, value).map(impossible));
+            continue;
+        }
+
+        // `trace_ra` and similar parameters are read by the shell library of the OCF agents.
+        let may_be_unlisted = (is_fencing && is_for_fencer(name))
+            || is_container_secret(agent, name)
+            || known.is_empty()
+            || name.starts_with("trace_");
+        if may_be_unlisted {
+            continue;
+        }
+        if let Some(finding) = settings::in_wrong_place(name) {
+            found.push(finding);
+            continue;
+        }
+
+        let mut candidates: Vec<&str> = known.iter().map(|p| p.name.as_str()).collect();
+        if is_fencing {
+            candidates.extend(FENCE_DEVICE.iter().map(|option| option.name));
+        }
+        let hint = hint(name, candidates.into_iter());
+        found.push(impossible(format!("{agent} has no parameter '{name}'{hint}")));
+    }
+    found
+}
+
+/// Findings about required parameters that are not set.
+fn missing_parameters(
+    agent: &Agent,
+    sources: &[Node<'_>],
+    known: &[AgentParameter],
+) -> Vec<Finding> {
+    let mut given = own_parameters(sources);
+    given.extend(inherited(sources[0]));
+    let is_given = |name: &str| given.iter().any(|(given_name, _)| *given_name == name);
+
+    let mut found = Vec::new();
     for parameter in known.iter().filter(|p| p.must_be_set()) {
         let name = parameter.name.as_str();
-        let given = is_given(name) || parameter.obsoletes.as_deref().is_some_and(is_given);
-        // The deprecation may be marked on another name of the parameter.
-        let renamed = known.iter().any(|p| p.obsoletes.as_deref() == Some(name));
-        let supplied = is_fencing && SUPPLIED_FENCE_PARAMETERS.contains(&name);
-        if !(given || renamed || supplied) {
+        let is_set = is_given(name) || parameter.obsoletes.as_deref().is_some_and(is_given);
+        // The metadata may mark an old name only on the parameter that replaces it.
+        let is_obsolete = known.iter().any(|p| p.obsoletes.as_deref() == Some(name));
+        let is_supplied_by_fencer =
+            agent.class == "stonith" && SUPPLIED_FENCE_PARAMETERS.contains(&name);
+
+        if !(is_set || is_obsolete || is_supplied_by_fencer) {
             let what = format!("the parameter '{name}' is required by {agent} but is not set");
             found.push(impossible(what));
         }
@@ -146,11 +187,13 @@ fn is_quoted_in(description: &str, word: &str) -> bool {
 }
 
 fn value_error(parameter: &AgentParameter, value: &str) -> Option<String> {
-    let (name, text) = (&parameter.name, value.trim());
+    let name = &parameter.name;
+    let text = value.trim();
     // The value of a secret is stored elsewhere.
     if text.starts_with(SECRET_MARK) {
         return None;
     }
+
     let values = &parameter.values;
     match parameter.r#type.as_str() {
         "integer" if !is_number(text) => Some(format!("{name}={value} is not an integer")),
@@ -165,15 +208,15 @@ fn value_error(parameter: &AgentParameter, value: &str) -> Option<String> {
     }
 }
 
-/// Agents use the type integer for numbers with a unit as well: `dampen` of `ocf:pacemaker:ping` is
-/// `5s`.
+/// Whether this is an integer with an optional unit. Agents declare those as integers too: `dampen` of
+/// `ocf:pacemaker:ping` is `5s`.
 fn is_number(text: &str) -> bool {
     let unit = text.trim_start_matches(['+', '-']).trim_start_matches(|c: char| c.is_ascii_digit());
     let has_digits = text.chars().any(|c| c.is_ascii_digit());
     has_digits && unit.len() <= 3 && unit.chars().all(|c| c.is_ascii_alphabetic() || c == '%')
 }
 
-fn operations(sources: &[Node<'_>], metadata: &AgentMetadata) -> Vec<String> {
+fn unknown_operations(sources: &[Node<'_>], metadata: &AgentMetadata) -> Vec<String> {
     let standard = RECORDED_ACTIONS.into_iter().chain(["validate-all", "status"]);
     let known: Vec<&str> = metadata.actions.iter().map(|a| &*a.name).chain(standard).collect();
     let ops = sources.iter().flat_map(|s| s.children_named("operations"));
