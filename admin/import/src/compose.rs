@@ -10,45 +10,48 @@ use common_text::command;
 
 use super::state::ImportState;
 
+/// Imports the Compose file `file`, whose content is `text`.
 pub(super) fn read(
-    found: &mut ImportState,
+    state: &mut ImportState,
     text: &str,
     file: &Path,
     options: &Options,
 ) -> anyhow::Result<()> {
-    let files = Files::find(text, file, options, &mut found.notes)?;
-    read_files(found, files, options)
+    let files = Files::find(text, file, options, &mut state.notes)?;
+    read_files(state, files, options)
 }
 
-fn read_files(found: &mut ImportState, files: Files<'_>, options: &Options) -> anyhow::Result<()> {
-    let info = found.info.as_ref();
+fn read_files(state: &mut ImportState, files: Files<'_>, options: &Options) -> anyhow::Result<()> {
+    let info = state.info.as_ref();
     let nodes = info.into_iter().flat_map(|info| &info.nodes);
     let cluster = Cluster {
-        cib: &found.doc,
+        cib: &state.doc,
         local_node: info.map(|info| info.name.clone()).filter(|node| !node.is_empty()),
         nodes: nodes.map(|(_, node, _)| node.clone()).collect(),
-        databases: database::all(&found.doc).into_iter().map(str::to_owned).collect(),
+        databases: database::all(&state.doc).into_iter().map(str::to_owned).collect(),
         nodes_running,
         stored_secret,
         payload_name,
     };
     let Translation { definition, previous, source, line } =
-        application_compose::translate(files, options, &cluster, &Host::LOCAL, &mut found.notes)?;
+        application_compose::translate(files, options, &cluster, &Host::LOCAL, &mut state.notes)?;
 
-    found.whole(line, |found| add(found, &previous, &definition))?;
+    state.whole(line, |state| put_services(state, &previous, &definition))?;
 
-    let is_stopped = |id: &&String| previous.get(id).is_none_or(|earlier| earlier.is_disabled());
-    let services = definition.services.iter().filter(|service| !service.is_job());
-    let stopped = services.map(|service| &service.id).filter(is_stopped);
-    found.steps.extend(stopped.map(|id| command!("systole resource enable {}", id).bare()));
+    // New services are imported as stopped. Suggest the commands that start them, and any that were disabled before.
+    for service in definition.services.iter().filter(|service| !service.is_job()) {
+        if previous.get(&service.id).is_none_or(|earlier| earlier.is_disabled()) {
+            state.steps.push(command!("systole resource enable {}", &service.id).bare());
+        }
+    }
 
-    found.application = Some(source);
+    state.application = Some(source);
     Ok(())
 }
 
-/// Writes the services. New ones are stopped.
-fn add(
-    found: &mut ImportState,
+/// Writes the services that differ from `previous` to the configuration. New ones are disabled.
+fn put_services(
+    state: &mut ImportState,
     previous: &Definition,
     definition: &Definition,
 ) -> anyhow::Result<()> {
@@ -57,19 +60,20 @@ fn add(
         if earlier == Some(service) {
             continue;
         }
+
+        // The ids of a new service and of a new floating address must be free.
         if earlier.is_none() {
-            found.ensure_new(&service.id)?;
+            state.ensure_new(&service.id)?;
         }
-        let address = application::address_id(&service.id);
-        if service.address().is_some() && earlier.is_none_or(|earlier| earlier.address().is_none())
-        {
-            found.ensure_new(&address)?;
+        let had_address = earlier.is_some_and(|earlier| earlier.address().is_some());
+        if service.address().is_some() && !had_address {
+            state.ensure_new(&application::address_id(&service.id))?;
         }
 
         let service = if earlier.is_none() { service.enabled(false) } else { service.clone() };
-        service.put(&mut found.doc, &Vec::from_iter(earlier));
-        if let Some(bundle) = found.find(&service.id).map(|bundle| bundle.id()) {
-            found.mark_changed(bundle);
+        service.put(&mut state.doc, &Vec::from_iter(earlier));
+        if let Some(bundle) = state.find(&service.id).map(|bundle| bundle.id()) {
+            state.mark_changed(bundle);
         }
     }
     Ok(())
