@@ -3,12 +3,12 @@
 //! The `systole` verbs (`cli/verbs`) print the results and `systole-web` (`web/server`) serves them, so both
 //! give the same answers. This crate never writes to a terminal.
 //!
-//! The modules are grouped by the operator's task. A group uses only groups that are listed above it, and its header
-//! names them.
+//! The modules are grouped by the operator's task. A group may use only the groups that are listed above it. The
+//! header of each group names those that it uses.
 //!
 //! | group | task |
 //! |---|---|
-//! | [`shared`] | none: the connection, errors and helpers |
+//! | [`shared`] | support the other groups: the connection, errors and helpers |
 //! | [`syntax`] | read and write the configuration as text |
 //! | [`state`] | see what the cluster is doing now |
 //! | [`writing`] | preview a change, and send it to the cluster |

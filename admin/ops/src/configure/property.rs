@@ -1,9 +1,11 @@
-//! The cluster's options.
+//! Lists, validates and sets cluster options, and the defaults for resources and operations.
+//!
+//! Some options have a current and a former name. Either is accepted, and a change applies to both.
 
 use admin_base::agent_state::marks;
 use admin_base::rules::{hint, right_place};
-use anyhow::{Context, bail, ensure};
-use cib_model::{Attrs, OPTIONS, Options};
+use anyhow::{Context, anyhow, ensure};
+use cib_model::{Attrs, OPTIONS, OptionDef, Options};
 use cib_store::{Operation, unconfirmed};
 use cib_xml::{Doc, Node, quoted};
 use crm_procedures::registry;
@@ -19,6 +21,7 @@ const DEFAULT_BLOCK: &str = "cib-bootstrap-options";
 pub fn list(cib: &Doc) -> Vec<(String, String)> {
     let section = cib_model::section(cib.root(), "crm_config");
     let blocks = section.into_iter().flat_map(|s| s.children_named("cluster_property_set"));
+    // The cluster keeps its own state in blocks of this section too.
     let blocks = blocks.filter(|block| {
         !unconfirmed::is_holder(*block)
             && !marks::is_block(*block)
@@ -33,23 +36,34 @@ pub fn list(cib: &Doc) -> Vec<(String, String)> {
 /// # Errors
 /// If an item is not a `name=value` pair, or an option to be removed is not set.
 pub fn set(cib: &Doc, pairs: &[String]) -> anyhow::Result<Operation> {
-    let (unset, set): (Vec<String>, Vec<String>) =
-        pairs.iter().cloned().partition(|p| p.ends_with('='));
+    let (removals, updates): (Vec<String>, Vec<String>) =
+        pairs.iter().cloned().partition(|text| text.ends_with('='));
+
     let mut operations = Vec::new();
-    if !set.is_empty() {
-        operations.push(merge("crm_config", &assignments(cib, &set)?));
+    if !updates.is_empty() {
+        operations.push(merge("crm_config", &assignments(cib, &updates)?));
     }
-    for text in &unset {
-        let name = pair(text)?.0;
-        let option = OPTIONS.iter().find(|o| o.name == name || o.former == Some(name));
-        let names = option.map_or([name; 2], |o| [o.name, o.former.unwrap_or(o.name)]);
-        let [one, other] = names.map(quoted);
-        let pair = format!("nvpair[@name={one} or @name={other}]");
-        let xpath = format!("/cib/configuration/crm_config//{pair}");
+    for text in &removals {
+        let (name, _) = pair(text)?;
+        let [current, former] = names_of(name).map(quoted);
+        let nvpair = format!("nvpair[@name={current} or @name={former}]");
+        let xpath = format!("/cib/configuration/crm_config//{nvpair}");
         let what = format!("configured option {name}; see 'systole property list'");
         operations.push(edit::delete(cib, &xpath, &what)?);
     }
     Ok(Operation::Transaction(operations))
+}
+
+fn find_option(name: &str) -> Option<&'static OptionDef> {
+    OPTIONS.iter().find(|option| option.name == name || option.former == Some(name))
+}
+
+/// The current and the former name of an option. They are equal unless the option has been renamed.
+fn names_of(name: &str) -> [&str; 2] {
+    match find_option(name) {
+        Some(option) => [option.name, option.former.unwrap_or(option.name)],
+        None => [name, name],
+    }
 }
 
 /// Builds the operation that sets resource defaults (`defaults`), operation defaults (`op-defaults`) or
@@ -58,12 +72,15 @@ pub fn set(cib: &Doc, pairs: &[String]) -> anyhow::Result<Operation> {
 /// # Errors
 /// If an item is not a `name=value` pair.
 pub fn set_defaults(cib: &Doc, kind: &str, pairs: &[String]) -> anyhow::Result<Operation> {
-    pairs.iter().try_for_each(|text| pair(text).map(drop))?;
+    for text in pairs {
+        pair(text)?;
+    }
+
     let (section, _) = entry::place(kind).context("defaults have a section")?;
     let section = cib_model::section(cib.root(), section);
-    let blocks = section.into_iter().flat_map(|section| section.children());
+    let mut blocks = section.into_iter().flat_map(|section| section.children());
     // Blocks with a rule apply only to some resources.
-    match blocks.clone().find(|block| block.child("rule").is_none()) {
+    match blocks.find(|block| block.child("rule").is_none()) {
         Some(block) => object::update(cib, block, pairs),
         None => {
             let pairs: Vec<String> = pairs.iter().filter(|p| !p.ends_with('=')).cloned().collect();
@@ -80,18 +97,12 @@ pub fn check(pairs: &[String]) -> anyhow::Result<()> {
     let mut set = Attrs::new();
     for text in pairs.iter().filter(|text| !text.ends_with('=')) {
         let (name, value) = pair(text)?;
-        let known = OPTIONS.iter().any(|o| o.name == name || o.former == Some(name));
-        if !known && let Some(place) = right_place(name) {
-            bail!("{place}");
+        if find_option(name).is_none() {
+            return Err(unknown_option(name));
         }
-        let names = OPTIONS.iter().flat_map(|o| [Some(o.name), o.former]).flatten();
-        let remedy = match hint(name, names) {
-            hint if hint.is_empty() => "; see 'systole property describe', or use".to_owned(),
-            hint => format!("{hint} Use"),
-        };
-        ensure!(known, "unknown option '{name}'{remedy} --force to set it anyway");
         set.set(name, value);
     }
+
     let invalid: Vec<String> =
         Options::new(set).invalid().map(|(name, value)| format!("{name}={value}")).collect();
     ensure!(
@@ -102,44 +113,77 @@ pub fn check(pairs: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The error for a name that is not a cluster option. It says where the setting belongs, or suggests a similar name.
+fn unknown_option(name: &str) -> anyhow::Error {
+    if let Some(place) = right_place(name) {
+        return anyhow!("{place}");
+    }
+
+    let names = OPTIONS.iter().flat_map(|o| [Some(o.name), o.former]).flatten();
+    let remedy = match hint(name, names) {
+        hint if hint.is_empty() => "; see 'systole property describe', or use".to_owned(),
+        hint => format!("{hint} Use"),
+    };
+    anyhow!("unknown option '{name}'{remedy} --force to set it anyway")
+}
+
+/// An `nvpair` to which an option's new value is written.
+struct Target {
+    block_id: String,
+    id: String,
+    name: String,
+}
+
 /// The new option values to merge into the section, each in the block where it is already set.
 fn assignments(cib: &Doc, pairs: &[String]) -> anyhow::Result<Doc> {
     let section = cib_model::section(cib.root(), "crm_config");
     let blocks = section.into_iter().flat_map(|s| s.children_named("cluster_property_set"));
     // Blocks with a rule apply only at certain times.
     let blocks: Vec<Node<'_>> = blocks.filter(|block| block.child("rule").is_none()).collect();
+
     let mut doc = Doc::new("crm_config");
+    let root = doc.root_id();
     for text in pairs {
         let (name, value) = pair(text)?;
-        // A renamed option may be set under its other name, which could take precedence.
-        let option = OPTIONS.iter().find(|o| o.name == name || o.former == Some(name));
-        let other = option.map(|o| if o.name == name { o.former.unwrap_or(name) } else { o.name });
-        let mut places = Vec::new();
-        for block in &blocks {
-            for pair in block.children_named("nvpair") {
-                let known =
-                    pair.attr("name").filter(|known| *known == name || Some(*known) == other);
-                if let (Some(block), Some(id), Some(known)) =
-                    (block.attr("id"), pair.attr("id"), known)
-                {
-                    places.push((block.to_owned(), id.to_owned(), known.to_owned()));
-                }
-            }
-        }
-        if places.is_empty() {
-            let id = xml_id(&format!("{DEFAULT_BLOCK}-{name}"));
-            places.push((DEFAULT_BLOCK.to_owned(), id, name.to_owned()));
-        }
-        for (block, id, name) in places {
-            let known = doc.root().children().find(|known| known.attr("id") == Some(&block));
-            let (known, root) = (known.map(Node::id), doc.root_id());
-            let holder = known.unwrap_or_else(|| {
-                append(&mut doc, root, "cluster_property_set", &[("id", &block)])
-            });
-            append(&mut doc, holder, "nvpair", &[("id", &id), ("name", &name), ("value", value)]);
+        for Target { block_id, id, name } in targets(&blocks, name) {
+            let existing = doc.root().children().find(|block| block.attr("id") == Some(&block_id));
+            let block = match existing.map(Node::id) {
+                Some(block) => block,
+                None => append(&mut doc, root, "cluster_property_set", &[("id", &block_id)]),
+            };
+            append(&mut doc, block, "nvpair", &[("id", &id), ("name", &name), ("value", value)]);
         }
     }
     Ok(doc)
+}
+
+/// The pairs that set an option in `blocks`, or else a new one in the default block.
+fn targets(blocks: &[Node<'_>], option: &str) -> Vec<Target> {
+    // A renamed option may be set under its other name, which could take precedence.
+    let names = names_of(option);
+
+    let mut targets = Vec::new();
+    for block in blocks {
+        let Some(block_id) = block.attr("id") else { continue };
+        for nvpair in block.children_named("nvpair") {
+            if let Some(id) = nvpair.attr("id")
+                && let Some(name) = nvpair.attr("name")
+                && names.contains(&name)
+            {
+                targets.push(Target {
+                    block_id: block_id.to_owned(),
+                    id: id.to_owned(),
+                    name: name.to_owned(),
+                });
+            }
+        }
+    }
+
+    if targets.is_empty() {
+        let id = xml_id(&format!("{DEFAULT_BLOCK}-{option}"));
+        targets.push(Target { block_id: DEFAULT_BLOCK.to_owned(), id, name: option.to_owned() });
+    }
+    targets
 }
 
 #[cfg(test)]

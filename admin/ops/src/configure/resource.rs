@@ -1,4 +1,7 @@
-//! Changes to resources, groups and clones.
+//! Finds resources, and changes resources, groups and clones.
+//!
+//! Most functions only build an [`Operation`] from a CIB, which the caller previews or sends. The exceptions are those
+//! that take a [`Cluster`], such as [`clean_up`], which send requests to the daemon.
 
 mod arrange;
 pub mod hold;
@@ -14,7 +17,7 @@ use cib_model::Role;
 use cib_store::Operation;
 use cib_xml::{Doc, Node, quoted};
 use crm_api::Request;
-use crm_scheduler::overview::{Overview, RscView};
+use crm_scheduler::overview::{NodeView, Overview, RscView};
 
 use crate::Cluster;
 pub use crate::shared::edit::KINDS;
@@ -74,20 +77,25 @@ pub fn untagged(cib: &Doc, ids: &[String]) -> Vec<String> {
 /// # Errors
 /// If there is neither such a resource nor such a tag.
 pub fn find_constrained<'a>(cib: &'a Doc, id: &str) -> anyhow::Result<Node<'a>> {
-    let member =
-        tagged(cib, id).and_then(|members| members.into_iter().find_map(|id| find(cib, id).ok()));
-    member.map_or_else(|| find(cib, id), Ok)
+    let members = tagged(cib, id).unwrap_or_default();
+    match members.into_iter().find_map(|member| find(cib, member).ok()) {
+        Some(first) => Ok(first),
+        None => find(cib, id),
+    }
 }
 
 /// The names of a resource or its descendants in the executors and the operation history. Includes deleted
 /// resources that are still tracked.
 pub fn executor_names(view: &Overview, id: &str) -> BTreeSet<String> {
-    let named = |rsc: &&RscView| *rsc.id == *id || *rsc.shown_id == *id || *rsc.def.id == *id;
-    let name = |rsc: &RscView| {
-        let own = if rsc.unique { &rsc.id } else { &rsc.def.id };
-        rsc.history_id.as_deref().unwrap_or(own).to_owned()
+    let is_named = |rsc: &&RscView| *rsc.id == *id || *rsc.shown_id == *id || *rsc.def.id == *id;
+    let executor_name = |rsc: &RscView| {
+        // The instances of an anonymous clone have no instance number in the executor.
+        let default = if rsc.unique { &rsc.id } else { &rsc.def.id };
+        rsc.history_id.as_deref().unwrap_or(default).to_owned()
     };
-    status::primitives(view, view.resources.iter().filter(named)).into_iter().map(name).collect()
+
+    let primitives = status::primitives(view, view.resources.iter().filter(is_named));
+    primitives.into_iter().map(executor_name).collect()
 }
 
 /// Builds a `<primitive>` from tokens: parameters `NAME=VALUE`, then any number of `op ACTION NAME=VALUE …`,
@@ -136,15 +144,18 @@ impl Place<'_> {
             let role = ["meta", "target-role=Stopped"].map(str::to_owned);
             entry::change(&mut new, "resources", root, &role, entry::update)?;
         }
-        // In the other places, the monitors depend on the configuration.
-        // Every member verifies a fence device, so a monitor would only add logins.
+
+        // A template (`@NAME`) may define the monitor. Every member verifies a fence device, so a monitor would only
+        // add logins.
         let needs_monitor = !agent.starts_with('@') && !agent.starts_with("stonith:");
+        // In the other places, the roles to monitor depend on the configuration, so `create` adds the monitors.
         if matches!(self, Place::Alone | Place::Promotable) && needs_monitor {
             monitors::add_missing(&mut new, root, None, self == Place::Promotable)?;
         }
         Ok(new)
     }
 
+    /// Whether the primitive `new` would be promotable in this place.
     fn is_promotable(self, cib: &Doc, new: &Doc) -> anyhow::Result<bool> {
         Ok(match self {
             Place::Alone => false,
@@ -190,30 +201,37 @@ pub fn create(cib: &Doc, new: &Doc, place: Place<'_>) -> anyhow::Result<Operatio
         Place::Group(_) | Place::Bundle(_) if find(cib, id).is_ok() => {
             bail!("resource '{id}' already exists");
         }
-        Place::Group(group) => Ok(merge("resources", &inside("group", group, new))),
+        Place::Group(group) => Ok(merge("resources", &wrap_in("group", group, new))),
         Place::Bundle(bundle) => {
-            let known = find(cib, bundle)?;
-            if known.name() != "bundle" {
-                bail!("'{bundle}' is not a bundle");
-            }
-            if let Some(inner) = known.child("primitive").and_then(|inner| inner.attr("id")) {
-                bail!("the bundle {bundle} already has a resource: {inner}");
-            }
-            let network = known.child("network");
-            let has = |name| network.is_some_and(|network| network.attr(name).is_some());
-            if !has("ip-range-start") && !has("control-port") {
-                bail!(
-                    "the cluster could not reach a resource inside {bundle}, and would stop its containers: \
-                     give the bundle an ip-range-start or a control-port first"
-                );
-            }
-            Ok(merge("resources", &inside("bundle", bundle, new)))
+            ensure_bundle_accepts_resource(cib, bundle)?;
+            Ok(merge("resources", &wrap_in("bundle", bundle, new)))
         }
     }
 }
 
+/// Requires a bundle that has no resource yet, and whose containers the cluster can connect to.
+fn ensure_bundle_accepts_resource(cib: &Doc, bundle: &str) -> anyhow::Result<()> {
+    let element = find(cib, bundle)?;
+    if element.name() != "bundle" {
+        bail!("'{bundle}' is not a bundle");
+    }
+    if let Some(inner) = element.child("primitive").and_then(|inner| inner.attr("id")) {
+        bail!("the bundle {bundle} already has a resource: {inner}");
+    }
+
+    let network = element.child("network");
+    let has = |name| network.is_some_and(|network| network.attr(name).is_some());
+    if !has("ip-range-start") && !has("control-port") {
+        bail!(
+            "the cluster could not reach a resource inside {bundle}, and would stop its containers: \
+             give the bundle an ip-range-start or a control-port first"
+        );
+    }
+    Ok(())
+}
+
 /// Wraps a resource in an element.
-fn inside(kind: &str, id: &str, inner: &Doc) -> Doc {
+fn wrap_in(kind: &str, id: &str, inner: &Doc) -> Doc {
     let mut element = edit::element(kind, &[("id", id)]);
     element.append_copy(element.root_id(), inner.root());
     element
@@ -228,7 +246,7 @@ fn in_new_clone(new: &Doc, promotable: bool) -> anyhow::Result<Doc> {
     };
     let mut inner = new.clone();
     let pairs = take_meta(&mut inner, is_for_clone);
-    wrapped(inner.root(), &pairs, promotable)
+    wrap_in_clone(inner.root(), &pairs, promotable)
 }
 
 /// Removes the selected meta-attributes from a resource, and returns them as `NAME=VALUE`.
@@ -252,11 +270,12 @@ fn take_meta(resource: &mut Doc, is_selected: impl Fn(&str) -> bool) -> Vec<Stri
 }
 
 /// Wraps `inner` in a clone.
-fn wrapped(inner: Node<'_>, pairs: &[String], promotable: bool) -> anyhow::Result<Doc> {
+fn wrap_in_clone(inner: Node<'_>, pairs: &[String], promotable: bool) -> anyhow::Result<Doc> {
     let id = format!("{}-clone", inner.attr("id").unwrap_or_default());
     let mut doc = edit::element("clone", &[("id", &id)]);
     let root = doc.root_id();
     doc.append_copy(root, inner);
+
     let mut pairs = pairs.to_vec();
     if promotable {
         pairs.retain(|pair| !pair.starts_with("promotable="));
@@ -283,28 +302,27 @@ fn replace_by(old: &[&str], new: &Doc) -> Operation {
 /// If the resource does not exist, or is part of another one.
 pub fn wrap(cib: &Doc, id: &str, pairs: &[String], promotable: bool) -> anyhow::Result<Operation> {
     let inner = find(cib, id)?;
-    if inner.parent().is_some_and(|p| p.name() != "resources") {
-        bail!(
-            "{id} is already part of {}",
-            inner.parent().and_then(|p| p.attr("id")).unwrap_or("something")
-        );
+    if let Some(parent) = inner.parent()
+        && parent.name() != "resources"
+    {
+        bail!("{id} is already part of {}", parent.attr("id").unwrap_or("something"));
     }
 
-    // Clone options that the resource has had so far take effect now, unless the command sets them.
+    // Clone options had no effect on the resource. Move them to the clone, unless the command sets them.
     let mut inner = Doc::from_node(inner);
     let mut options = take_meta(&mut inner, is_clone_option);
     let name = |pair: &str| pair.split('=').next().map(str::to_owned);
     options.retain(|option| !pairs.iter().any(|given| name(given) == name(option)));
     options.extend(pairs.iter().map(|pair| words::respelled(pair)));
 
-    let mut clone = wrapped(inner.root(), &options, promotable)?;
+    let mut clone = wrap_in_clone(inner.root(), &options, promotable)?;
     if cib_model::is_promotable(clone.root()) {
         monitor_both_roles(cib, &mut clone)?;
     }
     Ok(replace_by(&[id], &clone))
 }
 
-/// Keeps the monitored primitives in a new promotable clone monitored, whichever role they have.
+/// Gives each monitored primitive in a new promotable clone a monitor for each role.
 fn monitor_both_roles(cib: &Doc, clone: &mut Doc) -> anyhow::Result<()> {
     let primitives = clone.root().descendants().filter(|element| element.name() == "primitive");
     let primitives: Vec<_> = primitives.map(|one| (one.id(), template_of(cib, one))).collect();
@@ -350,6 +368,7 @@ pub fn group(cib: &Doc, group: &str, ids: &[String]) -> anyhow::Result<Operation
 /// If the resource does not exist, or is a fence device used by a fencing level.
 pub fn delete(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
     let element = find(cib, id)?;
+
     // Deleting the last member also deletes its group or clone.
     let mut top = element;
     while let Some(parent) = top.parent().filter(|p| KINDS.contains(&p.name())) {
@@ -358,9 +377,12 @@ pub fn delete(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
         }
         top = parent;
     }
-    let gone = top.descendants().filter(|n| KINDS.contains(&n.name()));
-    let gone: Vec<&str> = gone.filter_map(|n| n.attr("id")).collect();
-    gone.iter().try_for_each(|id| ensure_unused(cib, id))?;
+
+    let deleted = top.descendants().filter(|n| KINDS.contains(&n.name()));
+    for id in deleted.filter_map(|n| n.attr("id")) {
+        ensure_not_in_fencing_level(cib, id)?;
+    }
+
     edit::change(cib, |doc| {
         crm_procedures::references::delete(doc, top.id());
         Ok(())
@@ -369,13 +391,14 @@ pub fn delete(cib: &Doc, id: &str) -> anyhow::Result<Operation> {
 
 /// Rejects deleting a fence device used by a level: that level would then fail, unnoticed until the node must
 /// be fenced.
-fn ensure_unused(cib: &Doc, id: &str) -> anyhow::Result<()> {
+fn ensure_not_in_fencing_level(cib: &Doc, id: &str) -> anyhow::Result<()> {
     let levels = cib_model::section(cib.root(), "fencing-topology");
     let mut levels = levels.into_iter().flat_map(|all| all.children_named("fencing-level"));
-    let names = |level: &Node<'_>| {
+    let uses_device = |level: &Node<'_>| {
         level.attr("devices").is_some_and(|all| all.split(',').any(|device| device.trim() == id))
     };
-    let Some(level) = levels.find(names) else { return Ok(()) };
+    let Some(level) = levels.find(uses_device) else { return Ok(()) };
+
     let attr = |name| level.attr(name).unwrap_or_default();
     let target = ["target", "target-pattern", "target-value"].map(attr).concat();
     bail!(
@@ -404,7 +427,9 @@ pub fn set(
         let (name, value) = pair(text)?;
         operations.push(crm_procedures::edit::set_in_resource(element, block, name, value));
     }
-    Ok(Some(edit::all(operations)).filter(|all| *all != edit::NOTHING))
+
+    let operation = edit::all(operations);
+    Ok(if operation == edit::NOTHING { None } else { Some(operation) })
 }
 
 /// Builds the operation that sets one meta-attribute, or removes it if the value is empty.
@@ -449,7 +474,7 @@ pub enum Beside<'a> {
 /// Extends an operation that appends `ids` to a group, so that it puts them beside another member instead.
 ///
 /// # Errors
-/// If that is no other member of the group.
+/// If `place` does not name another member of the group.
 pub fn put_beside(
     cib: &Doc,
     append: &Operation,
@@ -468,10 +493,14 @@ pub fn put_beside(
     let Some(at) = names.iter().position(|other| *other == name) else {
         return Err(unknown(&format!("in the group {group}, the other member"), name, &names));
     };
-    let next =
-        others.get(at + usize::from(matches!(place, Beside::After(_)))).map(|member| member.id());
+    let next_index = match place {
+        Beside::Before(_) => at,
+        Beside::After(_) => at + 1,
+    };
+    let next = others.get(next_index).map(|member| member.id());
 
-    let (parent, moved) = (parent.id(), Vec::from_iter(moved.into_iter().map(Node::id)));
+    let parent = parent.id();
+    let moved = Vec::from_iter(moved.into_iter().map(Node::id));
     for member in moved {
         after.detach(member);
         after.attach(parent, member, next);
@@ -520,27 +549,24 @@ pub fn refresh_all(cluster: &mut Cluster, node: Option<String>) -> anyhow::Resul
     cluster.ask(Request::ForgetResource { node, resource: None }).map(drop)
 }
 
-fn clean_up_failed(cluster: &mut Cluster, only: Option<String>) -> anyhow::Result<()> {
+/// Cleans up the resources that have failures, on one node or all.
+fn clean_up_failed(cluster: &mut Cluster, only_node: Option<String>) -> anyhow::Result<()> {
     let view = status::view_of(cluster.cib()?);
-    let is_meant = |name: &str| only.as_ref().is_none_or(|only| only.eq_ignore_ascii_case(name));
-    // The daemon refuses an unknown node, and releases the shutdown locks of one that is offline.
-    if !cluster.is_live() || !view.nodes.iter().any(|node| node.online && is_meant(&node.name)) {
-        return refresh_all(cluster, only);
+    let is_selected = |node: &NodeView| {
+        node.online && only_node.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(&node.name))
+    };
+
+    // If no online node matches, leave the request to the daemon. It refuses an unknown node, and releases the
+    // shutdown locks of one that is offline.
+    if !cluster.is_live() || !view.nodes.iter().any(is_selected) {
+        return refresh_all(cluster, only_node);
     }
 
-    for (at, node) in
-        view.nodes.iter().enumerate().filter(|(_, node)| node.online && is_meant(&node.name))
-    {
-        let failures = view.failed.iter().filter(|failure| failure.node == at);
-        let mut ids: BTreeSet<&str> = failures
-            .filter_map(|failure| Some(cib_model::parse_op_key(failure.op.key()?)?.0))
-            .collect();
-        for (name, _) in &node.attrs {
-            let counted = name.strip_prefix("fail-count-").and_then(|rest| rest.split('#').next());
-            ids.extend(counted.or(name.strip_prefix(cib_model::monitor_retries::ATTRIBUTE)));
+    for (node_index, node) in view.nodes.iter().enumerate() {
+        if !is_selected(node) {
+            continue;
         }
-
-        for id in ids {
+        for id in failed_resources(&view, node_index) {
             cluster.ask(Request::ForgetResource {
                 node: Some(node.name.to_string()),
                 resource: Some(id.to_owned()),
@@ -550,26 +576,50 @@ fn clean_up_failed(cluster: &mut Cluster, only: Option<String>) -> anyhow::Resul
     Ok(())
 }
 
+/// The resources that have a failed operation, a fail count or a count of monitor retries on a node.
+fn failed_resources(view: &Overview, node_index: usize) -> BTreeSet<&str> {
+    let mut ids = BTreeSet::new();
+    for failure in view.failed.iter().filter(|failure| failure.node == node_index) {
+        if let Some((id, ..)) = failure.op.key().and_then(cib_model::parse_op_key) {
+            ids.insert(id);
+        }
+    }
+
+    for (name, _) in &view.nodes[node_index].attrs {
+        // A fail count is named `fail-count-RESOURCE#OPERATION_INTERVAL`.
+        if let Some(rest) = name.strip_prefix("fail-count-") {
+            ids.extend(rest.split('#').next());
+        } else if let Some(id) = name.strip_prefix(cib_model::monitor_retries::ATTRIBUTE) {
+            ids.insert(id);
+        }
+    }
+    ids
+}
+
 /// The [`executor_names`] of resources, all of which must be configured or still tracked.
 pub(crate) fn tracked_names(
     cib: &Doc,
     ids: impl IntoIterator<Item = impl AsRef<str>>,
 ) -> anyhow::Result<BTreeSet<String>> {
-    let (view, mut names) = (status::view_of(cib.clone()), BTreeSet::new());
+    let view = status::view_of(cib.clone());
+
+    let mut names = BTreeSet::new();
     for id in ids {
-        let own = executor_names(&view, id.as_ref());
-        if own.is_empty() {
+        let tracked = executor_names(&view, id.as_ref());
+        if tracked.is_empty() {
+            // Fails unless the resource is at least configured.
             find(cib, id.as_ref())?;
         }
-        names.extend(own);
+        names.extend(tracked);
     }
     Ok(names)
 }
 
 /// Whether the configuration keeps the resource stopped.
 pub fn is_stopped(rsc: &RscView) -> bool {
-    let is_so = |value: &str| value.eq_ignore_ascii_case("stopped");
-    rsc.meta.iter().any(|(name, value)| &**name == "target-role" && is_so(value))
+    rsc.meta
+        .iter()
+        .any(|(name, value)| &**name == "target-role" && value.eq_ignore_ascii_case("stopped"))
 }
 
 #[cfg(test)]

@@ -51,15 +51,19 @@ pub fn last(cib: &Doc, every: u32) -> Vec<Last> {
     let now = Date::now().epoch();
     let nodes = cib_model::section(cib.root(), "nodes");
     let nodes = nodes.into_iter().flat_map(|nodes| nodes.children_named("node"));
-    let last = nodes.filter_map(|node| {
-        let pairs = edit::pairs_of(node, "instance_attributes");
-        let text = pairs.into_iter().find(|(name, _)| name == ATTRIBUTE).map(|(_, v)| v);
-        Some(recorded(node.attr("uname")?, text.as_deref(), now, every))
-    });
-    last.collect()
+
+    let mut drills = Vec::new();
+    for node in nodes {
+        let Some(name) = node.attr("uname") else { continue };
+        let attributes = edit::pairs_of(node, "instance_attributes");
+        let text =
+            attributes.iter().find(|(key, _)| key == ATTRIBUTE).map(|(_, value)| value.as_str());
+        drills.push(recorded(name, text, now, every));
+    }
+    drills
 }
 
-/// By node, the time until the fence was confirmed, if its last drill has passed.
+/// For each node whose last drill has passed, how long its fence took to be confirmed.
 pub(crate) fn fence_times(cib: &Doc) -> BTreeMap<String, Duration> {
     let time = |last: Last| Some((last.node, last.fenced_after?));
     last(cib, EVERY_DAYS).into_iter().filter_map(time).collect()
@@ -67,6 +71,7 @@ pub(crate) fn fence_times(cib: &Doc) -> BTreeMap<String, Duration> {
 
 /// Parses the drill attribute, which may hold arbitrary user-written text.
 fn recorded(node: &str, text: Option<&str>, now: i64, every: u32) -> Last {
+    // Text that cannot be parsed is shown as it is, and the drill counts as overdue.
     let result = text.map(str::to_owned);
     let mut last =
         Last { node: node.to_owned(), at_s: None, result, overdue: true, fenced_after: None };
@@ -101,24 +106,30 @@ pub fn check(cluster: &mut Cluster, node: &str) -> anyhow::Result<()> {
     check_drill(cluster, node, Drill::new(node, DEFAULT_TIMEOUT.as_secs()))
 }
 
-/// The same for a drill of the node's watchdog.
+/// Checks the preconditions of a drill of the node's watchdog.
 ///
 /// # Errors
-/// Also if the node has no watchdog.
+/// As [`check`], and if the node has no armed watchdog.
 pub fn check_watchdog(cluster: &mut Cluster, node: &str) -> anyhow::Result<()> {
     watchdog::shared_disks(cluster)?;
-    let is_off = watchdog::survey(cluster, None)?
-        .contains(&(node.to_owned(), crm_api::watchdog::State::Off));
+    let states = watchdog::survey(cluster, None)?;
+    let is_off = states.contains(&(node.to_owned(), crm_api::watchdog::State::Off));
     ensure!(!is_off, "{node} has no armed watchdog: run 'systole stonith watchdog enable' first");
+
     check_drill(cluster, node, Drill::of_watchdog(node, DEFAULT_TIMEOUT.as_secs()))
 }
 
-/// Whether the last drill of the node's watchdog has passed; `None` if none has let it expire.
+/// Whether the node's watchdog fired in its last drill. `None` if there was no drill, or if the drill failed for
+/// another reason than the watchdog.
 pub fn has_watchdog_fired(cib: &Doc, node: &str) -> Option<bool> {
-    match DrillResult::split(node_attribute(cib, node, WATCHDOG_ATTRIBUTE)?)? {
-        (_, DrillResult::Failed(_)) => node_attribute(cib, node, FAILED_WATCHDOG).map(|_| false),
-        _ => Some(true),
+    let text = node_attribute(cib, node, WATCHDOG_ATTRIBUTE)?;
+    let (_, result) = DrillResult::split(text)?;
+    if !matches!(result, DrillResult::Failed(_)) {
+        return Some(true);
     }
+
+    let has_failed_to_fire = node_attribute(cib, node, FAILED_WATCHDOG).is_some();
+    if has_failed_to_fire { Some(false) } else { None }
 }
 
 fn check_drill(cluster: &mut Cluster, node: &str, drill: Drill) -> anyhow::Result<()> {
@@ -128,11 +139,12 @@ fn check_drill(cluster: &mut Cluster, node: &str, drill: Drill) -> anyhow::Resul
     ensure!(info.name != node, "{node} is the local node: run the drill on another node");
 
     let work = Work::new(drill);
-    let obstacles = procedure::objections(cluster, &work, DisruptionPolicy::Forced)?;
-    if obstacles.iter().any(|obstacle| obstacle.rule == Rule::Claim) {
-        return Err(disruption::refusal(&obstacles));
+    // `Forced` leaves only the objections that --force cannot override.
+    let objections = procedure::objections(cluster, &work, DisruptionPolicy::Forced)?;
+    if objections.iter().any(|objection| objection.rule == Rule::Claim) {
+        return Err(disruption::refusal(&objections));
     }
-    ensure!(obstacles.is_empty(), "{}", listed(&obstacles));
+    ensure!(objections.is_empty(), "{}", listed(&objections));
     Ok(())
 }
 
@@ -149,10 +161,10 @@ pub fn execute(
     on_step: impl FnMut(&str),
 ) -> anyhow::Result<DrillTimings> {
     check(cluster, node)?;
-    follow(cluster, Drill::new(node, max_wait.as_secs()), max_wait, consent, on_step)
+    run_to_completion(cluster, Drill::new(node, max_wait.as_secs()), max_wait, consent, on_step)
 }
 
-/// The same with the node's watchdog in place of a fence.
+/// Like [`execute`], but lets the node's watchdog expire instead of fencing the node.
 ///
 /// # Errors
 /// As [`execute`].
@@ -164,10 +176,17 @@ pub fn expire_watchdog(
     on_step: impl FnMut(&str),
 ) -> anyhow::Result<DrillTimings> {
     check_watchdog(cluster, node)?;
-    follow(cluster, Drill::of_watchdog(node, max_wait.as_secs()), max_wait, consent, on_step)
+    run_to_completion(
+        cluster,
+        Drill::of_watchdog(node, max_wait.as_secs()),
+        max_wait,
+        consent,
+        on_step,
+    )
 }
 
-fn follow(
+/// Starts the drill as a procedure of the cluster, and waits for its result.
+fn run_to_completion(
     cluster: &mut Cluster,
     drill: Drill,
     max_wait: Duration,

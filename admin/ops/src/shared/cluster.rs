@@ -1,4 +1,7 @@
-//! The cluster connection and common queries.
+//! [`Cluster`]: the connection that all queries and actions use, with a typed method for each common request.
+//!
+//! A CIB file can stand in for the cluster, and the daemon may be of an older release. Methods for optional information
+//! therefore return `None` or an empty result in those cases, instead of an error.
 
 mod file;
 mod roles;
@@ -58,10 +61,10 @@ impl Cluster {
     /// # Errors
     /// If the target is a CIB file.
     pub fn ensure_live(&self) -> anyhow::Result<()> {
-        match self.is_live() {
-            true => Ok(()),
-            false => Err(file::no_cluster().into()),
+        if !self.is_live() {
+            return Err(file::no_cluster().into());
         }
+        Ok(())
     }
 
     /// Requires a daemon with this version of the protocol.
@@ -69,10 +72,10 @@ impl Cluster {
         let Source::Daemon(client) = &mut self.source else { return self.ensure_live() };
         let reason =
             "the running daemon is from an older release that lacks this feature; restart it";
-        match client.supports(version)? {
-            true => Ok(()),
-            false => Err(crate::ErrorKind::Incompatible.error(reason)),
+        if !client.supports(version)? {
+            return Err(crate::ErrorKind::Incompatible.error(reason));
         }
+        Ok(())
     }
 
     /// Whether the daemon has this version of the protocol. A file has none.
@@ -91,17 +94,21 @@ impl Cluster {
     /// # Errors
     /// A [`crm_ipc::Error`] if the daemon does not respond, or rejects the request.
     pub fn ask(&mut self, mut request: Request) -> anyhow::Result<Response> {
+        // If the CIB still uses the former role names, `Master` and `Slave`, write those.
         if let Request::Cib { operation, .. } | Request::CheckChange(operation) = &mut request
             && let Some(renamed) = roles::with_former_names(operation)
             && self.cib().is_ok_and(|cib| admin_base::roles::are_former(&cib))
         {
             *operation = renamed;
         }
-        Ok(self.answer(&request)?)
+        Ok(self.send(&request)?)
     }
 
-    fn answer(&mut self, request: &Request) -> Result<Response, Error> {
-        if let Some(reason) = self.frozen.filter(|_| !is_read_only(request)) {
+    /// Sends a request unchanged, unless it is a write and the connection is frozen.
+    fn send(&mut self, request: &Request) -> Result<Response, Error> {
+        if let Some(reason) = self.frozen
+            && !is_read_only(request)
+        {
             return Err(Error::Failed { code: exit::USAGE, reason: reason.to_owned() });
         }
         match &mut self.source {
@@ -127,7 +134,7 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::ask`].
     pub fn request_if_allowed(&mut self, request: Request) -> anyhow::Result<Option<Response>> {
-        match self.answer(&request) {
+        match self.send(&request) {
             Err(Error::Failed { code: exit::INSUFFICIENT_PRIVILEGES, .. }) => Ok(None),
             Err(_) if !self.is_live() => Ok(None),
             answer => Ok(Some(answer?)),
@@ -215,7 +222,7 @@ impl Cluster {
             return Ok(None);
         }
 
-        match self.answer(&Request::CibProblems) {
+        match self.send(&Request::CibProblems) {
             Err(Error::Failed { .. }) => Ok(None),
             answer => Ok(Some(payload!(answer?, CibProblems))),
         }
@@ -232,11 +239,8 @@ impl Cluster {
         }
 
         match self.ask(Request::CheckChange(operation.clone())) {
-            Ok(answer) => Ok(Some(payload!(answer, ChangeVerdict))),
-            Err(error) => match error.downcast_ref() {
-                Some(Error::Failed { code, .. }) if *code != exit::BUSY => Ok(None),
-                _ => Err(error),
-            },
+            Err(error) if is_unavailable(&error) => Ok(None),
+            answer => Ok(Some(payload!(answer?, ChangeVerdict))),
         }
     }
 
@@ -261,8 +265,10 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::ask`].
     pub fn membership_if_allowed(&mut self) -> anyhow::Result<Option<Membership>> {
-        let response = self.request_if_allowed(Request::Membership)?;
-        response.map(|response| Ok(*payload!(response, Membership))).transpose()
+        let Some(response) = self.request_if_allowed(Request::Membership)? else {
+            return Ok(None);
+        };
+        Ok(Some(*payload!(response, Membership)))
     }
 
     /// The latest outages of nodes, oldest first; empty if the user lacks permission.
@@ -314,7 +320,7 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::ask`].
     pub fn cib(&mut self) -> anyhow::Result<Doc> {
-        // Writing and parsing the document again would take longer than most commands.
+        // Read a file directly: serializing the document and parsing it again would take longer than most commands.
         if let Source::File(file) = &mut self.source {
             return Ok(file.read().map_err(file::refused)?);
         }
@@ -342,7 +348,7 @@ pub(crate) fn is_unavailable(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(Error::Failed { code, .. }) if *code != exit::BUSY)
 }
 
-/// Whether a request is read-only.
+/// Whether a request is allowed on a frozen connection.
 fn is_read_only(request: &Request) -> bool {
     match request {
         Request::Cib { operation, .. } => operation.is_query(),

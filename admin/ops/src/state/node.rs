@@ -1,4 +1,4 @@
-//! Nodes, their attributes and their votes.
+//! Looks up nodes, and builds the changes of their permanent and transient attributes.
 
 use admin_base::dates::Date;
 use cib_model::RecordedNode;
@@ -36,25 +36,25 @@ pub fn spelling(cib: &Doc, info: &Info, node: &str) -> String {
     let members = info.nodes.iter().map(|(_, name, _)| name.clone());
     let names = members.chain(cib_model::remote_nodes(cib.root()).map(|remote| remote.name));
     let similar = names.filter(|name| name.eq_ignore_ascii_case(node));
-    // Two names may differ only in case.
+    // Two names may differ only in case, so prefer an exact match.
     similar.min_by_key(|name| name != node).unwrap_or_else(|| node.to_owned())
 }
 
 /// Resources still active on a node being drained, each with the reason.
 pub fn remaining_on(view: &Overview, node: &str) -> Vec<String> {
-    let is_there = |rsc: &&RscView| {
+    let is_active_on_node = |rsc: &&RscView| {
         rsc.children.is_empty() && rsc.nodes.iter().any(|ix| *view.nodes[*ix].name == *node)
     };
-    let told = |rsc: &RscView| {
+    let describe = |rsc: &RscView| {
         let notes: Vec<String> = status::notes(view, rsc).iter().map(ToString::to_string).collect();
-        let why = match &rsc.pending {
+        let reason = match &rsc.pending {
             Some(operation) => format!("{operation} in progress"),
             None if notes.is_empty() => "not stopped yet".to_owned(),
             None => notes.join(", "),
         };
-        format!("{} ({why})", rsc.shown_id)
+        format!("{} ({reason})", rsc.shown_id)
     };
-    view.resources.iter().filter(is_there).map(told).collect()
+    view.resources.iter().filter(is_active_on_node).map(describe).collect()
 }
 
 /// Builds the operation that sets a permanent attribute, or removes it if the value is empty.
@@ -69,7 +69,6 @@ pub fn set(
     value: &str,
 ) -> anyhow::Result<Operation> {
     let id = id(cib, info, node)?;
-    let set = format!("nodes-{id}");
     if value.is_empty() {
         let xpath =
             format!("/cib/configuration/nodes/node[@id='{id}']//nvpair[@name={}]", quoted(name));
@@ -79,15 +78,19 @@ pub fn set(
         );
         return edit::delete(cib, &xpath, &what);
     }
+
     let mut doc = Doc::new("nodes");
     let root = doc.root_id();
     let element = append(&mut doc, root, "node", &[("id", &id), ("uname", node)]);
-    if info.nodes.iter().all(|(_, name, _)| name != node) {
+    let is_remote = info.nodes.iter().all(|(_, name, _)| name != node);
+    if is_remote {
         doc.set_attr(element, "type", "remote");
     }
-    let block = append(&mut doc, element, "instance_attributes", &[("id", &set)]);
-    let id = xml_id(&format!("{set}-{name}"));
-    append(&mut doc, block, "nvpair", &[("id", &id), ("name", name), ("value", value)]);
+
+    let block_id = format!("nodes-{id}");
+    let block = append(&mut doc, element, "instance_attributes", &[("id", &block_id)]);
+    let pair_id = xml_id(&format!("{block_id}-{name}"));
+    append(&mut doc, block, "nvpair", &[("id", &pair_id), ("name", name), ("value", value)]);
     Ok(merge("nodes", &doc))
 }
 
@@ -133,20 +136,24 @@ pub fn recorded(
 ) -> anyhow::Result<Operation> {
     let node = NodeIdentity { id: id(cib, info, node)?, name: node.to_owned() };
     let state = RecordedNode::all(cib.root()).find(|state| state.id() == Some(&*node.id));
-    let fact = |update: &Update| {
-        let known = state.and_then(|s| s.transient_attributes().find(|a| a.name == update.name));
-        let value = state.and_then(|s| s.transient_values().find(|(name, _)| *name == update.name));
-        let old = value.map(|(_, value)| value.to_owned());
-        Some(write::Update::Attribute {
+
+    let mut writes = Vec::new();
+    for update in updates {
+        let existing = state.and_then(|s| s.transient_attributes().find(|a| a.name == update.name));
+        let old_pair =
+            state.and_then(|s| s.transient_values().find(|(name, _)| *name == update.name));
+        let old_value = old_pair.map(|(_, value)| value.to_owned());
+        let Some(value) = update.change.result(old_value.as_ref()) else { continue };
+
+        writes.push(write::Update::Attribute {
             node: node.clone(),
-            set: known.and_then(|known| known.set).map(str::to_owned),
+            set: existing.and_then(|existing| existing.set).map(str::to_owned),
             name: update.name.clone(),
-            value: update.change.result(old.as_ref())?,
-            utilization: known.is_some_and(|known| known.utilization),
-        })
-    };
-    let facts: Vec<write::Update> = updates.iter().filter_map(fact).collect();
-    Ok(Operation::record(&facts))
+            value,
+            utilization: existing.is_some_and(|existing| existing.utilization),
+        });
+    }
+    Ok(Operation::record(&writes))
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! The state of a cluster: nodes, resources, failures, and what needs attention. [`crm_health`] judges it.
+//! The status of a cluster: nodes, resources, failures, and what needs attention.
+//!
+//! This module only reads the input from the cluster. [`crm_health`] derives the status, and its types are re-exported
+//! here.
 
 use cib_xml::Doc;
 use crm_scheduler::overview::{Overview, overview};

@@ -1,6 +1,10 @@
 //! Checks planned changes against holds, disruption limits and the copies of replicated services.
 //!
-//! Violations are determined by [`crm_health::guard`].
+//! [`crm_health::guard`] finds the violations, each an [`Objection`]. This module gives it its input, and acts on the
+//! result: a [`DisruptionPolicy`] says whether to wait, refuse or go on. There are three kinds of check:
+//! - [`objections`], for a user who can read the whole CIB;
+//! - `check_restricted`, for a user whom ACLs restrict, and for whom the daemon checks the change;
+//! - [`ensure_may_leave`] and [`begin_to_leave`], for the shutdown of a node.
 
 use std::time::{Duration, Instant};
 
@@ -21,8 +25,8 @@ use crate::{Cluster, ErrorKind};
 
 /// Interval between checks while a change waits for a hold or limit.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a change waits for a standby to catch up without being told to. That is enough for one that has just
-/// started, and keeps the refusal prompt if one is broken.
+/// How long a change waits for a standby to catch up, even if the user has not asked to wait. That is enough for a
+/// standby that has just started, and keeps the refusal prompt if one is broken.
 const BRIEF_WAIT: Duration = Duration::from_secs(5);
 /// Maximum attempts of a conditional write.
 const ATTEMPTS_MAX: u32 = 50;
@@ -58,6 +62,7 @@ impl DisruptionPolicy {
 pub(crate) struct Waiter {
     policy: DisruptionPolicy,
     began: Instant,
+    /// The reasons that were last passed to `on_wait`, which is not called twice with the same ones.
     reported: String,
 }
 
@@ -71,16 +76,19 @@ impl Waiter {
     /// # Errors
     /// If the time is up, or waiting cannot help.
     pub(crate) fn wait_or_refuse(&mut self, objections: &[Objection]) -> anyhow::Result<()> {
-        let reasons = reasons_to_wait(objections);
-        let DisruptionPolicy::Wait { max_wait, on_wait } = self.policy else {
+        let DisruptionPolicy::Wait { mut max_wait, on_wait } = self.policy else {
             return Err(refusal(objections));
         };
-        let is_brief = objections.iter().all(|objection| objection.rule == Rule::Replication);
-        let max_wait = if is_brief { max_wait.max(BRIEF_WAIT) } else { max_wait };
-        if self.began.elapsed() >= max_wait || !objections.iter().all(Objection::may_pass) {
+        if objections.iter().all(|objection| objection.rule == Rule::Replication) {
+            max_wait = max_wait.max(BRIEF_WAIT);
+        }
+
+        let can_waiting_help = objections.iter().all(Objection::may_pass);
+        if self.began.elapsed() >= max_wait || !can_waiting_help {
             return Err(refusal(objections));
         }
 
+        let reasons = reasons_to_wait(objections);
         if self.reported != reasons {
             on_wait(&reasons);
             self.reported = reasons;
@@ -124,14 +132,21 @@ pub fn objections(
 }
 
 pub(crate) fn check(cluster: &mut Cluster, before: &Doc, after: &Doc) -> anyhow::Result<Verdict> {
-    // A user who sees only part of the CIB, and thus no version, cannot plan with it as it is.
-    if before.root().attr("epoch").is_none()
-        || !crm_health::guard::may_object(workloads_list::ALL, before)
-    {
+    if !needs_check(before) {
         return Ok(Verdict::default());
     }
     let facts = facts::with_cib(cluster, before.clone())?;
     Ok(crm_health::guard::check_change(workloads_list::ALL, facts, after))
+}
+
+/// Whether a change of this CIB can meet an objection that this user is able to find.
+fn needs_check(cib: &Doc) -> bool {
+    is_complete(cib) && crm_health::guard::may_object(workloads_list::ALL, cib)
+}
+
+/// Whether the scheduler can plan with this CIB as it is. A user who may read only a part of it gets no version.
+fn is_complete(cib: &Doc) -> bool {
+    cib.root().attr("epoch").is_some()
 }
 
 /// The verdict on a change by a user whom ACLs restrict.
@@ -142,17 +157,22 @@ pub(crate) struct RestrictedVerdict {
     pub(crate) only_at: Option<Version>,
 }
 
-/// Checks an operation if ACLs may hide a part of the CIB. The rest may be invalid by itself, so [`check`] gets no
-/// result to judge.
+/// Checks an operation for a user whom ACLs restrict; for any other user, there is no objection.
+///
+/// [`check`] cannot be used, because it needs the resulting CIB, and the visible part may be invalid by itself. The
+/// daemon checks the operation against the whole CIB instead.
 pub(crate) fn check_restricted(
     cluster: &mut Cluster,
     view: &Doc,
     operation: &Operation,
 ) -> anyhow::Result<RestrictedVerdict> {
+    // The daemon withholds the results of these checks from exactly such users.
     let is_restricted = cluster.failover_checks()?.is_none();
     if !is_restricted {
         return Ok(RestrictedVerdict::default());
     }
+
+    // Without a verdict of the daemon, check at least the visible part.
     let Some(verdict) = cluster.check_change(operation)? else {
         let objections = check_partial_view(cluster, view, operation)?;
         return Ok(RestrictedVerdict { objections, only_at: None });
@@ -187,8 +207,10 @@ fn check_partial_view(
     Ok(crm_health::guard::check_change(workloads_list::ALL, facts, &after).objections)
 }
 
-/// A user's partial view of the CIB, for a plan. Without its quorum or its fence devices, the scheduler would stop
-/// everything or nothing, whatever the change.
+/// Completes a user's partial view of the CIB, so that the scheduler can plan with it.
+///
+/// Without quorum or fence devices, the scheduler would stop everything or nothing, whatever the change. So this
+/// restores the quorum, and disables fencing if no device is visible.
 fn plannable(view: &Doc, is_quorate: bool) -> Doc {
     const NO_FENCING: [(&str, &str); 3] =
         [("id", "unseen-fencing"), ("name", "fencing-enabled"), ("value", "false")];
@@ -200,8 +222,9 @@ fn plannable(view: &Doc, is_quorate: bool) -> Doc {
     let has_device =
         view.root().descendants().any(|element| element.attr("class") == Some("stonith"));
     if !has_device && let Some(options) = cib_model::section(view.root(), "crm_config") {
-        let attributes = [("id", "cib-bootstrap-options"), ("score", "INFINITY")];
-        let block = match view.root().find_id(attributes[0].1) {
+        let block_id = "cib-bootstrap-options";
+        let attributes = [("id", block_id), ("score", "INFINITY")];
+        let block = match view.root().find_id(block_id) {
             Some(block) => block.id(),
             None => cib.append_with(options.id(), "cluster_property_set", &attributes),
         };
@@ -212,7 +235,7 @@ fn plannable(view: &Doc, is_quorate: bool) -> Doc {
 
 /// Whether there are holds or limits, and this user can check them.
 pub(crate) fn is_guarded(cib: &Doc) -> bool {
-    cib.root().attr("epoch").is_some() && disruption::is_guarded(cib)
+    is_complete(cib) && disruption::is_guarded(cib)
 }
 
 /// Rejects the change from `before` to `after` if there are objections.
@@ -241,9 +264,11 @@ pub fn ensure_may_leave(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Re
     wait_for_leave(cluster, node, &mut Waiter::new(DisruptionPolicy::NOW)).map(drop)
 }
 
-/// As [`ensure_may_leave`], and records the node's shutdown in the CIB that was checked. Of two nodes that are
-/// stopped at the same moment, the second is thus checked against the first. The caller still has to ask the
-/// node to leave. Returns whether the shutdown was recorded, after which the node may leave at any moment.
+/// Checks that a node may leave, as [`ensure_may_leave`] does, and records its shutdown in the CIB.
+///
+/// The write is conditional on the CIB that was checked. If two nodes are stopped at the same moment, one write
+/// therefore fails, and that node is checked again with the other's shutdown. The caller still has to ask the node to
+/// leave. Returns whether the shutdown was recorded, after which the node may leave at any moment.
 ///
 /// # Errors
 /// Lists the objections; [`ErrorKind::Contended`] after too many conflicts.
@@ -260,10 +285,12 @@ pub fn begin_to_leave(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Resu
                 }
             }
             Shutdown::Record(operation) => match cluster.write(operation) {
+                // The condition has failed: the CIB has changed since the check.
                 Err(error) if ErrorKind::of(&error) == Some(ErrorKind::NotFound) => {}
                 result => return Ok(result.is_ok()),
             },
         }
+
         conflicts += 1;
         back_off(conflicts)?;
     }
@@ -275,7 +302,9 @@ pub fn begin_to_leave(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Resu
 /// # Errors
 /// Lists the objections.
 pub fn ensure_all_may_leave(cluster: &mut Cluster, members: &[String]) -> anyhow::Result<()> {
-    let (cib, info) = (cluster.cib()?, cluster.info()?);
+    let cib = cluster.cib()?;
+    let info = cluster.info()?;
+
     let mut stopped = cib.clone();
     for name in members {
         let stop = node::recorded(&stopped, &info, name, &[node::shutdown(name)])?;
@@ -283,11 +312,16 @@ pub fn ensure_all_may_leave(cluster: &mut Cluster, members: &[String]) -> anyhow
     }
 
     let mut found = objections(cluster, &cib, &stopped)?;
-    found.retain(|objection| !matches!(objection.rule, Rule::Copies { .. } | Rule::Replication));
+    found.retain(|objection| !is_about_replication(objection));
     if found.is_empty() { Ok(()) } else { Err(refusal(&found)) }
 }
 
-/// Returns [`Leaving::shutdown`] once there is no objection.
+/// Whether an objection protects the copies of a replicated service.
+fn is_about_replication(objection: &Objection) -> bool {
+    matches!(objection.rule, Rule::Copies { .. } | Rule::Replication)
+}
+
+/// Repeats the check of a node's shutdown until there is no objection. Returns [`Leaving::shutdown`].
 fn wait_for_leave(
     cluster: &mut Cluster,
     node: Option<&str>,
@@ -307,14 +341,14 @@ fn wait_for_leave(
 #[derive(Default)]
 struct Leaving {
     objections: Vec<Objection>,
-    /// `None` if no other check depends on it.
+    /// How to record the shutdown; `None` if no other check depends on the record, or if it cannot be written.
     shutdown: Option<Shutdown>,
 }
 
 /// The next step towards the record of a shutdown.
 enum Shutdown {
-    /// Gives a remote node its first attribute. The cluster adopts a tool's edit only in an existing block, and clears
-    /// only what it has adopted.
+    /// Gives a remote node its first transient attribute, before the next attempt. The cluster adopts a tool's edit of
+    /// those attributes only if their block exists, and it later clears only attributes that it has adopted.
     Prepare(Update),
     /// Records the shutdown, unless the CIB has changed since the check.
     Record(Operation),
@@ -322,9 +356,7 @@ enum Shutdown {
 
 fn read_leaving(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Result<Leaving> {
     let cib = cluster.cib()?;
-    if cib.root().attr("epoch").is_none()
-        || !crm_health::guard::may_object(workloads_list::ALL, &cib)
-    {
+    if !needs_check(&cib) {
         return Ok(Leaving::default());
     }
     check_leaving(&facts::with_cib(cluster, cib)?, node)
@@ -340,23 +372,23 @@ fn check_leaving(facts: &Facts, node: Option<&str>) -> anyhow::Result<Leaving> {
     let remote = RecordedNode::all(facts.cib.root())
         .find(|state| state.is_remote() && state.id() == Some(node));
 
-    // Whoever gives up quorum is shutting the cluster down, and its databases with it.
+    // An operator who gives up quorum is shutting the cluster down, and its databases with it.
     let leaving = leaving_nodes(&stopped, &facts.info);
     let keeps_quorum = remote.is_some()
         || facts.membership.as_ref().is_some_and(|ring| ring.has_quorum_without(&leaving));
     if !keeps_quorum {
-        objections
-            .retain(|objection| !matches!(objection.rule, Rule::Copies { .. } | Rule::Replication));
+        objections.retain(|objection| !is_about_replication(objection));
     }
 
-    // Without quorum, the write would be refused. Only the node's departure clears the record.
+    // Record nothing without quorum, because the write would be refused. Nor for a node that is already absent,
+    // because only a node's departure clears the record.
     let is_member = facts.info.nodes.iter().any(|(_, name, is_member)| name == node && *is_member);
     if !facts.info.quorate || !(is_member || remote.is_some()) {
         return Ok(Leaving { objections, shutdown: None });
     }
 
     let shutdown = if remote.is_some_and(|state| state.transient_values().next().is_none()) {
-        // Unlike a value of 0, this does not call off a shutdown that has just begun.
+        // Adding 0 creates the attribute. Setting it to 0 would cancel a shutdown that has just begun.
         Shutdown::Prepare(Update::new(node, "shutdown", Change::Add(0)))
     } else {
         Shutdown::Record(if_same_status(&facts.cib, stop))
@@ -364,6 +396,7 @@ fn check_leaving(facts: &Facts, node: Option<&str>) -> anyhow::Result<Leaving> {
     Ok(Leaving { objections, shutdown: Some(shutdown) })
 }
 
+/// The cluster nodes whose shutdown is recorded in the CIB.
 pub(crate) fn leaving_nodes<'a>(cib: &Doc, info: &'a Info) -> Vec<&'a str> {
     let is_leaving = |state: &RecordedNode<'_>| {
         state.transient_values().any(|(name, value)| name == "shutdown" && value != "0")

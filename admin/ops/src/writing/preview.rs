@@ -1,4 +1,5 @@
-//! Previews the effects of a configuration change.
+//! Previews a configuration change without sending it: the differences, the warnings that it adds, and the actions that
+//! the scheduler would plan for the result.
 
 use admin_base::rules::{Agents, Review};
 use anyhow::bail;
@@ -51,9 +52,10 @@ pub fn preview(before: &Doc, after: &Doc, agents: &dyn Agents) -> anyhow::Result
     if changes.is_empty() {
         return Ok(Preview::default());
     }
-    let wrong = schema_problems(after);
-    if !wrong.is_empty() {
-        bail!("nothing was changed: {}", wrong.join("; "));
+
+    let problems = schema_problems(after);
+    if !problems.is_empty() {
+        bail!("nothing was changed: {}", problems.join("; "));
     }
 
     let review = Review::of(before, after, agents);
@@ -63,7 +65,7 @@ pub fn preview(before: &Doc, after: &Doc, agents: &dyn Agents) -> anyhow::Result
     Ok(Preview { changes, effects: effects(after), warnings: review.warning_texts() })
 }
 
-/// The differences in `after`, one per line, excluding the version.
+/// The differences between two CIBs, one per line. Their versions are not compared.
 pub fn differences(before: &Doc, after: &Doc) -> Vec<String> {
     let mut after = after.clone();
     Version::of(before).write(&mut after);
@@ -82,12 +84,13 @@ pub fn effects(after: &Doc) -> Vec<String> {
     explain::effects(&plan)
 }
 
-/// Warnings about the starts for the CIB `after` on nodes that have failed a readiness check.
+/// A warning for each service that the CIB `after` would start on a node that has failed a readiness check for it.
 ///
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn doubtful_starts(cluster: &mut Cluster, after: &Doc) -> anyhow::Result<Vec<String>> {
     let results = cluster.failover_checks()?.unwrap_or_default();
+    // Avoid the scheduler's run if no check has failed.
     let mut verdicts = results.values().flat_map(|node| node.verdicts.values());
     if !verdicts.any(|verdict| matches!(verdict, Verdict::Failed(_))) {
         return Ok(Vec::new());

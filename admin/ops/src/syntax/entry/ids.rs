@@ -1,7 +1,9 @@
 //! Generated ids for elements that users do not name.
 //!
-//! Elements built from tokens have no nested ids. They reuse the ids of matching elements in the previous
-//! version, which keeps the diff minimal; the rest get new ids.
+//! The schema requires an id on most elements, but an entry names only its top-level element. When an entry is changed,
+//! each nested element reuses the id of its counterpart in the previous version, which keeps the diff minimal. Other
+//! elements get a new id of the form `PREFIX-SUFFIX`, as in `vip-monitor-10s`: the prefix is the id of the nearest
+//! ancestor that has one, and the suffix describes the element.
 
 use std::collections::BTreeSet;
 
@@ -23,14 +25,16 @@ pub(super) const CONTAINERS: [&str; 10] = [
     "storage",
 ];
 
-/// Whether an element gets a generated id. The ids of other elements' children derive from the parent's.
+/// Whether an element of this name gets a generated id if it has none.
 fn needs_id(name: &str) -> bool {
-    let others = ["configuration", "obj_ref", "resource_ref", "role", "fencing-topology", "node"];
-    !CONTAINERS.contains(&name) && !others.contains(&name)
+    // These have no id, or one that cannot be generated: it refers to another element, or is the number of a node.
+    const NEVER_GENERATED: [&str; 6] =
+        ["configuration", "obj_ref", "resource_ref", "role", "fencing-topology", "node"];
+    !CONTAINERS.contains(&name) && !NEVER_GENERATED.contains(&name)
 }
 
 /// Id prefix of node attributes.
-const NODES: &str = "nodes-";
+const NODE_PREFIX: &str = "nodes-";
 
 /// Copies `new` and assigns all ids, reusing those in `old` where possible. Generated ids avoid `used` and
 /// are added to it.
@@ -38,34 +42,38 @@ pub(crate) fn with_ids(new: Node<'_>, old: Option<Node<'_>>, used: &mut BTreeSet
     let mut doc = Doc::new(new.name());
     let root = doc.root_id();
     used.extend(old.into_iter().flat_map(ids_in));
-    Ids { used }.copy(&mut doc, root, new, old, "");
+    IdGenerator { used }.copy(&mut doc, root, new, old, "");
     doc
 }
 
 /// Assigns ids to descendants that lack one.
 pub(crate) fn complete(doc: &mut Doc, element: NodeId) {
     let mut used: BTreeSet<String> = ids_in(doc.node(element)).collect();
-    let ids = &mut Ids { used: &mut used };
-    let mut open = vec![(element, String::new())];
-    while let Some((at, owner)) = open.pop() {
-        let node = doc.node(at);
-        let is_complete = node.attr("id").is_some() || node.attr("id-ref").is_some();
-        if !is_complete && needs_id(node.name()) {
-            let id = ids.fresh(node, &owner);
-            doc.set_attr(at, "id", &id);
+    let mut generator = IdGenerator { used: &mut used };
+
+    // The elements still to visit, each with the prefix for its id.
+    let mut pending = vec![(element, String::new())];
+    while let Some((current, prefix)) = pending.pop() {
+        let node = doc.node(current);
+        let has_id = node.attr("id").is_some() || node.attr("id-ref").is_some();
+        if !has_id && needs_id(node.name()) {
+            let id = generator.generate(node, &prefix);
+            doc.set_attr(current, "id", &id);
         }
-        let node = doc.node(at);
-        let owner = owner_in(node, node.attr("id").map(str::to_owned), &owner);
-        open.extend(node.children().map(|child| (child.id(), owner.clone())));
+
+        let node = doc.node(current);
+        let child_prefix = prefix_for_children(node, node.attr("id"), &prefix);
+        pending.extend(node.children().map(|child| (child.id(), child_prefix.clone())));
     }
 }
 
-/// Id prefix for an element's children.
-fn owner_in(element: Node<'_>, id: Option<String>, owner: &str) -> String {
+/// The id prefix for the children of an element: its `id`, or else the `prefix` that it has inherited.
+fn prefix_for_children(element: Node<'_>, id: Option<&str>, prefix: &str) -> String {
     match id {
         // The id of a node is a number, which is not a valid XML name.
-        Some(id) if element.name() == "node" => format!("{NODES}{id}"),
-        id => id.unwrap_or_else(|| owner.to_owned()),
+        Some(id) if element.name() == "node" => format!("{NODE_PREFIX}{id}"),
+        Some(id) => id.to_owned(),
+        None => prefix.to_owned(),
     }
 }
 
@@ -74,129 +82,174 @@ pub(crate) fn ids_in(element: Node<'_>) -> impl Iterator<Item = String> {
     element.descendants().filter_map(|node| node.attr("id")).map(str::to_owned)
 }
 
-struct Ids<'a> {
+/// Generates ids that are not in `used`, and adds them to it.
+struct IdGenerator<'a> {
     used: &'a mut BTreeSet<String>,
 }
 
-impl Ids<'_> {
-    /// Copies the contents of `new` into the element `at`. `owner` is the nearest enclosing id.
+impl IdGenerator<'_> {
+    /// Copies the attributes and descendants of `new` into the empty element `target`, and assigns their ids. `old` is
+    /// the previous version of `new`.
     fn copy(
         &mut self,
         doc: &mut Doc,
-        at: NodeId,
+        target: NodeId,
         new: Node<'_>,
         old: Option<Node<'_>>,
-        owner: &str,
+        prefix: &str,
     ) {
-        let id = new.attr("id").or(old.and_then(|old| old.attr("id"))).map(str::to_owned);
-        let id = id.or_else(|| needs_id(new.name()).then(|| self.fresh(new, owner)));
-        // Preserve attribute order.
-        let known = old.into_iter().flat_map(|old| old.attrs()).map(|(name, _)| name);
-        let names: Vec<&str> =
-            known.chain(["id"]).chain(new.attrs().map(|(name, _)| name)).collect();
-        for name in names {
-            let value = if name == "id" { id.as_deref() } else { new.attr(name) };
-            let value = match old.filter(|_| name == "boolean-op") {
-                // The operator is irrelevant with fewer than two conditions, and 'and' is the default.
-                Some(old) if new.children().count() < 2 => old.attr(name),
-                Some(old) if old.attr(name).is_none() => value.filter(|joint| *joint != "and"),
-                // The cluster maintains the node type.
-                _ if new.name() == "node" && name == "type" => old.and_then(|old| old.attr(name)),
-                _ => value,
-            };
+        let mut id = new.attr("id").or(old.and_then(|old| old.attr("id"))).map(str::to_owned);
+        if id.is_none() && needs_id(new.name()) {
+            id = Some(self.generate(new, prefix));
+        }
+
+        // Attributes that `old` has keep their order, and come first.
+        let old_names = old.into_iter().flat_map(|old| old.attrs()).map(|(name, _)| name);
+        let new_names = new.attrs().map(|(name, _)| name);
+        for name in old_names.chain(["id"]).chain(new_names) {
+            let value = if name == "id" { id.as_deref() } else { attribute_value(name, new, old) };
             if let Some(value) = value {
-                doc.set_attr(at, name, value);
+                doc.set_attr(target, name, value);
             }
         }
-        let owner = owner_in(new, id, owner);
-        let former: Vec<Node<'_>> = old.into_iter().flat_map(|old| old.children()).collect();
-        let mut taken = BTreeSet::new();
-        let mut children: Vec<(usize, Node<'_>, Option<Node<'_>>)> = Vec::new();
-        for child in new.children() {
-            let counterpart = counterpart(child, &former, &taken);
-            taken.extend(counterpart);
-            // Preserve the order of element kinds.
-            let rank = former.iter().position(|other| other.name() == child.name());
-            let rank = rank.unwrap_or(usize::MAX);
-            children.push((rank, child, counterpart.map(|ix| former[ix])));
-        }
-        children.sort_by_key(|(rank, ..)| *rank);
-        for (_, child, old) in children {
-            let element = doc.append_element(at, child.name());
-            self.copy(doc, element, child, old, &owner);
+
+        let child_prefix = prefix_for_children(new, id.as_deref(), prefix);
+        for (child, old_child) in pair_children(new, old) {
+            let element = doc.append_element(target, child.name());
+            self.copy(doc, element, child, old_child, &child_prefix);
         }
     }
 
-    /// Generates an id from the element's properties.
-    fn fresh(&mut self, new: Node<'_>, owner: &str) -> String {
-        let attr = |name: &str| new.attr(name).unwrap_or_default();
-        let own = match new.name() {
-            "nvpair" | "attribute" => attr("name").to_owned(),
-            "op" => format!("{}-{}", attr("name"), attr("interval")),
-            "acl_permission" => attr("kind").to_owned(),
-            "resource_set" => "set".to_owned(),
-            "port-mapping" => format!("port-{}{}", attr("port"), attr("range")),
-            "storage-mapping" => "storage".to_owned(),
-            "fencing-level" => {
-                let target = ["target", "target-pattern", "target-value"].map(attr).concat();
-                format!("fl-{target}-{}", attr("index"))
-            }
-            "cluster_property_set" => "cib-bootstrap-options".to_owned(),
-            // Match the node attribute ids of other tools.
-            "instance_attributes" if owner.starts_with(NODES) => String::new(),
-            other => other.to_owned(),
-        };
-        let id = match (owner, &*own) {
-            ("", own) => own.to_owned(),
-            (owner, "") => owner.to_owned(),
-            (owner, own) => format!("{owner}-{own}"),
-        };
-        let id = xml_id(&id);
-        let mut names = std::iter::once(id.clone()).chain((2..).map(|n| format!("{id}-{n}")));
-        // The range is unbounded, so a free id exists.
-        let free = names.find(|name| !self.used.contains(name)).unwrap_or(id);
-        self.used.insert(free.clone());
-        free
+    /// Generates an unused id for an element. If the natural one is taken, `-2`, `-3` and so on are tried.
+    fn generate(&mut self, element: Node<'_>, prefix: &str) -> String {
+        let suffix = id_suffix(element, prefix);
+        let base = xml_id(&match (prefix, suffix.as_str()) {
+            ("", suffix) => suffix.to_owned(),
+            (prefix, "") => prefix.to_owned(),
+            (prefix, suffix) => format!("{prefix}-{suffix}"),
+        });
+
+        let mut id = base.clone();
+        let mut number = 1;
+        while self.used.contains(&id) {
+            number += 1;
+            id = format!("{base}-{number}");
+        }
+        self.used.insert(id.clone());
+        id
     }
 }
 
-/// Finds the previous version of `new` in `former`.
-fn counterpart(new: Node<'_>, former: &[Node<'_>], taken: &BTreeSet<usize>) -> Option<usize> {
-    let free = || {
-        let all = former.iter().enumerate().filter(|(ix, _)| !taken.contains(ix));
-        all.filter(|(_, old)| old.name() == new.name())
-    };
-    if new.attr("id").is_some() {
-        return free().find(|(_, old)| old.attr("id") == new.attr("id")).map(|(ix, _)| ix);
+/// The part of a generated id that describes the element.
+fn id_suffix(element: Node<'_>, prefix: &str) -> String {
+    let attr = |name: &str| element.attr(name).unwrap_or_default();
+    match element.name() {
+        "nvpair" | "attribute" => attr("name").to_owned(),
+        "op" => format!("{}-{}", attr("name"), attr("interval")),
+        "acl_permission" => attr("kind").to_owned(),
+        "resource_set" => "set".to_owned(),
+        "port-mapping" => format!("port-{}{}", attr("port"), attr("range")),
+        "storage-mapping" => "storage".to_owned(),
+        "fencing-level" => {
+            let target = ["target", "target-pattern", "target-value"].map(attr).concat();
+            format!("fl-{target}-{}", attr("index"))
+        }
+        "cluster_property_set" => "cib-bootstrap-options".to_owned(),
+        // Match the node attribute ids of other tools.
+        "instance_attributes" if prefix.starts_with(NODE_PREFIX) => String::new(),
+        other => other.to_owned(),
     }
-    let equal = |old: &Node<'_>| {
-        let own = old.attrs().filter(|(name, _)| *name != "id").count();
-        own == new.attrs().count() && new.attrs().all(|(name, value)| old.attr(name) == Some(value))
+}
+
+/// The value that the copy of `new` gets for an attribute. That is the value in `new`, unless it would differ from
+/// `old` without the user having changed anything.
+fn attribute_value<'a>(name: &str, new: Node<'a>, old: Option<Node<'a>>) -> Option<&'a str> {
+    // The cluster maintains the node type.
+    if new.name() == "node" && name == "type" {
+        return old?.attr(name);
+    }
+
+    if name == "boolean-op"
+        && let Some(old) = old
+    {
+        // The operator of a rule is irrelevant with fewer than two conditions.
+        if new.children().count() < 2 {
+            return old.attr(name);
+        }
+        // 'and' is the default, so it is not added.
+        if old.attr(name).is_none() && new.attr(name) == Some("and") {
+            return None;
+        }
+    }
+    new.attr(name)
+}
+
+/// Pairs each child of `new` with its previous version among the children of `old`.
+///
+/// The pairs are sorted by element name, in the order in which the names occur in `old`. New names come last.
+fn pair_children<'a>(new: Node<'a>, old: Option<Node<'a>>) -> Vec<(Node<'a>, Option<Node<'a>>)> {
+    let old_children: Vec<Node<'a>> = old.into_iter().flat_map(|old| old.children()).collect();
+
+    let mut unpaired = old_children.clone();
+    let mut pairs = Vec::new();
+    for child in new.children() {
+        match find_counterpart(child, &unpaired) {
+            Some(ix) => pairs.push((child, Some(unpaired.remove(ix)))),
+            None => pairs.push((child, None)),
+        }
+    }
+
+    pairs.sort_by_cached_key(|(child, _)| {
+        old_children.iter().position(|old| old.name() == child.name()).unwrap_or(usize::MAX)
+    });
+    pairs
+}
+
+/// The index of the previous version of `new` in `candidates`.
+fn find_counterpart(new: Node<'_>, candidates: &[Node<'_>]) -> Option<usize> {
+    let find = |is_match: &dyn Fn(Node<'_>) -> bool| {
+        candidates.iter().position(|old| old.name() == new.name() && is_match(*old))
     };
-    // Some elements are identified by name, regardless of other changes.
-    let name = ["name", "uname"].into_iter().find(|name| new.attr(name).is_some());
-    let same = |old: &Node<'_>| name.is_none_or(|name| old.attr(name) == new.attr(name));
-    let interval = |old: &Node<'_>| old.attr("interval") == new.attr("interval");
-    let found = free().find(|(_, old)| equal(old));
-    let found = found.or_else(|| free().find(|(_, old)| same(old) && interval(old)));
-    found.or_else(|| free().find(|(_, old)| same(old))).map(|(ix, _)| ix)
+    let agrees_in = |old: Node<'_>, attribute: &str| old.attr(attribute) == new.attr(attribute);
+
+    if new.attr("id").is_some() {
+        return find(&|old| agrees_in(old, "id"));
+    }
+
+    // Prefer an element that has not changed.
+    if let Some(ix) = find(&|old| has_same_attributes(old, new)) {
+        return Some(ix);
+    }
+
+    // Otherwise match by name, if the element has one. Operations of the same name differ in their interval.
+    let key = ["name", "uname"].into_iter().find(|key| new.attr(key).is_some());
+    let has_same_key = |old: Node<'_>| key.is_none_or(|key| agrees_in(old, key));
+    find(&|old| has_same_key(old) && agrees_in(old, "interval")).or_else(|| find(&has_same_key))
+}
+
+/// Whether `old`, apart from its id, has exactly the attributes of `new`.
+fn has_same_attributes(old: Node<'_>, new: Node<'_>) -> bool {
+    let old_count = old.attrs().filter(|(name, _)| *name != "id").count();
+    old_count == new.attrs().count()
+        && new.attrs().all(|(name, value)| old.attr(name) == Some(value))
 }
 
 /// Whether two elements are equivalent: attribute order is ignored, and child order matters only within one
 /// kind.
 pub(crate) fn same(a: Node<'_>, b: Node<'_>) -> bool {
-    let attributes = |node: Node<'_>| {
-        node.attrs().map(|(n, v)| (n.to_owned(), v.to_owned())).collect::<BTreeSet<_>>()
-    };
-    let children = |node: Node<'_>| {
-        let mut children: Vec<(String, NodeId)> =
-            node.children().map(|c| (c.name().to_owned(), c.id())).collect();
-        children.sort_by(|x, y| x.0.cmp(&y.0));
-        children
-    };
-    let (of_a, of_b) = (children(a), children(b));
-    a.name() == b.name()
-        && of_a.len() == of_b.len()
-        && attributes(a) == attributes(b)
-        && of_a.iter().zip(&of_b).all(|((_, x), (_, y))| same(a.doc().node(*x), b.doc().node(*y)))
+    if a.name() != b.name() || BTreeSet::from_iter(a.attrs()) != BTreeSet::from_iter(b.attrs()) {
+        return false;
+    }
+
+    let children_of_a = children_by_name(a);
+    let children_of_b = children_by_name(b);
+    children_of_a.len() == children_of_b.len()
+        && children_of_a.into_iter().zip(children_of_b).all(|(a, b)| same(a, b))
+}
+
+/// The child elements, sorted by name. Those of the same name keep their order.
+fn children_by_name(element: Node<'_>) -> Vec<Node<'_>> {
+    let mut children: Vec<Node<'_>> = element.children().collect();
+    children.sort_by_key(|child| child.name());
+    children
 }
