@@ -1,4 +1,10 @@
-//! The multicall binary: dispatches on its invocation name or first argument.
+//! The multicall binary: one executable for the verbs, the daemons, Pacemaker's tools and the agents.
+//!
+//! The first of these that applies decides what runs:
+//! 1. The invocation path is that of a resource agent.
+//! 2. The invocation name is that of a tool, a fence agent or one of Pacemaker's daemons.
+//! 3. The first argument is such a name, or an internal command.
+//! 4. Otherwise the arguments are a `systole` command line.
 
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
@@ -34,51 +40,69 @@ fn main() -> ExitCode {
     let path = args.first().map(PathBuf::from).unwrap_or_default();
     let words: Vec<String> =
         args.iter().skip(1).map(|a| a.to_string_lossy().into_owned()).collect();
+
     if let Some(agent) = resource_agents_agents::name_from_path(&path) {
         return exit(resource_agent(agent, &words));
     }
-    let called = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
-    if let Some(status) = by_name(&called, &words) {
+
+    let program = path.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
+    if let Some(status) = by_name(&program, &words) {
         return exit(status);
     }
-    if let Some((first, rest)) = words.split_first() {
-        if first == "--tool-names" {
+
+    if let Some((first, rest)) = words.split_first()
+        && let Some(status) = by_first_argument(first, rest)
+    {
+        return exit(status);
+    }
+
+    match cli_verbs::run(args, BUILD, &tool_tables::TABLES) {
+        Ok(status) => exit(status),
+        Err(command) => exit(binary_command(command)),
+    }
+}
+
+/// Runs the internal command, tool or fence agent that the first argument names, if there is one.
+fn by_first_argument(first: &str, rest: &[String]) -> Option<i32> {
+    match first {
+        "--tool-names" => {
             let agents = FENCE_AGENTS.iter().flat_map(|(names, _)| *names);
             let names: Vec<&str> = cli_tools::TOOLS.iter().chain(agents).copied().collect();
             print(format_args!("{}\n", names.join("\n")));
-            return exit(exit_status(0));
+            Some(exit_status(0))
         }
-        if first == crm_daemon::CHECK_PASSWORD {
-            return exit(check_password(rest.first().map_or("login", String::as_str)));
+        crm_daemon::CHECK_PASSWORD => {
+            Some(check_password(rest.first().map_or("login", String::as_str)))
         }
-        if first == "agent" {
+        "agent" => {
             let name = rest.first().map_or("", String::as_str);
-            return exit(resource_agent(name, rest.get(1..).unwrap_or_default()));
+            Some(resource_agent(name, rest.get(1..).unwrap_or_default()))
         }
-        if let Some(status) = by_name(first, rest) {
-            return exit(status);
-        }
+        _ => by_name(first, rest),
     }
-    match cli_verbs::run(args, BUILD, &tool_tables::TABLES) {
-        Ok(status) => exit(status),
-        Err(BinaryCommand::Daemon(args)) => exit(daemon(args)),
-        Err(BinaryCommand::Witness(args)) => exit(witness(args)),
-        Err(BinaryCommand::Remote(args)) => exit(remote(args.run_dir, args.port, None)),
-        Err(BinaryCommand::Keygen(path, json)) => {
-            let made = membership_transport::keygen(&path).map_err(|error| error.to_string());
-            exit(cli_verbs::report_keygen(&path, made, json))
+}
+
+/// Runs a command that `cli_verbs` has parsed but cannot run, because it does not link the daemon.
+fn binary_command(command: BinaryCommand) -> i32 {
+    match command {
+        BinaryCommand::Daemon(args) => daemon(args),
+        BinaryCommand::Witness(args) => witness(args),
+        BinaryCommand::Remote(args) => remote(args.run_dir, args.port, None),
+        BinaryCommand::Keygen(path, json) => {
+            let result = membership_transport::keygen(&path).map_err(|error| error.to_string());
+            cli_verbs::report_keygen(&path, result, json)
         }
-        Err(BinaryCommand::WatchDisks(disks, node)) => exit(watch_disks(&disks, node)),
-        Err(BinaryCommand::Takeover(args, json)) => exit(cli_verbs::takeover(&args, json, &PROBES)),
-        Err(BinaryCommand::Check(args)) => exit(cli_verbs::check(&args, &PROBES)),
-        Err(BinaryCommand::Doctor(args, json)) => exit(cli_verbs::doctor(&args, json, &PROBES)),
+        BinaryCommand::WatchDisks(disks, node) => watch_disks(&disks, node),
+        BinaryCommand::Takeover(args, json) => cli_verbs::takeover(&args, json, &PROBES),
+        BinaryCommand::Check(args) => cli_verbs::check(&args, &PROBES),
+        BinaryCommand::Doctor(args, json) => cli_verbs::doctor(&args, json, &PROBES),
     }
 }
 
 fn resource_agent(name: &str, words: &[String]) -> i32 {
-    let of_workloads =
+    let workload_agents =
         [application_container::AGENT, database_postgresql::AGENT, volume_drbd::AGENT];
-    resource_agents_agents::run(name, words, &of_workloads)
+    resource_agents_agents::run(name, words, &workload_agents)
 }
 
 /// Machine checks that need system calls or daemon code.
@@ -101,14 +125,15 @@ const PROBES: cli_verbs::Probes = cli_verbs::Probes {
     },
 };
 
-/// Whether the kernel's maximum clock error was updated recently. Without updates, it grows to 16 s.
+/// Whether a time service keeps the clock synchronized; `None` if the kernel cannot be asked. Without such a service,
+/// the kernel's estimate of the maximum error grows to 16 s.
 fn is_clock_synchronized() -> Option<bool> {
     // SAFETY: the structure contains only integers, and with no `modes` set the call only fills it in.
-    let (told, state) = unsafe {
+    let (result, state) = unsafe {
         let mut state: libc::timex = std::mem::zeroed();
         (libc::adjtimex(&raw mut state), state)
     };
-    (told >= 0).then_some(state.maxerror < 16_000_000)
+    (result >= 0).then_some(state.maxerror < 16_000_000)
 }
 
 /// Runs the tool or fence agent with this name, if there is one.
@@ -125,10 +150,12 @@ fn by_name(name: &str, words: &[String]) -> Option<i32> {
     if let Some(given) = cli_tools::remote(name, words) {
         return Some(remote(None, given.port, given.log.as_deref()));
     }
-    cli_tools::TOOLS.contains(&name).then(|| {
-        retain_freed_memory();
-        cli_tools::run(name, words)
-    })
+    if !cli_tools::TOOLS.contains(&name) {
+        return None;
+    }
+
+    retain_freed_memory();
+    Some(cli_tools::run(name, words))
 }
 
 /// Makes the allocator retain freed memory instead of returning it to the kernel: acquiring fresh memory
@@ -164,7 +191,10 @@ fn with_log<E: Display>(
     run: impl FnOnce(&Log) -> Result<i32, E>,
 ) -> i32 {
     let log = Log::start();
-    log_file.into_iter().for_each(|path| log.also_to(path));
+    if let Some(path) = log_file {
+        log.also_to(path);
+    }
+
     let result = run(&log);
     log.finish();
     result.unwrap_or_else(|error| {
