@@ -1,4 +1,7 @@
 //! `cibadmin`: reads and changes the CIB.
+//!
+//! Each command option becomes one [`Operation`]. Scripts parse the messages and exit statuses, so they are
+//! Pacemaker's.
 
 use std::io::IsTerminal;
 
@@ -104,6 +107,7 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
         }
         _ => {}
     }
+
     if let Some(user) = given.get("user") {
         if !may_impersonate() {
             return Err(ToolError::new(
@@ -117,10 +121,11 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
         // SAFETY: tools are single-threaded, and nothing has read the environment yet.
         unsafe {
             std::env::set_var("CIB_user", user);
-            // These groups belong to a different user.
+            // Any inherited groups are those of the previous user.
             std::env::remove_var("CIB_user_groups");
         }
     }
+
     let op = operation(given, command)?;
     crate::common::set_time_limit(given)?;
     let mut cib = connect().map_err(|e| {
@@ -138,6 +143,7 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     {
         crate::schema::log_upgrade(&doc, out.verbose);
     }
+
     let op = with_status(op, cib.as_mut())?;
     match cib.apply(&op, given.has("force")) {
         Ok(applied) => {
@@ -146,7 +152,7 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
             }
             Ok(exit::OK)
         }
-        Err(error) => Ok(report(out, &error)),
+        Err(error) => Ok(report_failure(out, &error)),
     }
 }
 
@@ -158,7 +164,7 @@ fn may_impersonate() -> bool {
     user.is_root() || name().as_deref() == Some("hacluster")
 }
 
-/// A replacement CIB without a status keeps the current one: the running state does not change with the
+/// Adds the current status section to a replacement CIB that has none: the running state does not change with the
 /// configuration.
 fn with_status(op: Operation, cib: &mut dyn Cib) -> Result<Operation, ToolError> {
     let Operation::Replace { target: Target::Whole, xml } = &op else { return Ok(op) };
@@ -166,20 +172,24 @@ fn with_status(op: Operation, cib: &mut dyn Cib) -> Result<Operation, ToolError>
     if new.root().name() != "cib" || new.root().child("status").is_some() {
         return Ok(op);
     }
+
     let current = cib.read()?;
     let root = new.root_id();
-    current.root().child("status").into_iter().for_each(|status| {
+    if let Some(status) = current.root().child("status") {
         new.append_copy(root, status);
-    });
+    }
     Ok(Operation::Replace { target: Target::Whole, xml: new.root().to_xml(Style::Compact) })
 }
 
-fn report(out: &mut Out, error: &StoreError) -> i32 {
+/// Prints the error of a failed operation, and returns the exit status.
+fn report_failure(out: &mut Out, error: &StoreError) -> i32 {
     out.fail(&format!("CIB API call failed: {}", error.kind.text()));
-    // Scripts get Pacemaker's output, which omits the cause.
+
+    // Pacemaker's output omits the cause, so a script does not get it for an invalid CIB.
     let is_detailed = match error.kind {
         cib_store::ErrorKind::SchemaInvalid => std::io::stderr().is_terminal(),
-        kind => kind == cib_store::ErrorKind::TooLarge,
+        cib_store::ErrorKind::TooLarge => true,
+        _ => false,
     };
     if (out.verbose > 0 || is_detailed) && !error.detail.is_empty() {
         out.error(&error.detail);
@@ -246,6 +256,7 @@ fn operation(given: &ParsedArgs, command: &str) -> Result<Operation, ToolError> 
         None => Target::Whole,
     };
     let text = crate::common::xml_argument(given)?;
+    // The XML input, checked to be well-formed. Only some commands require it.
     let xml = || {
         let text = text.clone().ok_or(ToolError::new(
             exit::DATAERR,
@@ -253,6 +264,7 @@ fn operation(given: &ParsedArgs, command: &str) -> Result<Operation, ToolError> 
         ))?;
         input::parse(&text, "input XML").map(|_| text)
     };
+
     Ok(match command {
         "query" => Operation::Query {
             target,
@@ -287,15 +299,16 @@ fn show_access(given: &ParsedArgs, out: &mut Out, user: &str) -> Result<i32, Too
     let doc = cib.read()?;
     let rights = access(&doc, &admin_base::cib::user_named(user));
     let style = match given.get("show-access").unwrap_or("auto") {
-        "auto" if std::io::IsTerminal::is_terminal(&std::io::stdout()) => "color",
+        "auto" if std::io::stdout().is_terminal() => "color",
         "auto" => "text",
         style @ ("color" | "text" | "namespace") => style,
         other => {
             return Err(usage(format!("Unknown style {other} of --show-access")));
         }
     };
+
     let mut text = format!("<!-- ACLs as evaluated for user {user} -->\n");
-    write_access(doc.root(), &rights, style, (0, None), &mut text);
+    write_access(doc.root(), &rights, style, 0, None, &mut text);
     if style == "color" {
         out.print_with_controls(&text);
         out.xml(Element::new("output").raw(text));
@@ -305,16 +318,22 @@ fn show_access(given: &ParsedArgs, out: &mut Out, user: &str) -> Result<i32, Too
     Ok(exit::OK)
 }
 
-/// Writes an element with its access rights: as a color, or as a namespace or banner where they differ from
-/// those of the parent. `above` has the element's depth and the parent's rights.
+/// Writes an element and its descendants with their access rights, which `rights` holds by element index.
+///
+/// The style `color` marks every element. `namespace` and `text` mark only those whose rights differ from
+/// `parent_right`, by a prefix or a banner.
 fn write_access(
     node: Node<'_>,
     rights: &[Access],
     style: &str,
-    above: (usize, Option<Access>),
+    depth: usize,
+    parent_right: Option<Access>,
     out: &mut String,
 ) {
-    let ((depth, parent), right) = (above, rights[node.id().index()]);
+    let right = rights[node.id().index()];
+    let is_root = parent_right.is_none();
+    let differs_from_parent = parent_right != Some(right);
+
     let (color, banner, kind) = match right {
         Access::Write => ("\x1b[32m", "WRITABLE", "writable"),
         Access::Read => ("\x1b[34m", "READABLE", "readable"),
@@ -322,33 +341,46 @@ fn write_access(
     };
     let (color, reset) = if style == "color" { (color, "\x1b[0m") } else { ("", "") };
     let indent = "  ".repeat(depth);
-    let has_prefix = style == "namespace" && parent != Some(right);
+    let has_prefix = style == "namespace" && differs_from_parent;
     let prefix = if has_prefix { format!("pcmk-access-{kind}:") } else { String::new() };
-    let mut tag = tag_of(node, &prefix);
+
+    let mut tag = open_tag(node, &prefix);
     match style {
         "color" => tag = common_text::escaped(&tag).into_owned(),
-        "namespace" if parent.is_none() => tag.extend(["writable", "readable", "denied"].map(|kind| {
-            format!(" xmlns:pcmk-access-{kind}=\"http://clusterlabs.org/ns/pacemaker/access/{kind}\"")
-        })),
-        "text" if parent != Some(right) => {
-            out.extend(parent.map(|_| format!("{indent}\n")));
+        "namespace" if is_root => {
+            for kind in ["writable", "readable", "denied"] {
+                let uri = format!("http://clusterlabs.org/ns/pacemaker/access/{kind}");
+                tag.push_str(&format!(" xmlns:pcmk-access-{kind}=\"{uri}\""));
+            }
+        }
+        "text" if differs_from_parent => {
+            if !is_root {
+                out.push_str(&format!("{indent}\n"));
+            }
             out.push_str(&format!("{indent}vvv---[ {banner} ]---vvv\n"));
         }
         _ => {}
     }
+
     if node.children().next().is_none() {
         out.push_str(&format!("{indent}{color}{tag}/>{reset}\n"));
         return;
     }
     out.push_str(&format!("{indent}{color}{tag}>\n"));
-    node.children().for_each(|c| write_access(c, rights, style, (depth + 1, Some(right)), out));
+    for child in node.children() {
+        write_access(child, rights, style, depth + 1, Some(right), out);
+    }
     out.push_str(&format!("{indent}{color}</{prefix}{}>{reset}\n", node.name()));
 }
 
-fn tag_of(node: Node<'_>, prefix: &str) -> String {
+/// An element's start tag with its attributes, but without the closing `>`.
+fn open_tag(node: Node<'_>, prefix: &str) -> String {
     let mut copy = Doc::new(&format!("{prefix}{}", node.name()));
     let root = copy.root_id();
-    node.attrs().for_each(|(name, value)| copy.set_attr(root, name, value));
+    for (name, value) in node.attrs() {
+        copy.set_attr(root, name, value);
+    }
+
     let text = copy.root().to_xml(Style::Compact);
     text.trim_end_matches("/>").to_string()
 }

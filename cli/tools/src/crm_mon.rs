@@ -1,4 +1,6 @@
-//! `crm_mon`: the state of the cluster.
+//! `crm_mon`: shows the state of the cluster, once or repeatedly.
+//!
+//! This module selects the sections and the mode from the options. [`crate::show`] renders the state.
 
 mod background;
 mod notify;
@@ -67,7 +69,7 @@ const FENCING: [Section; 3] =
     [Section::FencingFailed, Section::FencingPending, Section::FencingDone];
 
 /// The sections that a name selects.
-fn named(name: &str) -> Option<Vec<Section>> {
+fn sections_named(name: &str) -> Option<Vec<Section>> {
     Some(match name.to_ascii_lowercase().as_str() {
         "attributes" => vec![Section::Attributes],
         "bans" => vec![Section::Bans],
@@ -92,7 +94,8 @@ fn named(name: &str) -> Option<Vec<Section>> {
     })
 }
 
-const NAMES: &str = "counts, dc, default, failcounts, failures, fencing, fencing-failed, \
+/// The end of the list of valid names in the errors of `--include` and `--exclude`.
+const SECTION_NAMES: &str = "counts, dc, default, failcounts, failures, fencing, fencing-failed, \
                      fencing-pending, fencing-succeeded, maint-mode, nodes, none, operations, \
                      options, resources, stack, summary, tickets, times";
 
@@ -126,6 +129,7 @@ fn default_sections(xml: bool) -> Vec<Section> {
 
 struct DisplayOptions {
     sections: Vec<Section>,
+    /// Show only the bans whose ids begin with this.
     bans: Option<String>,
     xml: bool,
 }
@@ -142,11 +146,11 @@ impl DisplayOptions {
                     let prefix = name.strip_prefix("bans:").filter(|p| !p.is_empty());
                     self.bans = prefix.map(str::to_string);
                 }
-                _ => match named(name) {
+                _ => match sections_named(name) {
                     Some(sections) => self.sections.extend(sections),
                     None => {
                         return Err(format!(
-                            "--include options: all, attributes, bans[:PREFIX], {NAMES}"
+                            "--include options: all, attributes, bans[:PREFIX], {SECTION_NAMES}"
                         ));
                     }
                 },
@@ -160,10 +164,10 @@ impl DisplayOptions {
             match name {
                 "all" => self.sections.clear(),
                 "none" => self.sections = all_sections(self.xml),
-                _ => match named(name) {
+                _ => match sections_named(name) {
                     Some(sections) => self.sections.retain(|s| !sections.contains(s)),
                     None => {
-                        let names = NAMES.replace("default, ", "");
+                        let names = SECTION_NAMES.replace("default, ", "");
                         return Err(format!("--exclude options: all, attributes, bans, {names}"));
                     }
                 },
@@ -174,37 +178,39 @@ impl DisplayOptions {
 }
 
 /// The sections selected on the command line.
-fn choose(given: &ParsedArgs, out: &Out) -> Result<DisplayOptions, ToolError> {
+fn display_options(given: &ParsedArgs, out: &Out) -> Result<DisplayOptions, ToolError> {
     let xml = out.is_xml();
-    let mut choice = DisplayOptions { sections: default_sections(xml), bans: None, xml };
+    let mut display = DisplayOptions { sections: default_sections(xml), bans: None, xml };
     let level = given.get("fence-history").unwrap_or("2");
     if given.has("fence-history") {
         match level {
-            "0" => choice.sections.retain(|s| !FENCING.contains(s)),
-            "1" => choice.sections.extend([Section::FencingFailed, Section::FencingPending]),
-            "2" | "3" => choice.sections.extend(FENCING),
+            "0" => display.sections.retain(|s| !FENCING.contains(s)),
+            "1" => display.sections.extend([Section::FencingFailed, Section::FencingPending]),
+            "2" | "3" => display.sections.extend(FENCING),
             _ => return Err(ToolError::new(exit::INVALID_PARAM, "Fence history must be 0-3")),
         }
     }
     if out.quiet {
-        choice.sections.retain(|s| *s != Section::Times);
+        display.sections.retain(|s| *s != Section::Times);
     }
+
+    // Apply the options in the order given, so that a later one overrides an earlier one.
     for (option, value) in given.iter() {
-        let done = match (option, value) {
-            ("include", Some(list)) => choice.include(list),
-            ("exclude", Some(list)) => choice.exclude(list),
-            ("hide-headers", _) => choice.exclude("summary"),
-            ("failcounts", _) => choice.include("failcounts"),
-            ("operations" | "timing-details", _) => choice.include("operations"),
-            ("tickets", _) => choice.include("tickets"),
-            ("show-node-attributes", _) => choice.include("attributes"),
-            ("neg-locations", Some(prefix)) => choice.include(&format!("bans:{prefix}")),
-            ("neg-locations", None) => choice.include("bans"),
+        let result = match (option, value) {
+            ("include", Some(list)) => display.include(list),
+            ("exclude", Some(list)) => display.exclude(list),
+            ("hide-headers", _) => display.exclude("summary"),
+            ("failcounts", _) => display.include("failcounts"),
+            ("operations" | "timing-details", _) => display.include("operations"),
+            ("tickets", _) => display.include("tickets"),
+            ("show-node-attributes", _) => display.include("attributes"),
+            ("neg-locations", Some(prefix)) => display.include(&format!("bans:{prefix}")),
+            ("neg-locations", None) => display.include("bans"),
             _ => Ok(()),
         };
-        done.map_err(usage)?;
+        result.map_err(usage)?;
     }
-    Ok(choice)
+    Ok(display)
 }
 
 pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
@@ -220,14 +226,16 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
         out.format = Format::Html;
         out.set_file(path);
     }
+
     if given.has("simple-status") {
         let (cluster, is_live) = load(given)?;
-        return one_line(&cluster, is_live, out);
+        return print_simple_status(&cluster, is_live, out);
     }
-    let choice = choose(given, out)?;
+    let display = display_options(given, out)?;
     if given.has("daemonize") {
         return background::start(given);
     }
+
     let detail = given.has("show-detail");
     let show = Show {
         inactive: given.has("inactive") || out.is_xml(),
@@ -241,16 +249,17 @@ pub(crate) fn run(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
         pending: true,
         failed_detail: false,
     };
-    let goes_on = match out.format {
+
+    let can_repeat = match out.format {
         Format::Text => true,
         Format::Html => out.has_file(),
         Format::Silent => given.has("external-agent"),
         Format::Xml => false,
     };
-    if given.has("one-shot") || !goes_on {
-        return show_once(given, out, show, &choice).map(|_| ());
+    if given.has("one-shot") || !can_repeat {
+        return show_once(given, out, show, &display).map(|_| ());
     }
-    watch(given, out, show, &choice)
+    watch(given, out, show, &display)
 }
 
 /// Shows the state repeatedly.
@@ -258,25 +267,28 @@ fn watch(
     given: &ParsedArgs,
     out: &mut Out,
     show: Show,
-    choice: &DisplayOptions,
+    display: &DisplayOptions,
 ) -> Result<(), ToolError> {
     if let Some(agent) = given.get("external-agent") {
         let recipient = given.get("external-recipient").unwrap_or_default().to_string();
         let fencing = given.has("watch-fencing");
         Notify { agent: agent.to_string(), recipient, fencing }.listen();
     }
-    let ms = given.get("interval").map_or(5000, |i| cib_model::parse_interval_ms(Some(i))).max(100);
-    out.page.refresh_s = Some(ms.div_ceil(1000));
+    let interval_ms =
+        given.get("interval").map_or(5000, |i| cib_model::parse_interval_ms(Some(i))).max(100);
+    out.page.refresh_s = Some(interval_ms.div_ceil(1000));
+
     // A background process keeps running while the cluster is down, and reports that.
-    let alone = admin_base::cib::env(BACKGROUND).is_some();
+    let is_background = admin_base::cib::env(BACKGROUND).is_some();
     loop {
-        let live = match show_once(given, out, show, choice) {
-            Err(ToolError { text, .. }) if alone => {
+        let is_live = match show_once(given, out, show, display) {
+            Err(ToolError { text, .. }) if is_background => {
                 out.line(&text);
                 true
             }
             result => result?,
         };
+
         if out.has_file() {
             let failed =
                 |e| ToolError::new(exit::CANTCREAT, format!("cannot write the output: {e}"));
@@ -284,11 +296,14 @@ fn watch(
         } else {
             out.flush();
         }
-        if !live {
+        // A file does not change, so it is shown only once.
+        if !is_live {
             return Ok(());
         }
-        std::thread::sleep(std::time::Duration::from_millis(u64::from(ms)));
+
+        std::thread::sleep(std::time::Duration::from_millis(u64::from(interval_ms)));
         if !out.has_file() {
+            // Move the cursor to the top, and clear the screen.
             out.print_with_controls("\x1b[H\x1b[2J");
             out.no_spacer();
             out.flush();
@@ -301,24 +316,27 @@ fn show_once(
     given: &ParsedArgs,
     out: &mut Out,
     show: Show,
-    choice: &DisplayOptions,
+    display: &DisplayOptions,
 ) -> Result<bool, ToolError> {
-    let (cluster, live) = load(given)?;
-    let fencing = live && choice.sections.iter().any(|section| FENCING.contains(section));
+    let (cluster, is_live) = load(given)?;
+    let shows_fencing = is_live && display.sections.iter().any(|section| FENCING.contains(section));
     let report = Report {
-        sections: choice.sections.clone(),
+        sections: display.sections.clone(),
         show,
         nodes: cluster.node_filter(given.get("node")),
         resources: cluster.rsc_filter(given.get("resource")),
-        bans: choice.bans.clone(),
-        fencing: if fencing { Some(fencing_history(given)?) } else { None },
+        bans: display.bans.clone(),
+        fencing: if shows_fencing { Some(fencing_history(given)?) } else { None },
     };
+
     if out.is_xml() {
-        cluster.to_xml(&report).into_iter().for_each(|e| out.xml(e));
+        for element in cluster.to_xml(&report) {
+            out.xml(element);
+        }
     } else {
         cluster.print(&report, out);
     }
-    Ok(live)
+    Ok(is_live)
 }
 
 fn fencing_history(given: &ParsedArgs) -> Result<Fencing, ToolError> {
@@ -328,8 +346,8 @@ fn fencing_history(given: &ParsedArgs) -> Result<Fencing, ToolError> {
     Ok(Fencing::new(events, given.get("fence-history") == Some("3")))
 }
 
-/// Adds an attribute to each node that cannot be fenced, or not by every device. An attribute is the only
-/// form of this that parsers of the output understand.
+/// Adds the attribute `fence-ready` to each node that cannot be fenced, or not by every device. Existing parsers of
+/// the output understand node attributes, but would not understand a new section.
 fn add_readiness(cluster: &mut Cluster) {
     // On error, show the status without readiness.
     let Ok(Response::Readiness(all)) = ask(&Request::Readiness) else { return };
@@ -359,22 +377,23 @@ fn load(given: &ParsedArgs) -> Result<(Cluster, bool), ToolError> {
     Ok((cluster, cib.is_live()))
 }
 
-/// The single line for monitoring systems.
-fn one_line(cluster: &Cluster, is_live: bool, out: &mut Out) -> Result<(), ToolError> {
+/// Prints the single line for monitoring systems, and fails if the cluster has a problem.
+fn print_simple_status(cluster: &Cluster, is_live: bool, out: &mut Out) -> Result<(), ToolError> {
     let view = &cluster.view;
-    let mut wrong: Vec<String> = Vec::new();
+    let mut problems: Vec<String> = Vec::new();
     if view.dc.is_none() {
-        wrong.push("No DC".into());
+        problems.push("No DC".into());
     }
     let offline = view.nodes.iter().filter(|n| !n.online);
-    wrong.extend(offline.map(|n| format!("offline node: {}", n.name)));
+    problems.extend(offline.map(|n| format!("offline node: {}", n.name)));
     if is_live {
-        wrong.extend(problems::of_running_cluster());
+        problems.extend(self::problems::of_running_cluster());
     }
-    if !wrong.is_empty() {
-        out.line(&format!("CLUSTER WARN: {}", wrong.join(", ")));
+    if !problems.is_empty() {
+        out.line(&format!("CLUSTER WARN: {}", problems.join(", ")));
         return Err(ToolError::silent(exit::ERROR));
     }
+
     let counted = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     let standby = view.nodes.iter().filter(|n| n.standby && !n.maintenance).count();
     let maintenance = view.nodes.iter().filter(|n| n.maintenance).count();

@@ -1,4 +1,7 @@
 //! `crm_simulate`: what the cluster would do in a given state, and the resulting state.
+//!
+//! A run reads a CIB, injects the events that the options describe, plans a transition, and optionally simulates its
+//! execution. The cluster itself is never changed.
 
 mod events;
 mod profile;
@@ -90,6 +93,10 @@ fn write_file(path: &str, text: &str) -> Result<(), ToolError> {
         .map_err(|e| ToolError::new(exit::CANTCREAT, format!("Couldn't write {path}: {e}")))
 }
 
+fn save_state(path: &str, state: &State) -> Result<(), ToolError> {
+    write_file(path, &state.doc.root().to_xml(Style::Pretty))
+}
+
 /// Leaks values that are no longer needed: freeing a large structure is slower than exiting.
 fn leak<T>(done: T) {
     std::mem::forget(done);
@@ -98,41 +105,49 @@ fn leak<T>(done: T) {
 impl Session<'_> {
     fn run(&mut self) -> Result<i32, ToolError> {
         let given = self.given;
-        let place = self.result_file()?;
+        let in_place_file = self.result_file()?;
         let doc = Arc::new(self.input()?);
         let mut state = State { doc, add_nodes: given.has("node-up") };
         let (mut cluster, mut present) = self.load_state(&state)?;
+
         let mut failures = Vec::new();
         for text in given.all("op-fail") {
             let failure = OpResult::parse(text)?;
             Event::Result(failure).check(&cluster.view, &given.all("node-up"))?;
             failures.push(failure);
         }
+
         self.show_current(&cluster);
         if events::EVENTS.iter().any(|option| given.has(option)) {
             self.inject(&mut state, &cluster)?;
             (cluster, present) = self.load_state(&state)?;
         }
-        let text = |doc: &Doc| doc.root().to_xml(Style::Pretty);
         if let Some(path) = given.get("save-input") {
-            write_file(path, &text(&state.doc))?;
+            save_state(path, &state)?;
         }
+
+        let simulates = ["simulate", "in-place", "op-fail"].iter().any(|o| given.has(o));
+        let plan_options = ["run", "save-graph", "save-dotfile", "show-scores", "show-utilization"];
+        let needs_plan = simulates || plan_options.iter().any(|o| given.has(o));
+
         let mut code = exit::OK;
-        let simulate = ["simulate", "in-place", "op-fail"].iter().any(|o| given.has(o));
-        let wanted = ["run", "save-graph", "save-dotfile", "show-scores", "show-utilization"];
-        if simulate || wanted.iter().any(|o| given.has(o)) {
+        if needs_plan {
             // Frees memory before planning.
             drop(cluster);
             let plan = schedule_present(present, 1);
             self.show_plan(&plan)?;
-            if !simulate {
+            if !simulates {
                 leak(plan);
             } else if !self.simulate(&mut state, plan, &failures)? {
                 code = exit::ERROR;
             }
         }
-        for path in given.get("save-output").into_iter().chain(place.as_deref()) {
-            write_file(path, &text(&state.doc))?;
+
+        if let Some(path) = given.get("save-output") {
+            save_state(path, &state)?;
+        }
+        if let Some(path) = &in_place_file {
+            save_state(path, &state)?;
         }
         leak(state);
         Ok(code)
@@ -151,32 +166,32 @@ impl Session<'_> {
             self.out.error("An invalid transition was produced");
         }
         if !self.quiet {
-            let (after, present) = self.load_state(state)?;
-            self.show_status(("Revised Cluster Status", "revised_cluster_status"), &after, false);
-            leak((after, present));
+            let (revised, present) = self.load_state(state)?;
+            self.show_status(("Revised Cluster Status", "revised_cluster_status"), &revised, false);
+            leak((revised, present));
         }
         Ok(complete)
     }
 
-    /// The state that the simulation changes.
+    /// Reads the input CIB: the XML that the options give, or else that of the cluster.
     fn input(&mut self) -> Result<Doc, ToolError> {
-        match crate::common::xml_argument(self.given)?.filter(|_| !self.given.has("live-check")) {
-            Some(text) => {
-                let mut doc = input::parse(&text, "the state")?;
-                drop(text);
-                input::complete(&mut doc);
-                schema::update(&mut doc, self.out).map_err(ToolError::silent)?;
-                doc.forget_positions();
-                Ok(doc)
-            }
-            None => {
-                let failed = cib_error("Could not obtain the current CIB");
-                let doc = connect().map_err(failed)?.read().map_err(failed)?;
-                let mut newest = doc.clone();
-                schema::update(&mut newest, self.out).map_err(ToolError::silent)?;
-                Ok(doc)
-            }
+        if let Some(text) = crate::common::xml_argument(self.given)?
+            && !self.given.has("live-check")
+        {
+            let mut doc = input::parse(&text, "the state")?;
+            drop(text);
+            input::complete(&mut doc);
+            schema::update(&mut doc, self.out).map_err(ToolError::silent)?;
+            doc.forget_positions();
+            return Ok(doc);
         }
+
+        let failed = cib_error("Could not obtain the current CIB");
+        let doc = connect().and_then(|mut cib| cib.read()).map_err(failed)?;
+
+        // Upgrade only a copy, for the messages and errors. The cluster's CIB keeps its schema.
+        schema::update(&mut doc.clone(), self.out).map_err(ToolError::silent)?;
+        Ok(doc)
     }
 
     /// The file that `--in-place` writes to.
@@ -185,14 +200,16 @@ impl Session<'_> {
             return Ok(None);
         }
         if !self.given.has("live-check") {
-            match self.given.get("xml-file").filter(|path| *path != "-") {
-                Some(path) => return Ok(Some(path.into())),
-                None if self.given.has("xml-pipe") || self.given.has("xml-text") => {
-                    return Ok(None);
-                }
-                None => {}
+            if let Some(path) = self.given.get("xml-file")
+                && path != "-"
+            {
+                return Ok(Some(path.into()));
+            }
+            if self.given.has("xml-pipe") || self.given.has("xml-text") {
+                return Ok(None);
             }
         }
+
         if cib_store::acl::required(&cib::user()) {
             let text = "--in-place requires read and write access to the whole CIB";
             return Err(ToolError::new(exit::INSUFFICIENT_PRIVILEGES, text));
@@ -208,23 +225,23 @@ impl Session<'_> {
         Ok(Cluster::present(doc, now, self.flags))
     }
 
-    /// The simulated time: as requested, as recorded in the state, or now.
-    fn effective_time(&mut self, doc: &Doc, say: bool) -> Result<Time, ToolError> {
+    /// The simulated time: as requested, as recorded in the state, or now. With `announces`, the first two are printed.
+    fn effective_time(&mut self, doc: &Doc, announces: bool) -> Result<Time, ToolError> {
         let clock = admin_base::dates::Date::now().time();
         if let Some(text) = self.given.get("set-datetime") {
             let Some(time) = Time::parse(text, Some(clock)) else {
                 return Err(usage(format!("Invalid time '{text}'")));
             };
-            self.info(say, &format!("Setting effective cluster time: {text}"));
+            self.info(announces, &format!("Setting effective cluster time: {text}"));
             return Ok(time);
         }
         let Some(time) = recorded_time(doc) else { return Ok(clock) };
-        self.info(say, &format!("Using the original execution date of: {}", time.text()));
+        self.info(announces, &format!("Using the original execution date of: {}", time.text()));
         Ok(time)
     }
 
-    fn info(&mut self, say: bool, text: &str) {
-        if say && !self.quiet {
+    fn info(&mut self, announces: bool, text: &str) {
+        if announces && !self.quiet {
             self.out.line(text);
             self.out.no_spacer();
         }
@@ -289,7 +306,9 @@ impl Session<'_> {
         if self.out.is_xml() {
             let mut xml = Element::new(tag);
             let parts = cluster.to_xml(&report).into_iter();
-            parts.filter(|e| !e.is("summary")).for_each(|e| xml.push(e));
+            for part in parts.filter(|part| !part.is("summary")) {
+                xml.push(part);
+            }
             self.out.xml(xml);
             return;
         }
@@ -301,14 +320,15 @@ impl Session<'_> {
 
     fn show_plan(&mut self, plan: &Plan) -> Result<(), ToolError> {
         for problem in plan.problems().filter(|p| !p.error) {
-            let part = match problem.topic {
+            // The log line names the function of Pacemaker that has this warning.
+            let function = match problem.topic {
                 Topic::UnknownAction => "invert_action",
                 _ => "unpack_constraints",
             };
-            log::write(part, "sched", Level::Warning, self.out.verbose, &problem.text);
+            log::write(function, "sched", Level::Warning, self.out.verbose, &problem.text);
         }
-        let both = (self.flags.show_scores, self.flags.show_utilization);
-        match both {
+
+        match (self.flags.show_scores, self.flags.show_utilization) {
             (true, true) => self.show_notes(
                 plan,
                 "Assignment Scores and Utilization Information",
@@ -318,19 +338,22 @@ impl Session<'_> {
             (false, true) => self.show_notes(plan, "Utilization Information", "utilizations"),
             (false, false) => {}
         }
+
         if let Some(path) = self.given.get("save-graph") {
             write_file(path, &plan.transition.to_doc().root().to_xml(Style::Pretty))?;
         }
         if let Some(path) = self.given.get("save-dotfile") {
             write_file(path, &plan.dot(self.given.has("all-actions"), self.out.verbose > 0))?;
         }
+
         self.open("Transition Summary");
         let mut xml = Element::new("actions");
         if !self.quiet {
             for change in plan.summary() {
-                match self.out.is_xml() {
-                    true => xml.push(change_xml(change)),
-                    false => self.out.item(&change.text),
+                if self.out.is_xml() {
+                    xml.push(change_xml(change));
+                } else {
+                    self.out.item(&change.text);
                 }
             }
         }
@@ -348,7 +371,9 @@ impl Session<'_> {
                 note if self.quiet => self.out.line(&note.to_string()),
                 note => self.out.item(&note.to_string()),
             }
-            note_xml(note).into_iter().for_each(|e| xml.push(e));
+            if let Some(element) = note_xml(note) {
+                xml.push(element);
+            }
         }
         if self.quiet {
             self.out.line("");
@@ -360,7 +385,7 @@ impl Session<'_> {
 }
 
 fn note_xml(note: &Note) -> Option<Element> {
-    let with = |element: Element, amounts: &[(cib_model::Str, i32)]| {
+    let with_amounts = |element: Element, amounts: &[(cib_model::Str, i32)]| {
         amounts.iter().fold(element, |e, (name, amount)| e.attr(name, amount))
     };
     let readable = cib_model::readable_score;
@@ -375,11 +400,11 @@ fn note_xml(note: &Note) -> Option<Element> {
             .attr("score", readable(*score))
             .maybe("node", node.as_ref()),
         Note::Capacity { when, node, amounts } => {
-            with(Element::new("capacity").attr("node", node).attr("comment", when), amounts)
+            with_amounts(Element::new("capacity").attr("node", node).attr("comment", when), amounts)
         }
         Note::Utilization { step, resource, node, amounts } => {
             let element = Element::new("utilization").attr("resource", resource);
-            with(element.attr("node", node).attr("function", step), amounts)
+            with_amounts(element.attr("node", node).attr("function", step), amounts)
         }
         Note::Remark(_) => return None,
     })
@@ -387,37 +412,43 @@ fn note_xml(note: &Note) -> Option<Element> {
 
 /// A change in the plan; its attributes depend on what changes.
 fn change_xml(change: &Change) -> Element {
-    let (from, to) = (change.from.as_deref(), change.to.as_deref());
+    let from = change.from.as_deref();
+    let to = change.to.as_deref();
     let Some(resource) = &change.resource else {
         return Element::new("node_action")
             .attr("task", &change.what)
             .maybe("node", from)
             .maybe("reason", change.reason.as_ref());
     };
+
     let out = Element::new("rsc_action")
         .attr("action", change.what.to_ascii_lowercase())
         .attr("resource", resource);
-    let (before, after) = (change.roles.0.text(), change.roles.1.text());
-    let same_role = before == after;
-    let matters = change.roles_matter;
-    let role = |e: Element| if matters { e.attr("role", before) } else { e };
+    let role = change.roles.0.text();
+    let next_role = change.roles.1.text();
+    let same_role = role == next_role;
+    let roles_matter = change.roles_matter;
+    let with_role = |e: Element| if roles_matter { e.attr("role", role) } else { e };
+
+    // The resource starts if it has no source node, and stops if it has no destination.
     let out = match (from, to) {
-        (None, to) if matters => {
-            out.attr("role", before).attr("next-role", after).maybe("dest", to)
+        (None, to) if roles_matter => {
+            out.attr("role", role).attr("next-role", next_role).maybe("dest", to)
         }
         (None, to) => out.maybe("node", to),
-        (Some(from), None) => role(out).attr("node", from),
-        (Some(from), Some(to)) if same_role && from == to => role(out).attr("source", from),
-        (Some(from), Some(to)) if same_role => role(out.attr("source", from).attr("dest", to)),
+        (Some(from), None) => with_role(out).attr("node", from),
+        (Some(from), Some(to)) if same_role && from == to => with_role(out).attr("source", from),
+        (Some(from), Some(to)) if same_role => with_role(out.attr("source", from).attr("dest", to)),
         (Some(from), Some(to)) => {
-            let out = out.attr("role", before);
+            let out = out.attr("role", role);
             if from == to {
-                out.attr("next-role", after).attr("source", from)
+                out.attr("next-role", next_role).attr("source", from)
             } else {
-                out.attr("source", from).attr("next-role", after).attr("dest", to)
+                out.attr("source", from).attr("next-role", next_role).attr("dest", to)
             }
         }
     };
+
     let out = out.maybe("reason", change.reason.as_ref());
     if change.blocked { out.attr("blocked", "true") } else { out }
 }

@@ -1,4 +1,8 @@
-//! Emulates the option and version queries that other programs send to Pacemaker's daemons.
+//! Handles invocations under the names of Pacemaker's and Corosync's daemons.
+//!
+//! Systole has a single daemon, but other programs run the original ones to ask for their version, features and option
+//! metadata. This module answers those queries. It also recognizes the invocations that do start a daemon, in
+//! [`standalone`] and [`remote`], which the binary then runs.
 
 use admin_base::exit;
 use admin_base::live::ask;
@@ -30,11 +34,15 @@ pub struct Standalone {
 /// handles.
 pub fn standalone(name: &str, args: &[String]) -> Option<Standalone> {
     let name = crm_ipc::ALONE.into_iter().find(|known| *known == name)?;
-    let given = args::parse(STANDALONE_OPTIONS, args).ok().filter(|given| given.rest.is_empty())?;
+    let given = args::parse(STANDALONE_OPTIONS, args).ok()?;
+    if !given.rest.is_empty() {
+        return None;
+    }
+
     let log = given.get("logfile").map(str::to_owned);
-    // Pacemaker's executor behaves the same in a cluster and stand-alone.
-    let asked = given.has("stand-alone") || (name == crm_ipc::EXECUTOR && log.is_some());
-    asked.then_some(Standalone { name, log })
+    // Pacemaker's executor behaves the same in a cluster and stand-alone, so it is started without --stand-alone.
+    let is_standalone = given.has("stand-alone") || (name == crm_ipc::EXECUTOR && log.is_some());
+    is_standalone.then_some(Standalone { name, log })
 }
 
 pub(crate) const REMOTE_OPTIONS: &[Opt] = &[
@@ -57,10 +65,13 @@ pub fn remote(name: &str, args: &[String]) -> Option<Remote> {
     if name != REMOTE_DAEMON {
         return None;
     }
-    let given = args::parse(REMOTE_OPTIONS, args).ok().filter(|given| given.rest.is_empty())?;
-    if ["help", "help-all", "version"].iter().any(|question| given.has(question)) {
+
+    let given = args::parse(REMOTE_OPTIONS, args).ok()?;
+    let is_query = ["help", "help-all", "version"].iter().any(|option| given.has(option));
+    if is_query || !given.rest.is_empty() {
         return None;
     }
+
     let port = match given.get("port") {
         Some(port) => Some(port.parse().ok().filter(|port| *port != 0)?),
         None => None,
@@ -162,8 +173,11 @@ pub(crate) fn pacemakerd(given: &ParsedArgs, out: &mut Out) -> i32 {
     let own = env!("CARGO_PKG_VERSION");
     out.line(&format!("Pacemaker {RELEASE} (Systole {own})"));
     out.line(&format!(" Supporting v{feature_set}: {FEATURES}"));
+
     let mut features = Element::new("features");
-    FEATURES.split(' ').for_each(|name| features.push(Element::new("feature").text(name)));
+    for name in FEATURES.split(' ') {
+        features.push(Element::new("feature").text(name));
+    }
     out.xml(
         Element::new("pacemakerd")
             .attr("version", RELEASE)
@@ -181,7 +195,9 @@ pub(crate) fn corosync(given: &ParsedArgs, out: &mut Out) -> i32 {
     if !given.has("show-version") {
         return not_started("corosync", out);
     }
-    version_text("corosync").into_iter().for_each(|text| out.line(&text));
+    if let Some(text) = version_text("corosync") {
+        out.line(&text);
+    }
     exit::OK
 }
 
@@ -192,7 +208,9 @@ fn test_config(path: &str, out: &mut Out) -> i32 {
     };
     match read.and_then(parse) {
         Ok(config) => {
-            config.warnings.iter().for_each(|text| out.error(&format!("warning: {text}")));
+            for warning in &config.warnings {
+                out.error(&format!("warning: {warning}"));
+            }
             exit::OK
         }
         Err(errors) => {
@@ -202,10 +220,12 @@ fn test_config(path: &str, out: &mut Out) -> i32 {
     }
 }
 
+/// Refuses to start one of the original daemons, and names the alternative.
 fn not_started(name: &str, out: &mut Out) -> i32 {
-    let alone = match crm_ipc::ALONE.contains(&name) {
-        true => ", or run it without a cluster by using --stand-alone",
-        false => "",
+    let alone = if crm_ipc::ALONE.contains(&name) {
+        ", or run it without a cluster by using --stand-alone"
+    } else {
+        ""
     };
     out.fail(&format!(
         "{name} is built into the Systole daemon: start it with 'systole daemon'{alone}"
@@ -213,6 +233,7 @@ fn not_started(name: &str, out: &mut Out) -> i32 {
     exit::USAGE
 }
 
+/// The options of a daemon, in the format of an OCF agent's metadata.
 fn metadata(daemon: &str) -> Element {
     let (part, about) = match daemon {
         "pacemaker-based" => (Some(Part::Cib), "Cluster options of the CIB manager"),
@@ -220,12 +241,16 @@ fn metadata(daemon: &str) -> Element {
         "pacemaker-schedulerd" => (Some(Part::Scheduler), "Cluster options of the policy engine"),
         _ => (None, "Parameters common to all fencing devices"),
     };
+
     let mut parameters = Element::new("parameters");
     let options: Vec<&OptionDef> = match part {
         Some(part) => OPTIONS.iter().filter(|o| o.part == part).collect(),
         None => FENCE_DEVICE.iter().collect(),
     };
-    options.into_iter().flat_map(names).for_each(|e| parameters.push(e));
+    for element in options.into_iter().flat_map(names) {
+        parameters.push(element);
+    }
+
     let text = |tag: &str| Element::new(tag).attr("lang", "en").text(about);
     Element::new("resource-agent")
         .attr("name", daemon)
@@ -249,10 +274,14 @@ fn parameter(name: &str, option: &OptionDef) -> Element {
     if !option.choices().is_empty() {
         long = format!("{long}  Allowed values: {}", option.choices().join(", "));
     }
+
     // The metadata has a single type for all durations.
     let kind = if matches!(option.kind(), "duration" | "timeout") { "time" } else { option.kind() };
     let mut content = Element::new("content").attr("type", kind).maybe("default", option.default);
-    option.choices().iter().for_each(|c| content.push(Element::new("option").attr("value", c)));
+    for choice in option.choices() {
+        content.push(Element::new("option").attr("value", choice));
+    }
+
     Element::new("parameter")
         .attr("name", name)
         .child(Element::new("longdesc").attr("lang", "en").text(long))

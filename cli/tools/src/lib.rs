@@ -321,6 +321,7 @@ pub const TABLE: &[Tool] = &[
 /// The names that [`run`] knows.
 pub const TOOLS: &[&str] = &NAMES;
 
+/// The names in [`TABLE`]. Iterators cannot be used in a constant.
 const NAMES: [&str; TABLE.len()] = {
     let mut names = [""; TABLE.len()];
     let mut ix = 0;
@@ -348,6 +349,7 @@ pub fn run(name: &str, args: &[String]) -> i32 {
     }
 }
 
+/// Parses the arguments, handles the options that all tools have, and runs the tool.
 fn start(tool: &Tool, args: &[String]) -> i32 {
     let fail = |text: &str| {
         let mut out = Out::plain(tool.name);
@@ -362,39 +364,49 @@ fn start(tool: &Tool, args: &[String]) -> i32 {
         Ok(out) => out,
         Err(text) => return fail(&text),
     };
-    let all = tool.options.iter().chain(&args::COMMON);
-    for opt in all.filter(|opt| given.has(opt.long)) {
-        if let args::Effect::Idle(why) = opt.effect {
-            out.fail(&format!("warning: --{} has no effect: {why}", opt.long));
-        }
-    }
-    // Pacemaker's tools ignore extra arguments, so scripts may pass some.
-    if let (false, Some(word)) = (tool.accepts_positional, given.rest.first()) {
-        out.fail(&format!("warning: '{word}' has no effect: unexpected argument"));
-    }
+    warn_of_ignored_arguments(tool, &given, &mut out);
+
     let code = if given.has("help") || given.has("help-all") {
         print_help(tool, &mut out);
         exit::OK
     } else if given.has("version") {
-        let own = || format!("Systole {} ({})", env!("CARGO_PKG_VERSION"), tool.name);
-        out.line(&daemons::version_text(tool.name).unwrap_or_else(own));
+        let own_version = || format!("Systole {} ({})", env!("CARGO_PKG_VERSION"), tool.name);
+        out.line(&daemons::version_text(tool.name).unwrap_or_else(own_version));
         exit::OK
     } else {
         match tool.run {
             Status(run) => run(&given, &mut out),
             Plain(run) => {
-                let done = run(&given, &mut out);
-                out.status(done.map(|()| exit::OK))
+                let result = run(&given, &mut out);
+                out.status(result.map(|()| exit::OK))
             }
         }
     };
     out.finish(code)
 }
 
+fn warn_of_ignored_arguments(tool: &Tool, given: &ParsedArgs, out: &mut Out) {
+    let options = tool.options.iter().chain(&args::COMMON);
+    for opt in options.filter(|opt| given.has(opt.long)) {
+        if let args::Effect::Idle(reason) = opt.effect {
+            out.fail(&format!("warning: --{} has no effect: {reason}", opt.long));
+        }
+    }
+
+    // Pacemaker's tools ignore extra arguments, so scripts may pass some.
+    if !tool.accepts_positional
+        && let Some(word) = given.rest.first()
+    {
+        out.fail(&format!("warning: '{word}' has no effect: unexpected argument"));
+    }
+}
+
 fn print_help(tool: &Tool, out: &mut Out) {
     out.line(&format!("{} - {}\n\nOptions:", tool.name, tool.about));
-    let hidden = |o: &&Opt| !o.help.is_empty();
-    for opt in tool.options.iter().chain(args::COMMON.iter()).filter(hidden) {
+
+    // An option without a help text is hidden.
+    let is_documented = |opt: &&Opt| !opt.help.is_empty();
+    for opt in tool.options.iter().chain(args::COMMON.iter()).filter(is_documented) {
         let short = opt.short.map(|c| format!("-{c}, ")).unwrap_or("    ".into());
         let value = match opt.value {
             args::Value::No => "",

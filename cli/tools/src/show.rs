@@ -1,4 +1,7 @@
 //! The state of a cluster, as interpreted by the scheduler, and the parts of it to show.
+//!
+//! `crm_mon`, `crm_resource` and `crm_simulate` share this code. This file decides what a [`Report`] includes, and the
+//! submodules render that as text or XML. Resources and nodes are identified by their index (`ix`) in the [`Overview`].
 
 mod fencing;
 mod ops;
@@ -21,6 +24,9 @@ use crm_scheduler::{PlanFlags, schedule_model};
 
 pub(crate) use fencing::Fencing;
 pub(crate) use ops::status_text;
+
+/// The `op-status` of an operation that has begun but has no result yet.
+const OP_STATUS_PENDING: i32 = -1;
 
 /// A snapshot of the cluster.
 pub(crate) struct Cluster {
@@ -56,7 +62,7 @@ pub(crate) struct Show {
     pub failed_detail: bool,
 }
 
-/// Restricts the output to certain names.
+/// Restricts the output to certain names; `None` selects all.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Filter(Option<Vec<String>>);
 
@@ -83,6 +89,7 @@ impl Filter {
 pub(crate) struct Selection<'a> {
     show: Show,
     nodes: &'a Filter,
+    /// The selected resources.
     only: &'a Filter,
 }
 
@@ -147,9 +154,11 @@ impl Cluster {
     pub(crate) fn load(cib: &mut dyn Cib) -> Result<Cluster, StoreError> {
         let mut cluster = Cluster::interpret(cib.read()?);
         if cib.is_live() {
-            // Pacemaker shows a fenced remote node as online during each attempt to connect.
+            // Show a fenced remote node as offline. Pacemaker shows it as online during each attempt to connect.
             for node in &mut cluster.view.nodes {
-                node.online &= node.sort != NodeSort::Remote || !node.was_fenced;
+                if node.sort == NodeSort::Remote && node.was_fenced {
+                    node.online = false;
+                }
             }
         }
         Ok(cluster)
@@ -181,13 +190,16 @@ impl Cluster {
 
     /// Whether a running cluster has in-flight or pending actions.
     pub(crate) fn is_busy(&self) -> bool {
-        let resources = self.view.history.iter().flat_map(|history| &history.resources);
         let is_awaited = |id: &str| !self.view.reconnects_in_background(id);
+
+        let resources = self.view.history.iter().flat_map(|history| &history.resources);
         let resources = resources.filter(|resource| is_awaited(&self.rsc(resource.rsc).id));
         let mut operations = resources.flat_map(|resource| self.view.ops(resource));
-        if operations.any(|op| op.status == Some(-1)) {
+        if operations.any(|op| op.status == Some(OP_STATUS_PENDING)) {
             return true;
         }
+
+        // Nothing is in flight, so check whether the scheduler would begin anything.
         let now = Date::now().time();
         let plan = schedule_model(self.model.clone(), now, PlanFlags::for_live_cluster(), 0);
         plan.transition.synapses.iter().map(|synapse| &synapse.action).any(|action| {
@@ -204,16 +216,17 @@ impl Cluster {
         &self.view.nodes[ix]
     }
 
-    /// The top-level ancestor of a resource; bundles count only if `bundle` is set.
-    pub(crate) fn top(&self, ix: usize, bundle: bool) -> usize {
-        let mut at = ix;
-        while let Some(parent) = self.rsc(at).parent {
-            if !bundle && !self.rsc(parent).replicas.is_empty() {
+    /// The top-level ancestor of a resource. Without `includes_bundle`, the search stops below a bundle.
+    pub(crate) fn top(&self, ix: usize, includes_bundle: bool) -> usize {
+        let mut top = ix;
+        while let Some(parent) = self.rsc(top).parent {
+            let is_bundle = !self.rsc(parent).replicas.is_empty();
+            if is_bundle && !includes_bundle {
                 break;
             }
-            at = parent;
+            top = parent;
         }
-        at
+        top
     }
 
     /// Finds a resource by exact id, history id, or id without the instance number.
@@ -227,6 +240,7 @@ impl Cluster {
         if self.view.nodes.iter().any(|n| n.name.eq_ignore_ascii_case(name)) {
             return Filter(Some(vec![name.into()]));
         }
+
         let nodes = self.tagged(name);
         let by_id = nodes.iter().filter_map(|id| self.view.nodes.iter().find(|n| n.id == *id));
         Filter(Some(by_id.map(|n| n.name.to_string()).collect()))
@@ -240,6 +254,7 @@ impl Cluster {
             let shown = if name.contains(':') { &rsc.id } else { &rsc.shown_id };
             return Filter(Some(vec![shown.to_string()]));
         }
+
         let ids = self.tagged(name);
         let found = ids.iter().filter_map(|id| self.find(id));
         Filter(Some(found.map(|r| self.rsc(r).shown_id.to_string()).collect()))
@@ -250,56 +265,77 @@ impl Cluster {
         found.map(|(_, members)| members.clone()).unwrap_or_default()
     }
 
-    /// Whether the filter excludes the resource.
-    pub(crate) fn hidden(&self, ix: usize, only: &Filter, check_parent: bool) -> bool {
+    /// Whether the filter `only` excludes the resource.
+    ///
+    /// A resource is shown if it or one of its descendants is selected. With `check_parent`, a primitive or a group is
+    /// also shown because of its top-level ancestor.
+    pub(crate) fn is_filtered_out(&self, ix: usize, only: &Filter, check_parent: bool) -> bool {
         use cib_model::ResourceKind::{Bundle, Clone, Group, Primitive};
         let rsc = self.rsc(ix);
         if only.has(&rsc.shown_id) {
             return false;
         }
-        let below = || rsc.children.iter().all(|c| self.hidden(*c, only, false));
+
+        let are_children_hidden =
+            || rsc.children.iter().all(|c| self.is_filtered_out(*c, only, false));
         match rsc.def.kind {
             Primitive => {
                 if only.has(&rsc.id) {
                     return false;
                 }
-                match rsc.parent {
-                    Some(_) if check_parent => self.hidden(self.top(ix, true), only, false),
-                    _ => true,
+                if check_parent && rsc.parent.is_some() {
+                    return self.is_filtered_out(self.top(ix, true), only, false);
                 }
+                true
             }
             Group => {
                 if check_parent && only.has(&self.rsc(self.top(ix, false)).shown_id) {
                     return false;
                 }
-                !(rsc.id.contains(':') && only.has(&rsc.id)) && below()
+                let is_selected_instance = rsc.id.contains(':') && only.has(&rsc.id);
+                !is_selected_instance && are_children_hidden()
             }
             Clone => {
-                let child = rsc.def.children.first();
-                !child.is_some_and(|c| only.has(&c.id)) && below()
+                let is_child_selected = rsc.def.children.first().is_some_and(|c| only.has(&c.id));
+                !is_child_selected && are_children_hidden()
             }
-            Bundle => rsc.replicas.iter().flat_map(parts).all(|p| self.hidden(p, only, false)),
+            Bundle => {
+                rsc.replicas.iter().flat_map(parts).all(|p| self.is_filtered_out(p, only, false))
+            }
         }
     }
 
     /// The top-level resources in the list of resources.
     fn top_level(&self, Selection { show, nodes, .. }: Selection<'_>) -> Vec<usize> {
-        let is_listed = |ix: &usize| match self.rsc(*ix) {
-            rsc if rsc.removed && !rsc.active => false,
-            rsc if show.by_node => !rsc.active,
-            rsc if !rsc.partly_active => show.inactive,
-            _ => self.runs_on(*ix, nodes),
+        let is_listed = |ix: &usize| {
+            let rsc = self.rsc(*ix);
+            if rsc.removed && !rsc.active {
+                false
+            } else if show.by_node {
+                // Active resources are listed below their nodes.
+                !rsc.active
+            } else if !rsc.partly_active {
+                show.inactive
+            } else {
+                self.runs_on(*ix, nodes)
+            }
         };
         self.view.top.iter().copied().filter(is_listed).collect()
     }
 
     /// The replicas of a bundle that do not run elsewhere, each with its selected parts.
     fn replicas(&self, ix: usize, selection: Selection<'_>) -> Vec<(&ReplicaView, Vec<usize>)> {
-        let whole = selection.only.has(&self.rsc(ix).id);
-        let all = self.rsc(ix).replicas.iter();
-        let here = all.filter(|replica| !self.elsewhere(replica.container, selection.nodes));
-        let is_shown = |part: &usize| !self.hidden(*part, selection.only, whole);
-        here.map(|replica| (replica, parts(replica).filter(is_shown).collect())).collect()
+        let bundle = self.rsc(ix);
+        let is_bundle_selected = selection.only.has(&bundle.id);
+        let is_shown =
+            |part: &usize| !self.is_filtered_out(*part, selection.only, is_bundle_selected);
+
+        bundle
+            .replicas
+            .iter()
+            .filter(|replica| !self.runs_only_elsewhere(replica.container, selection.nodes))
+            .map(|replica| (replica, parts(replica).filter(is_shown).collect()))
+            .collect()
     }
 
     /// The histories of the selected nodes.
@@ -313,32 +349,36 @@ impl Cluster {
     }
 
     /// Whether the resource is active, but only on other nodes.
-    pub(crate) fn elsewhere(&self, ix: usize, only: &Filter) -> bool {
+    pub(crate) fn runs_only_elsewhere(&self, ix: usize, only: &Filter) -> bool {
         self.rsc(ix).partly_active && !self.runs_on(ix, only)
     }
 
     /// Whether the resource itself was selected, so that all its members are shown.
-    pub(crate) fn whole(&self, ix: usize, only: &Filter) -> bool {
+    pub(crate) fn is_selected_as_whole(&self, ix: usize, only: &Filter) -> bool {
         let rsc = self.rsc(ix);
         only.has(&rsc.shown_id) || (rsc.id.contains(':') && only.has(&rsc.id))
     }
 
     /// Whether a member of a group is omitted.
-    pub(crate) fn skipped(
+    pub(crate) fn is_member_omitted(
         &self,
         child: usize,
-        parent_passes: bool,
+        is_group_selected: bool,
         only: &Filter,
         show: Show,
     ) -> bool {
-        let hidden = self.hidden(child, only, false);
-        if !only.is_all() && !hidden {
+        let is_selected = !self.is_filtered_out(child, only, false);
+        // A member that the user has named is shown even if it is inactive.
+        if is_selected && !only.is_all() {
             return false;
         }
-        let visible = self.rsc(child).partly_active || show.inactive;
-        !(visible && (!hidden || parent_passes))
+        if !is_selected && !is_group_selected {
+            return true;
+        }
+        !self.rsc(child).partly_active && !show.inactive
     }
 
+    /// The resource's role. In a promotable clone, a started instance is unpromoted.
     pub(crate) fn role(&self, ix: usize) -> Role {
         let rsc = self.rsc(ix);
         if rsc.role == Role::Started && self.rsc(self.top(ix, false)).promotable {
@@ -348,9 +388,10 @@ impl Cluster {
         }
     }
 
-    /// The resource's state, as one word.
-    pub(crate) fn state(&self, ix: usize, pending: bool) -> &'static str {
-        match self.rsc(ix).pending.as_deref().filter(|_| pending) {
+    /// The resource's state, as one word. With `shows_pending`, an operation in progress takes precedence.
+    pub(crate) fn state(&self, ix: usize, shows_pending: bool) -> &'static str {
+        let pending = if shows_pending { self.rsc(ix).pending.as_deref() } else { None };
+        match pending {
             Some("start") => "Starting",
             Some("stop") => "Stopping",
             Some("migrate_to" | "migrate_from") => "Migrating",
@@ -360,15 +401,16 @@ impl Cluster {
         }
     }
 
-    /// Class, provider and name of the resource's agent.
+    /// Class, provider and name of the resource's agent. With `provider_by_class`, a configured provider is omitted if
+    /// the class has no providers.
     pub(crate) fn agent(&self, ix: usize, provider_by_class: bool) -> String {
         let def = &self.rsc(ix).def;
         let class = def.class.as_deref().unwrap_or("unknown");
         let kind = def.agent.as_deref().unwrap_or("unknown");
-        let wanted = !provider_by_class || cib_model::capabilities(Some(class)).provider;
-        match def.provider.as_deref().filter(|_| wanted) {
-            Some(provider) => format!("{class}:{provider}:{kind}"),
-            None => format!("{class}:{kind}"),
+        let shows_provider = !provider_by_class || cib_model::capabilities(Some(class)).provider;
+        match def.provider.as_deref() {
+            Some(provider) if shows_provider => format!("{class}:{provider}:{kind}"),
+            _ => format!("{class}:{kind}"),
         }
     }
 
@@ -377,6 +419,7 @@ impl Cluster {
         if !node.online || !node.expected_up || node.sort != NodeSort::Cluster {
             return None;
         }
+        // Nodes report this attribute only since feature set 3.15.1.
         let attr = node.attrs.iter().find(|(name, _)| name.as_ref() == "#feature-set");
         Some(attr.map_or("<3.15.1".into(), |(_, value)| value.to_string()))
     }
@@ -398,7 +441,7 @@ impl Cluster {
         self.model.options.get(name)
     }
 
-    /// Attributes to display, by name.
+    /// A node's attributes to display, sorted by name: the name, the value, and the value that a ping resource expects.
     pub(crate) fn attributes<'a>(
         &'a self,
         node: &'a NodeView,
@@ -427,6 +470,7 @@ impl Cluster {
             let attrs = attrs.map(|(n, v)| (n.to_string(), v.to_string())).collect();
             out.push((ticket.id.to_string(), attrs));
         }
+
         let root = self.doc.root();
         let constraints = cib_model::section(root, "constraints");
         for constraint in constraints.iter().flat_map(|c| c.children_named("rsc_ticket")) {
@@ -440,6 +484,7 @@ impl Cluster {
     }
 }
 
+/// The resources that make up one replica of a bundle.
 fn parts(replica: &ReplicaView) -> impl Iterator<Item = usize> {
     [replica.ip, replica.child, Some(replica.container), replica.remote].into_iter().flatten()
 }

@@ -127,7 +127,7 @@ impl Cluster {
 
     /// Prints a resource with its parts.
     pub(crate) fn print_rsc(&self, ix: usize, selection: Selection<'_>, out: &mut Out) -> bool {
-        if self.hidden(ix, selection.only, true) {
+        if self.is_filtered_out(ix, selection.only, true) {
             return false;
         }
         match self.rsc(ix).def.kind {
@@ -265,9 +265,9 @@ impl Cluster {
                 self.print_brief(&members, Show { inactive: true, ..show }, list.open());
             }
         } else {
-            let whole = self.whole(ix, only);
+            let whole = self.is_selected_as_whole(ix, only);
             for child in &rsc.children {
-                if !self.skipped(*child, whole, only, show) {
+                if !self.is_member_omitted(*child, whole, only, show) {
                     self.print_rsc(*child, selection, list.open());
                 }
             }
@@ -291,14 +291,14 @@ impl Cluster {
     fn print_clone(&self, ix: usize, selection: Selection<'_>, out: &mut Out) -> bool {
         let Selection { show, nodes, only } = selection;
         let rsc = self.rsc(ix);
-        let whole = self.whole(ix, only);
+        let whole = self.is_selected_as_whole(ix, only);
         let mut promoted: Vec<usize> = Vec::new();
         let mut started: Vec<usize> = Vec::new();
         let mut stopped: Vec<(String, String)> = Vec::new();
         let mut list = List::new(self.clone_title(ix, show), out);
         for child in rsc.children.iter().copied() {
             let instance = self.rsc(child);
-            if self.elsewhere(child, nodes) || self.hidden(child, only, whole) {
+            if self.runs_only_elsewhere(child, nodes) || self.is_filtered_out(child, only, whole) {
                 continue;
             }
             let mut full = show.detail;
@@ -451,7 +451,7 @@ impl Cluster {
         if top.def.kind == ResourceKind::Group {
             !only.has(&self.rsc(ix).shown_id) && !only.has(&top.shown_id)
         } else {
-            self.hidden(ix, only, true)
+            self.is_filtered_out(ix, only, true)
         }
     }
 

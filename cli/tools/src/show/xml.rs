@@ -156,7 +156,7 @@ impl Cluster {
     /// A resource and its parts.
     pub(crate) fn rsc_xml(&self, ix: usize, selection: Selection<'_>) -> Option<Element> {
         let Selection { show, nodes, only } = selection;
-        if self.hidden(ix, only, true) {
+        if self.is_filtered_out(ix, only, true) {
             return None;
         }
         let rsc = self.rsc(ix);
@@ -164,8 +164,8 @@ impl Cluster {
         match rsc.def.kind {
             ResourceKind::Primitive => Some(self.primitive_xml(ix, show)),
             ResourceKind::Group => {
-                let whole = self.whole(ix, only);
-                let shown = |c: &usize| !self.skipped(*c, whole, only, show);
+                let whole = self.is_selected_as_whole(ix, only);
+                let shown = |c: &usize| !self.is_member_omitted(*c, whole, only, show);
                 let first = rsc.children.iter().position(shown)?;
                 let out = Element::new("group")
                     .attr("id", &rsc.id)
@@ -178,7 +178,7 @@ impl Cluster {
                 Some(self.with_resources(out, &members, selection))
             }
             ResourceKind::Clone => {
-                let whole = self.whole(ix, only);
+                let whole = self.is_selected_as_whole(ix, only);
                 let target = meta(rsc, "target-role");
                 let out = Element::new("clone")
                     .attr("id", &rsc.id)
@@ -192,7 +192,9 @@ impl Cluster {
                     .maybe("target_role", target)
                     .maybe("description", note);
                 let mut instances = rsc.children.clone();
-                instances.retain(|c| !self.elsewhere(*c, nodes) && !self.hidden(*c, only, whole));
+                instances.retain(|c| {
+                    !self.runs_only_elsewhere(*c, nodes) && !self.is_filtered_out(*c, only, whole)
+                });
                 let selection = Selection { only: &Filter::all(), ..selection };
                 (!instances.is_empty()).then(|| self.with_resources(out, &instances, selection))
             }
