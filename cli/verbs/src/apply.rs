@@ -1,4 +1,8 @@
 //! `systole apply`: applies a configuration file, after previewing its effects.
+//!
+//! Other verbs that replace the configuration, such as `edit` and `import`, share the sequence in
+//! [`preview_and_change`]: preview, check, confirm, write. The write fails if the configuration has changed since the
+//! preview, so only what the user has seen is applied.
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -63,24 +67,22 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     }
 
     let before = session.cib()?;
-    let after = match file.trim_start().starts_with('<') {
-        true => with_file(&before, &parse(&args.file, &file)?)
-            .map_err(|error| with_status(error, exit::DATAERR)),
-        false => text::parse(&before, &file).map_err(|error| with_status(error, exit::CONFIG)),
+    let is_xml = file.trim_start().starts_with('<');
+    let after = if is_xml {
+        with_file(&before, &parse(&args.file, &file)?)
+            .map_err(|error| with_status(error, exit::DATAERR))
+    } else {
+        text::parse(&before, &file).map_err(|error| with_status(error, exit::CONFIG))
     };
     let mut after = after.with_context(|| format!("{} cannot be applied", args.file.display()))?;
+
     admin_ops::operate::update::keep_digests(&before, &mut after);
     let warnings = expected_data::describe(&before, &after);
     let left_alone = args.agent_state.keep(&before, &mut after);
-    let rolling = Some(&args.rolling).filter(|options| options.rolling);
-    preview_and_change(
-        session,
-        &before,
-        &after,
-        &args.asking,
-        Notes { left_alone, warnings, ..Notes::default() },
-        rolling,
-    )
+
+    let notes = Notes { left_alone, warnings, ..Notes::default() };
+    let rolling = if args.rolling.rolling { Some(&args.rolling) } else { None };
+    preview_and_change(session, &before, &after, &args.asking, notes, rolling)
 }
 
 /// Like [`change_cib`], for a configuration that may predate the current agent state.
@@ -93,14 +95,8 @@ pub(crate) fn restore(
 ) -> anyhow::Result<i32> {
     let warnings = expected_data::describe(before, &after);
     let left_alone = agent_state.keep(before, &mut after);
-    preview_and_change(
-        session,
-        before,
-        &after,
-        asking,
-        Notes { left_alone, warnings, ..Notes::default() },
-        None,
-    )
+    let notes = Notes { left_alone, warnings, ..Notes::default() };
+    preview_and_change(session, before, &after, asking, notes, None)
 }
 
 /// Changes the CIB from `before` to `after`, after preview and confirmation. Returns the exit status, see
@@ -117,6 +113,7 @@ pub(crate) fn change_cib(
 /// What a preview shows beside the change of the CIB.
 #[derive(Default)]
 pub(crate) struct Notes {
+    /// Changes that are skipped because they affect state owned by resource agents.
     pub(crate) left_alone: Vec<String>,
     /// Changes outside the CIB.
     pub(crate) changes: Vec<String>,
@@ -125,6 +122,8 @@ pub(crate) struct Notes {
     pub(crate) application: Option<Source>,
 }
 
+/// Previews the change from `before` to `after`, asks for confirmation, and applies it, as a rolling update if
+/// `rolling` is given. Returns the exit status, see [`Args`].
 pub(crate) fn preview_and_change(
     session: &mut Session,
     before: &Doc,
@@ -135,6 +134,7 @@ pub(crate) fn preview_and_change(
 ) -> anyhow::Result<i32> {
     if let Some(time) = &asking.confirm_within {
         session.ensure_live()?;
+        // Only validate the time here. The period begins after the prompt.
         end_of(time)?;
         ensure!(
             unconfirmed::holder(before).is_none(),
@@ -142,6 +142,7 @@ pub(crate) fn preview_and_change(
              confirm', or wait until it is rolled back"
         );
     }
+
     let mut preview = match rolling {
         Some(rolling) => rolling.preview(session, before, after)?,
         None => Preview::of(session, before, after)?
@@ -153,9 +154,12 @@ pub(crate) fn preview_and_change(
         preview.tell(session.json);
         return Ok(0);
     }
-    let wrong = admin_ops::writing::preview::schema_problems(after);
-    if !wrong.is_empty() {
-        return Err(ErrorKind::Invalid.error(format!("nothing was changed: {}", wrong.join("; "))));
+
+    let problems = admin_ops::writing::preview::schema_problems(after);
+    if !problems.is_empty() {
+        return Err(
+            ErrorKind::Invalid.error(format!("nothing was changed: {}", problems.join("; ")))
+        );
     }
     preview.warnings.splice(..0, session.check(before, after)?);
     preview.warnings.extend(admin_ops::judge::faults::resilience::warnings(session, before, after));
@@ -163,32 +167,65 @@ pub(crate) fn preview_and_change(
         preview.tell(session.json);
         return Ok(CHANGES_PENDING);
     }
+
     if session.is_live() && !session.force && rolling.is_none() {
         disruption::ensure_none(session, before, after)?;
     }
     if !asking.yes && !is_confirmed(session, &preview)? {
         return Ok(DECLINED);
     }
-    if let Some(rolling) = rolling {
-        if asking.yes && !session.json {
-            preview.print();
-        }
-        rolling.run(session, &|cib| {
-            ensure_unchanged(before, cib)?;
-            let mut wanted = admin_ops::writing::preview::after(cib, &difference(before, after))?;
-            Version::of(cib).write(&mut wanted);
-            Ok(wanted)
-        })?;
-        if session.json {
-            preview.outcome = Outcome::Applied;
-            preview.tell(true);
-        }
-        return Ok(0);
+
+    match rolling {
+        Some(rolling) => apply_rolling(session, before, after, asking, preview, rolling)?,
+        None => apply_at_once(session, before, after, asking, preview, notes.application.as_ref())?,
     }
+    Ok(0)
+}
+
+/// Applies a confirmed change as a rolling update.
+fn apply_rolling(
+    session: &mut Session,
+    before: &Doc,
+    after: &Doc,
+    asking: &ConfirmOptions,
+    mut preview: Preview,
+    rolling: &Rolling,
+) -> anyhow::Result<()> {
+    // Without --yes, the prompt has already shown the preview.
+    if asking.yes && !session.json {
+        preview.print();
+    }
+
+    rolling.run(session, &|cib| {
+        ensure_unchanged(before, cib)?;
+        let mut wanted = admin_ops::writing::preview::after(cib, &difference(before, after))?;
+        Version::of(cib).write(&mut wanted);
+        Ok(wanted)
+    })?;
+
+    if session.json {
+        preview.outcome = Outcome::Applied;
+        preview.tell(true);
+    }
+    Ok(())
+}
+
+/// Applies a confirmed change in one write, after storing the secrets of `application`.
+fn apply_at_once(
+    session: &mut Session,
+    before: &Doc,
+    after: &Doc,
+    asking: &ConfirmOptions,
+    mut preview: Preview,
+    application: Option<&Source>,
+) -> anyhow::Result<()> {
     let until = asking.confirm_within.as_deref().map(end_of).transpose()?;
     let cib = session.cib()?;
-    let stored =
-        notes.application.as_ref().map(|source| Stored::store(session, source)).transpose()?;
+    let stored = match application {
+        Some(source) => Some(Stored::store(session, source)?),
+        None => None,
+    };
+
     let result = session.change_with_consent(cib, &mut |_, cib| {
         ensure_unchanged(before, cib)?;
         match &until {
@@ -213,7 +250,7 @@ pub(crate) fn preview_and_change(
             "This change will be rolled back at {until} unless you run 'systole confirm' first."
         );
     }
-    Ok(0)
+    Ok(())
 }
 
 /// Shows a preview, and asks whether to go on.

@@ -101,6 +101,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     }
 }
 
+/// Replaces the CIB or one section by a file, but keeps the state that resource agents own, unless told otherwise.
 fn replace(
     session: &mut Session,
     file: &Path,
@@ -110,21 +111,25 @@ fn replace(
     let mut xml = read(file)?;
     let given = parse(file, &xml)?;
     let before = session.cib()?;
-    let unchanged = Operation::Replace { target: target.clone(), xml: xml.clone() };
+
+    let replacement = Operation::Replace { target: target.clone(), xml: xml.clone() };
     let mut left_alone = Vec::new();
-    // If the replacement is invalid, the cluster reports the error.
-    if let Ok(asked) = preview::after(&before, &unchanged) {
-        let mut after = asked.clone();
-        left_alone = agent_state.keep(&before, &mut after);
-        if !after.root().is_written_as(asked.root()) {
-            let is_replaced = |element: &Node<'_>| {
-                element.name() == given.root().name()
-                    && element.attr("id") == given.root().attr("id")
-            };
-            let kept = after.root().descendants().find(is_replaced);
-            xml = kept.map_or(xml, |element| element.to_xml(Style::Compact));
+    // If the replacement is invalid, send it anyway: the cluster reports the error.
+    if let Ok(requested) = preview::after(&before, &replacement) {
+        let mut merged = requested.clone();
+        left_alone = agent_state.keep(&before, &mut merged);
+
+        // If any agent state was kept, send the merged version of the file's root element instead of the file.
+        let is_file_root = |element: &Node<'_>| {
+            element.name() == given.root().name() && element.attr("id") == given.root().attr("id")
+        };
+        if !merged.root().is_written_as(requested.root())
+            && let Some(element) = merged.root().descendants().find(is_file_root)
+        {
+            xml = element.to_xml(Style::Compact);
         }
     }
+
     session.change(Operation::Replace { target, xml })?;
     for line in left_alone {
         session.warn(&format!("{line}: a resource agent owns it (see --reset-agent-state)"));
@@ -146,15 +151,7 @@ fn show(
             ensure!(!found.is_empty(), "nothing in the CIB matches '{expression}'");
             found.into_iter().map(|id| cib.node(id)).collect()
         }
-        (Some(name), _) => {
-            let node = cib.root().descendants().find(|node| node.name() == name);
-            vec![node.with_context(|| {
-                let configuration = cib.root().child("configuration");
-                let known = configuration.into_iter().flat_map(|c| c.children());
-                let known: Vec<&str> = known.map(|node| node.name()).collect();
-                format!("the CIB has no section '{name}'; available: {}, status", known.join(", "))
-            })?]
-        }
+        (Some(name), _) => vec![find_section(&cib, name)?],
         (None, None) => vec![cib.root()],
     };
     if session.json {
@@ -164,11 +161,24 @@ fn show(
             _ => print_json(&all),
         }
     } else {
-        found.iter().for_each(|node| print_data(&node.to_xml(Style::Pretty)));
+        for node in found {
+            print_data(&node.to_xml(Style::Pretty));
+        }
     }
     Ok(())
 }
 
+fn find_section<'a>(cib: &'a Doc, name: &str) -> anyhow::Result<Node<'a>> {
+    if let Some(section) = cib.root().descendants().find(|node| node.name() == name) {
+        return Ok(section);
+    }
+
+    let sections = cib.root().child("configuration").into_iter().flat_map(|c| c.children());
+    let names: Vec<&str> = sections.map(|node| node.name()).collect();
+    Err(anyhow!("the CIB has no section '{name}'; available: {}, status", names.join(", ")))
+}
+
+/// Writes every version of the CIB's schema, and the schema of the tools' output, as RELAX NG files.
 pub(crate) fn schemas(directory: &Path, tools: &ToolTables) -> anyhow::Result<()> {
     let mut next = Some(cib_schema::Schema::FIRST);
     while let Some(schema) = next {
@@ -178,6 +188,7 @@ pub(crate) fn schemas(directory: &Path, tools: &ToolTables) -> anyhow::Result<()
             .with_context(|| format!("cannot write {}", file.display()))?;
         next = schema.next();
     }
+
     let file = directory.join("api/api-result.rng");
     std::fs::create_dir_all(directory.join("api"))
         .and_then(|()| common_fs::volatile::write(&file, (tools.results_schema)()))
@@ -211,6 +222,7 @@ fn diff(old: &Path, new: anyhow::Result<Doc>, json: bool) -> anyhow::Result<()> 
 /// Applies the diff between `base` and `new`, regardless of the current CIB version.
 fn push(session: &mut Session, base: &Doc, mut new: Doc) -> anyhow::Result<()> {
     let root = new.root_id();
+    // A different version alone is not a change.
     for field in patch::VERSION_FIELDS {
         new.set_attr(root, field, base.root().attr(field).unwrap_or("0"));
     }
@@ -218,6 +230,8 @@ fn push(session: &mut Session, base: &Doc, mut new: Doc) -> anyhow::Result<()> {
         progress!(session.json, "Already up to date.");
         return Ok(());
     };
+
+    // Without its version element, the patchset applies to any version of the CIB.
     if let Some(version) = patchset.root().child("version").map(|node| node.id()) {
         patchset.detach(version);
     }

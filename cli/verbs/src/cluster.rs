@@ -133,24 +133,38 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
 
 /// Shows members, votes and links. The exit status reflects quorum, like `corosync-quorumtool -s`.
 pub(crate) fn status(session: &mut Session) -> anyhow::Result<i32> {
+    let status = read_status(session)?;
+    if session.json {
+        print_json(&status);
+    } else {
+        print_status(&status);
+    }
+    Ok(if status.quorate { crm_api::exit::OK } else { crm_api::exit::QUORUM })
+}
+
+fn read_status(session: &mut Session) -> anyhow::Result<StatusOutput> {
     let info = session.info()?;
     let ring = session.membership()?;
-    // A daemon of release 0.4.0 on Corosync lists no peers.
-    let is_known = |id| ring.local == id || ring.health.peers.iter().any(|peer| peer.node == id);
+
     let mut nodes: BTreeMap<_, String> =
         info.nodes.into_iter().map(|(id, name, _)| (id, name)).collect();
+    // Add the vote-only nodes that the ring knows. A daemon of release 0.4.0 on Corosync lists no peers.
+    let is_known = |id| ring.local == id || ring.health.peers.iter().any(|peer| peer.node == id);
     nodes.extend(ring.votes_only.iter().filter(|(id, _)| is_known(*id)).cloned());
     let is_member = |id| ring.members.iter().any(|member| member.0 == id);
-    let wait = session.cib_problems()?.and_then(|problems| problems.wait);
-    if let Some(wait) = &wait {
-        session.warn(wait);
+
+    // A partition with enough votes may still have to wait, and acts as without quorum until then.
+    let reason_to_wait = session.cib_problems()?.and_then(|problems| problems.wait);
+    if let Some(reason) = &reason_to_wait {
+        session.warn(reason);
     }
-    let shown = StatusOutput {
+
+    Ok(StatusOutput {
         cluster: info.cluster,
         local: info.name,
         dc: info.dc,
         state: info.state,
-        quorate: ring.quorate && wait.is_none(),
+        quorate: ring.quorate && reason_to_wait.is_none(),
         votes: ring.total_votes,
         expected_votes: ring.expected_votes,
         quorum: ring.quorum,
@@ -168,31 +182,30 @@ pub(crate) fn status(session: &mut Session) -> anyhow::Result<i32> {
                 unreachable: peers.iter().filter(|(_, up)| !up).map(|(id, _)| id.0).collect(),
             })
             .collect(),
-    };
-    let status = if shown.quorate { crm_api::exit::OK } else { crm_api::exit::QUORUM };
-    if session.json {
-        print_json(&shown);
-        return Ok(status);
-    }
-    outln!("Cluster {}, seen from {}", shown.cluster, shown.local);
+    })
+}
+
+fn print_status(status: &StatusOutput) {
+    outln!("Cluster {}, seen from {}", status.cluster, status.local);
     let quorum =
-        if shown.quorate { "has quorum" } else { "has NO quorum: no resources will be started" };
+        if status.quorate { "has quorum" } else { "has NO quorum: no resources will be started" };
     outln!(
         "This partition {quorum} ({} of {} votes, {} needed)",
-        shown.votes,
-        shown.expected_votes,
-        shown.quorum
+        status.votes,
+        status.expected_votes,
+        status.quorum
     );
-    match &shown.dc {
-        // The state is that of the local controller.
-        Some(dc) if *dc != shown.local => outln!("DC: {dc}"),
-        dc => outln!("DC: {} ({})", dc.as_deref().unwrap_or("none yet"), shown.state),
+    match &status.dc {
+        // `state` is that of the local controller, so it is not shown beside another node's name.
+        Some(dc) if *dc != status.local => outln!("DC: {dc}"),
+        dc => outln!("DC: {} ({})", dc.as_deref().unwrap_or("none yet"), status.state),
     }
-    for node in &shown.nodes {
+
+    for node in &status.nodes {
         let state = if node.member { "member" } else { "lost" };
         outln!("  {:>3} {:<20} {state}", node.id, node.name);
     }
-    for link in &shown.links {
+    for link in &status.links {
         let lost: Vec<String> = link.unreachable.iter().map(u32::to_string).collect();
         let state = if lost.is_empty() {
             "all peers reachable".to_owned()
@@ -201,5 +214,4 @@ pub(crate) fn status(session: &mut Session) -> anyhow::Result<i32> {
         };
         outln!("  link {} ({}): {state}", link.number, link.address);
     }
-    Ok(status)
 }

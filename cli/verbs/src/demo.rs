@@ -58,11 +58,13 @@ pub(crate) fn run(args: &Args, tool_names: &[&str]) -> anyhow::Result<()> {
     if let Some(port) = args.serve {
         return serve(port);
     }
+
     let is_root = nix::unistd::geteuid().is_root();
-    let persistent = args.database.then(|| database::home(is_root)).transpose()?;
+    let persistent = if args.database { Some(database::home(is_root)?) } else { None };
     cli_hosts::become_root()?;
     let stop = watch_for_interrupt()?;
     let work = WorkDir::new(args.work.as_deref())?;
+
     let result = Demo::new(&work, is_root, persistent, tool_names, &stop)
         .and_then(|demo| demo.run_scenario(args));
     // Ctrl-C is a normal exit at any point.
@@ -88,6 +90,8 @@ fn serve(port: u16) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns a flag that is set by Ctrl-C, SIGTERM or SIGHUP. The signals do not end the process, so that it can clean
+/// up.
 fn watch_for_interrupt() -> anyhow::Result<Arc<AtomicBool>> {
     use nix::sys::signal::{SigSet, Signal};
     let stop = Arc::new(AtomicBool::new(false));
@@ -107,8 +111,9 @@ fn watch_for_interrupt() -> anyhow::Result<Arc<AtomicBool>> {
 
 struct Demo {
     hosts: Hosts,
-    /// Root needs no user namespace.
+    /// Whether the demo was started by root, so that the hosts need no user namespace.
     is_root: bool,
+    /// Set when the user interrupts the demo.
     stop: Arc<AtomicBool>,
 }
 
@@ -125,7 +130,8 @@ fn print_line(text: &str) {
 }
 
 impl Demo {
-    /// Each node gets a directory of its own in place of `persistent`.
+    /// Prepares the hosts, without powering them on. If `persistent` is given, each node gets a directory of its own at
+    /// that path.
     fn new(
         work: &WorkDir,
         is_root: bool,
@@ -138,10 +144,14 @@ impl Demo {
         work_dir::clear(work)?;
         work_dir::write_configuration(work)?;
         work_dir::link_tools(work, &exe, tool_names)?;
+
         let mut hosts: Vec<HostConfig> =
             NODES.iter().map(|n| work_dir::node(n, work, &exe)).collect();
-        hosts.iter_mut().for_each(|host| host.persistent.extend(persistent.clone()));
+        for host in &mut hosts {
+            host.persistent.extend(persistent.clone());
+        }
         hosts.push(HostConfig { has_bmc: false, ..HostConfig::new(CLIENT, &[]) });
+
         let hosts = Hosts::new(Config {
             work: work.to_owned(),
             hosts,
@@ -162,18 +172,19 @@ impl Demo {
             demo.all_joined(NODES[0]).is_some_and(|info| info.dc.is_some())
         })?;
         self.configure(!args.database)?;
+
         if args.database {
             self.run_database_scenario()?;
             self.show_forecast(NODES[1])?;
-            return if args.once {
-                Ok(())
-            } else {
-                self.linger(NODES[1], &format!("psql -U postgres -h {VIP}"))
-            };
+            if !args.once {
+                self.stay_up(NODES[1], &format!("psql -U postgres -h {VIP}"))?;
+            }
+            return Ok(());
         }
-        let (sender, seen) = mpsc::channel();
-        let probe = self.probe(sender.clone())?;
-        self.wait_for_vip(&seen, None)?;
+
+        let (sender, observations) = mpsc::channel();
+        let stop_probing = self.start_probing(sender.clone())?;
+        self.wait_for_vip(&observations, None)?;
         let up = begun.elapsed();
         // The web service responds before its start has completed and propagated.
         thread::sleep(Duration::from_secs(1));
@@ -182,15 +193,17 @@ impl Demo {
             up.as_secs_f64()
         ));
         self.show_status(NODES[0])?;
-        let survivor = self.fail_over(&sender, &seen)?;
-        probe.store(true, Ordering::Release);
+
+        let survivor = self.fail_over(&sender, &observations)?;
+        stop_probing.store(true, Ordering::Release);
         self.show_forecast(survivor)?;
         if !args.once {
-            self.linger(survivor, &format!("curl http://{VIP}/"))?;
+            self.stay_up(survivor, &format!("curl http://{VIP}/"))?;
         }
         Ok(())
     }
 
+    /// Polls until `ready` returns true. `what` names the condition in the error after a timeout.
     fn wait(&self, what: &str, mut ready: impl FnMut(&Demo) -> bool) -> anyhow::Result<()> {
         let begun = Instant::now();
         while !ready(self) {
@@ -245,12 +258,20 @@ impl Demo {
             )));
         }
         if has_web {
-            let rest = words("op monitor interval=2s --group web");
-            let vip =
+            let monitor_and_group = words("op monitor interval=2s --group web");
+
+            let mut vip =
                 words(&format!("resource create vip ocf:systole:vip ip={VIP} cidr_netmask=24"));
-            let server = words("resource create server ocf:systole:process");
-            commands.extend([[vip, rest.clone()].concat(), [server, vec![serve], rest].concat()]);
+            vip.extend(monitor_and_group.clone());
+            commands.push(vip);
+
+            // `serve` contains spaces, but is one word.
+            let mut server = words("resource create server ocf:systole:process");
+            server.push(serve);
+            server.extend(monitor_and_group);
+            commands.push(server);
         }
+
         // Run in this process, as any user could read a password on a command line. Warnings are
         // given for the final configuration only: until then, nodes lack a fence device.
         let mut session = Session::for_batch(self.client_of(NODES[0])?);
@@ -260,16 +281,17 @@ impl Demo {
             crate::run_in(&mut session, words)
                 .with_context(|| format!("'systole {}' failed", shown(words)))?;
         }
+
         let after = session.cib()?;
-        session
-            .check_as(admin_base::rules::Writer::Forced, &before, &after)?
-            .iter()
-            .for_each(|text| print_line(&format!("warning: {text}")));
+        for warning in session.check_as(admin_base::rules::Writer::Forced, &before, &after)? {
+            print_line(&format!("warning: {warning}"));
+        }
         Ok(())
     }
 
-    /// Polls the VIP from the client host every few milliseconds, until the flag is set.
-    fn probe(&self, sender: mpsc::Sender<Observation>) -> anyhow::Result<Arc<AtomicBool>> {
+    /// Starts a thread that polls the VIP from the client host every few milliseconds. Setting the returned flag ends
+    /// it.
+    fn start_probing(&self, sender: mpsc::Sender<Observation>) -> anyhow::Result<Arc<AtomicBool>> {
         let end = Arc::new(AtomicBool::new(false));
         let stop = Arc::clone(&end);
         let network = self.hosts.network(CLIENT)?;
@@ -288,17 +310,17 @@ impl Demo {
         Ok(end)
     }
 
-    /// Waits until a host other than `not` answers on the VIP. Returns that host and the time.
+    /// Waits until a host other than `excluded` answers on the VIP. Returns the time and that host.
     fn wait_for_vip(
         &self,
-        seen: &mpsc::Receiver<Observation>,
-        not: Option<&str>,
+        observations: &mpsc::Receiver<Observation>,
+        excluded: Option<&str>,
     ) -> anyhow::Result<(u64, String)> {
         let begun = Instant::now();
         loop {
             self.check_stop()?;
-            match seen.recv_timeout(Duration::from_millis(100)) {
-                Ok(Observation::Answer { at_ms, by }) if Some(by.as_str()) != not => {
+            match observations.recv_timeout(Duration::from_millis(100)) {
+                Ok(Observation::Answer { at_ms, by }) if Some(by.as_str()) != excluded => {
                     return Ok((at_ms, by));
                 }
                 _ if begun.elapsed() > STEP_TIMEOUT => {
@@ -335,11 +357,14 @@ impl Demo {
     fn fail_over(
         &self,
         sender: &mpsc::Sender<Observation>,
-        seen: &mpsc::Receiver<Observation>,
+        observations: &mpsc::Receiver<Observation>,
     ) -> anyhow::Result<&'static str> {
-        while seen.try_recv().is_ok() {}
-        let (_, holder) = self.wait_for_vip(seen, None)?;
+        // Discard old answers, so that the next one comes from the current holder of the VIP.
+        while observations.try_recv().is_ok() {}
+        let (_, holder) = self.wait_for_vip(observations, None)?;
         let survivor = NODES.into_iter().find(|n| *n != holder).context("there are three nodes")?;
+
+        // Forward the cluster's events from a node that stays up.
         let mut client = self.client_of(survivor)?;
         client.ask(&Request::Subscribe)?;
         let events = sender.clone();
@@ -352,6 +377,7 @@ impl Demo {
                 }
             }
         });
+
         print_line(&format!(
             "Switching off {holder}, which holds the VIP. Its BMC keeps running. The fence agent sends \
              the power-off anyway,\nand waits 2 s before it believes the result.\n"
@@ -367,18 +393,19 @@ impl Demo {
                 self.show_status(survivor)?;
                 bail!("the VIP did not come back within {} s", STEP_TIMEOUT.as_secs());
             }
-            if let Ok(seen) = seen.recv_timeout(Duration::from_millis(100))
-                && let Some(line) = steps.note(&seen)
+            if let Ok(observation) = observations.recv_timeout(Duration::from_millis(100))
+                && let Some(line) = steps.note(&observation)
             {
                 print_line(&line);
             }
         }
+
         print_line(&format!("\nPowering {holder} on again.\n"));
         let on_ms = now_ms();
         self.hosts.power_on(&holder)?;
         self.wait(&format!("{holder} to rejoin"), |demo| demo.all_joined(survivor).is_some())?;
-        let back = now_ms().saturating_sub(on_ms) as f64 / 1000.0;
-        print_line(&format!("{holder} rejoined the cluster after {back:.2} s.\n"));
+        let rejoin_s = now_ms().saturating_sub(on_ms) as f64 / 1000.0;
+        print_line(&format!("{holder} rejoined the cluster after {rejoin_s:.2} s.\n"));
         // The node counts as ready only after its resources are probed.
         thread::sleep(Duration::from_millis(500));
         self.show_status(survivor)?;
@@ -386,7 +413,7 @@ impl Demo {
     }
 
     /// Prints suggestions, then shows each status change until interrupted.
-    fn linger(&self, survivor: &str, request: &str) -> anyhow::Result<()> {
+    fn stay_up(&self, survivor: &str, request: &str) -> anyhow::Result<()> {
         print_line("The cluster stays up until Ctrl-C. Things to try in another terminal:\n");
         let exe = std::env::current_exe().context("cannot find the current executable")?;
         let exe = exe.display();
@@ -400,6 +427,7 @@ impl Demo {
             let dir = self.run_dir(node)?;
             print_line(&format!("  SYSTOLE_RUN_DIR={} {exe} {words}", dir.display()));
         }
+
         let client = self.hosts.init(CLIENT)?;
         let user = if self.is_root { "" } else { " --user --preserve-credentials" };
         let enter = format!("nsenter --target {client}{user} --net");
@@ -414,6 +442,12 @@ impl Demo {
         }
         let console = self.hosts.directory(NODES[0])?.join("console.log");
         print_line(&format!("\nLogs: {}\n", console.display()));
+
+        self.print_status_changes()
+    }
+
+    /// Prints each new status once two consecutive polls agree on it. Returns only when interrupted.
+    fn print_status_changes(&self) -> anyhow::Result<()> {
         let mut last = String::new();
         let mut shown = self.status(NODES[0]).unwrap_or_default();
         loop {
@@ -441,6 +475,7 @@ fn shown(words: &[String]) -> String {
     words.iter().map(word).collect::<Vec<_>>().join(" ")
 }
 
+/// Sends one HTTP request to the VIP. Returns the name of the host that has answered.
 fn query_vip() -> Option<String> {
     let address = SocketAddr::from((VIP, PORT));
     let mut stream = TcpStream::connect_timeout(&address, Duration::from_millis(50)).ok()?;

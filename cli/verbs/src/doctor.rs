@@ -72,7 +72,7 @@ struct Facts {
     /// Whether the clock is synchronized.
     clock: Option<bool>,
     /// Errors in `corosync.conf`, the host's entry in it, or the key.
-    refused: Vec<Finding>,
+    startup_errors: Vec<Finding>,
     links: Vec<Link>,
     /// Whether the daemon is running.
     has_daemon: bool,
@@ -91,21 +91,22 @@ struct Facts {
     /// A firewall without a rule for the other nodes.
     firewall: Option<Firewall>,
     watchdog: Option<Watchdog>,
-    /// Fencing disks, each with its number of uncombined paths; 0 for a multipath device.
+    /// The disks that fencing uses. The value is 0 for a multipath device, and otherwise the number of paths to the
+    /// disk, of which the device is only one.
     disks: BTreeMap<PathBuf, usize>,
     has_multipathd: bool,
     /// Whether `fence_mpath` is used, and `multipath.conf` has no key for it.
-    lacks_key: bool,
+    lacks_reservation_key: bool,
     /// Directories with their free space in MiB.
     space: Vec<(&'static str, u64)>,
     /// The schema of the CIB, if this release does not know it.
     newer_schema: Option<String>,
     /// Resources that cannot run here, each with the reason.
-    unable: Vec<(String, String)>,
+    unrunnable_resources: Vec<(String, String)>,
     /// Unresponsive fence devices, each with the reason.
-    silent: Vec<(String, String)>,
+    unresponsive_devices: Vec<(String, String)>,
     /// The findings of the rules that are about the host.
-    of_rules: Vec<Finding>,
+    rule_findings: Vec<Finding>,
 }
 
 /// A link of this node.
@@ -116,10 +117,10 @@ struct Link {
     /// The address as resolved on this host.
     ips: Vec<IpAddr>,
     /// Whether any of `ips` is local.
-    is_ours: bool,
+    is_local: bool,
     port: u16,
     /// Whether another program uses the port.
-    taken: bool,
+    is_port_taken: bool,
 }
 
 struct Watchdog {
@@ -129,7 +130,7 @@ struct Watchdog {
     nowayout: bool,
 }
 
-/// The host cannot work as a node.
+/// A finding that keeps the host from working as a node.
 fn error(what: impl Into<String>) -> Finding {
     Finding::new(Class::Impossible, what).with_code(Code::HostUnfit)
 }
@@ -138,8 +139,8 @@ fn warning(what: impl Into<String>) -> Finding {
     Finding::new(Class::Doubtful, what).with_code(Code::HostProblem)
 }
 
-/// The findings for `systole check`. It runs the rules itself, and the running cluster tests the agents and fence
-/// devices.
+/// The findings about this host, for `systole check`. No rules or agents are run: `check` runs the rules itself, and
+/// the running cluster tests the agents and fence devices.
 pub(crate) fn problems(conf: &Path, probes: &Probes) -> Vec<Problem> {
     let found = examine(&facts::gather(conf, None, Depth::Host, probes));
     let problem = |finding: Finding| {
@@ -174,14 +175,14 @@ pub fn run(args: &Args, json: bool, probes: &Probes) -> i32 {
 
 /// All findings, errors first.
 fn examine(facts: &Facts) -> Vec<Finding> {
-    let mut found = facts.refused.clone();
+    let mut found = facts.startup_errors.clone();
     found.extend(other_managers(facts));
     found.extend(facts.links.iter().filter_map(link));
     found.extend(firewall(facts));
     found.extend(clock(facts));
     found.extend(fencing(facts));
     found.extend(software(facts));
-    found.extend(facts.of_rules.iter().cloned());
+    found.extend(facts.rule_findings.iter().cloned());
 
     found.sort_by_key(Severity::of);
     found
@@ -200,7 +201,7 @@ fn other_managers(facts: &Facts) -> impl Iterator<Item = Finding> {
 }
 
 fn link(link: &Link) -> Option<Finding> {
-    let Link { number, address, ips, is_ours, port, taken } = link;
+    let Link { number, address, ips, is_local, port, is_port_taken } = link;
     let place = format!("ring{number}_addr {address}");
     if ips.is_empty() {
         let finding = error(format!("{place} cannot be resolved"));
@@ -213,18 +214,21 @@ fn link(link: &Link) -> Option<Finding> {
             "use the address in the cluster's network, or map the name to that address in /etc/hosts",
         ));
     }
-    if !is_ours {
+    if !is_local {
         let finding = error(format!("{place} is not an address of this host"));
         return Some(
             finding.with_repair("configure the network, or correct corosync.conf on all nodes"),
         );
     }
 
+    if !is_port_taken {
+        return None;
+    }
     let list = command!("ss -lunp");
     let remedy =
         Remedy::repair(format!("stop that program ({list} shows it), or set another `mcastport`"));
     let finding = error(format!("another program uses UDP port {port} of {address}"));
-    taken.then(|| finding.with_remedy(remedy.naming(&list)))
+    Some(finding.with_remedy(remedy.naming(&list)))
 }
 
 fn firewall(facts: &Facts) -> Option<Finding> {
@@ -275,7 +279,7 @@ fn fencing(facts: &Facts) -> Vec<Finding> {
     for (disk, paths) in &facts.disks {
         found.extend(disk_paths(disk, *paths, facts.has_multipathd));
     }
-    if facts.lacks_key {
+    if facts.lacks_reservation_key {
         let what = "fence_mpath cannot register this node with the disks: /etc/multipath.conf has no \
                     reservation_key";
         let lead = "add 'reservation_key 0xKEY' to its 'defaults' section, with this node's key from \
@@ -286,7 +290,7 @@ fn fencing(facts: &Facts) -> Vec<Finding> {
         );
     }
 
-    for (device, reason) in &facts.silent {
+    for (device, reason) in &facts.unresponsive_devices {
         let finding =
             error(format!("the fence device {device} does not respond: {reason}")).of(device);
         found.push(finding.with_repair("check its power, its network and its parameters"));
@@ -306,11 +310,15 @@ fn watchdog(Watchdog { device, exists, nowayout }: &Watchdog) -> Option<Finding>
         );
     }
 
+    if !nowayout {
+        return None;
+    }
     let what =
         format!("the watchdog {device} cannot be disarmed: stopping the daemon reboots the host");
-    nowayout.then(|| warning(what).with_repair("load its driver with nowayout=0"))
+    Some(warning(what).with_repair("load its driver with nowayout=0"))
 }
 
+/// Checks that fencing survives the failure of one path to a disk. `paths` is as in [`Facts::disks`].
 fn disk_paths(disk: &Path, paths: usize, has_multipathd: bool) -> Option<Finding> {
     let disk = disk.display();
     let enable = command!("systemctl enable --now multipathd").into();
@@ -320,6 +328,9 @@ fn disk_paths(disk: &Path, paths: usize, has_multipathd: bool) -> Option<Finding
         return Some(warning(what).with_remedy(Remedy::run("run", enable)));
     }
 
+    if paths <= 1 {
+        return None;
+    }
     let remedy = if has_multipathd {
         let list = command!("multipath -ll");
         let text = format!(
@@ -334,10 +345,10 @@ fn disk_paths(disk: &Path, paths: usize, has_multipathd: bool) -> Option<Finding
         "{disk} is only one of {paths} paths to its disk: if this path fails, fencing loses access to the \
          disk"
     );
-    (paths > 1).then(|| warning(what).with_remedy(remedy))
+    Some(warning(what).with_remedy(remedy))
 }
 
-/// What the daemon and the resources need on this host's disks.
+/// Checks the free space, the CIB's schema, the resources' files, and whether the daemon runs the installed release.
 fn software(facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
     for (directory, free) in facts.space.iter().filter(|(_, free)| *free < SPACE_LOW) {
@@ -351,7 +362,7 @@ fn software(facts: &Facts) -> Vec<Finding> {
             error(format!("the CIB uses the schema {schema}, which this release does not support"));
         found.push(finding.with_repair("install the same release as on the other nodes"));
     }
-    for (resource, reason) in &facts.unable {
+    for (resource, reason) in &facts.unrunnable_resources {
         found.push(warning(format!("{resource} cannot run here: {reason}")).of(resource).with_repair(
             "install the missing files. If they are on a shared disk that another node has mounted, no \
              action is needed",
@@ -378,7 +389,14 @@ mod tests {
 
     fn on(ip: &str) -> Link {
         let ips = vec![ip.parse().unwrap()];
-        Link { number: 0, address: "a".into(), ips, is_ours: true, port: 5405, taken: false }
+        Link {
+            number: 0,
+            address: "a".into(),
+            ips,
+            is_local: true,
+            port: 5405,
+            is_port_taken: false,
+        }
     }
 
     /// Severity and message of the only finding.
@@ -423,15 +441,16 @@ mod tests {
         let of = |link: Link| only(Facts { links: vec![link], ..fine() }).1;
         assert!(of(on("127.0.1.1")).contains("is a loopback address"));
         assert!(of(Link { ips: vec![], ..on("::1") }).contains("cannot be resolved"));
-        assert!(of(Link { is_ours: false, ..on("192.0.2.1") }).contains("not an address of"));
-        assert!(of(Link { taken: true, ..on("192.0.2.1") }).contains("uses UDP port 5405"));
+        assert!(of(Link { is_local: false, ..on("192.0.2.1") }).contains("not an address of"));
+        assert!(of(Link { is_port_taken: true, ..on("192.0.2.1") }).contains("uses UDP port 5405"));
     }
 
     #[test]
     fn an_obstacle_of_the_daemon_is_a_critical_problem_with_its_command() {
         let command = Some(command!("chmod 0400 {}", "my key"));
         let obstacle = Obstacle { what: "the key is readable".to_owned(), remedy: None, command };
-        let problem = examine(&Facts { refused: vec![obstacle.into()], ..fine() })[0].problem();
+        let problem =
+            examine(&Facts { startup_errors: vec![obstacle.into()], ..fine() })[0].problem();
 
         assert_eq!(problem.severity, crm_service::Severity::Critical);
         assert_eq!(problem.steps[0].command, ["chmod", "0400", "my key"]);
@@ -440,7 +459,7 @@ mod tests {
     #[test]
     fn errors_are_listed_first() {
         let silent = vec![("bmc".to_owned(), "timeout".to_owned())];
-        let found = examine(&Facts { clock: Some(false), silent, ..fine() });
+        let found = examine(&Facts { clock: Some(false), unresponsive_devices: silent, ..fine() });
         let severities: Vec<Severity> = found.iter().map(Severity::of).collect();
         assert_eq!(severities, [Severity::Error, Severity::Warning]);
     }
@@ -467,7 +486,7 @@ mod tests {
 
     #[test]
     fn fence_mpath_needs_a_key_in_multipath_conf() {
-        let (severity, what) = only(Facts { lacks_key: true, ..fine() });
+        let (severity, what) = only(Facts { lacks_reservation_key: true, ..fine() });
         assert_eq!(severity, Severity::Error);
         assert!(what.ends_with("has no reservation_key"), "{what}");
     }

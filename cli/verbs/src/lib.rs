@@ -1,5 +1,9 @@
 //! The operator's verbs, in one grammar: `systole NOUN VERB …`.
 //!
+//! This file defines the nouns and dispatches them; each noun has a module for its verbs. [`run`] parses a command
+//! line. `dispatch` runs the commands that need no cluster or have an exit status of their own, and passes the others
+//! to `execute`, with a session.
+//!
 //! With `--json`, results go to standard output; errors, warnings and progress go to standard error, one
 //! object per line. A verb makes its change in one CIB operation. Error messages include a remedy.
 
@@ -382,7 +386,7 @@ enum Noun {
 
 impl Noun {
     /// Whether the command has no JSON result: it runs until stopped, or prints another format.
-    fn has_no_data(&self) -> bool {
+    fn has_no_json_output(&self) -> bool {
         match self {
             Noun::Daemon(_)
             | Noun::Witness(_)
@@ -400,7 +404,9 @@ impl Noun {
 
 /// Builds the complete clap command.
 fn command() -> clap::Command {
-    let command = examples::added(force::described(options::added(Cli::command())));
+    let command = options::added(Cli::command());
+    let command = force::described(command);
+    let command = examples::added(command);
     help::grouped(command).after_long_help(outcome::help())
 }
 
@@ -412,12 +418,15 @@ pub fn run(
     tools: &ToolTables,
 ) -> Result<i32, BinaryCommand> {
     let args: Vec<OsString> = args.into_iter().collect();
+    // Errors of the parser must be JSON too, so look for the flag before parsing.
     let wants_json = args.iter().skip(1).take_while(|a| *a != "--").any(|a| a == "--json");
+
     let grammar = command().version(build);
     let args = match phrases::translated(args, &grammar) {
         Ok(args) => args,
         Err(answer) => return Ok(fail(&answer, crm_api::exit::USAGE, wants_json)),
     };
+
     let parsed = grammar.try_get_matches_from(args);
     let parsed =
         parsed.and_then(|found| Ok((Options::read(&found), Cli::from_arg_matches(&found)?)));
@@ -434,16 +443,23 @@ pub fn run(
             return Ok(if error.use_stderr() { crm_api::exit::USAGE } else { 0 });
         }
     };
-    if cli.json && cli.noun.has_no_data() {
+
+    if cli.json && cli.noun.has_no_json_output() {
         let reason = "this command has no JSON output: omit --json";
         return Ok(fail(reason, crm_api::exit::USAGE, true));
     }
+    dispatch(cli, options, tools)
+}
+
+/// Runs a parsed command line. The result is as for [`run`].
+fn dispatch(cli: Cli, options: Options, tools: &ToolTables) -> Result<i32, BinaryCommand> {
     let open = || Session::open(&options);
-    // A verb that cannot run without a cluster is returned as the error.
-    let finish = |offline: Result<anyhow::Result<()>, Noun>| match offline {
+    // Takes the result of a `run_offline`, which hands back a verb that needs a cluster as `Err`.
+    let offline_or_connected = |offline: Result<anyhow::Result<()>, Noun>| match offline {
         Ok(result) => result.map(|()| 0),
-        Err(noun) => connected(noun, &options),
+        Err(noun) => run_connected(noun, &options),
     };
+
     let result = match cli.noun {
         Noun::Daemon(args) => return Err(BinaryCommand::Daemon(args)),
         Noun::Witness(args) if args.join => cluster::witness::join(cli.json).map(|()| 0),
@@ -468,7 +484,9 @@ pub fn run(
             // Without a cluster, some names are still known.
             let cib = open().and_then(|mut session| session.cib()).ok();
             let found = candidates::after(&command(), &words, cib.as_ref());
-            found.iter().for_each(|name| outln!("{name}"));
+            for name in found {
+                outln!("{name}");
+            }
             Ok(0)
         }
         Noun::SupportBundle(args) => report::run(&args, cli.json).map(|()| 0),
@@ -483,8 +501,12 @@ pub fn run(
         }
         Noun::Cluster(cluster::Verb::Restore(args)) => backup::restore(&args, &options),
         Noun::Cluster(cluster::Verb::Status) => open().and_then(|mut s| cluster::status(&mut s)),
-        Noun::Cluster(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Cluster)),
-        Noun::Resource(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Resource)),
+        Noun::Cluster(verb) => {
+            offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Cluster))
+        }
+        Noun::Resource(verb) => {
+            offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Resource))
+        }
         Noun::Property(property::Verb::Describe { name }) => {
             settings::describe(name.as_deref(), tools, cli.json).map(|()| 0)
         }
@@ -492,8 +514,10 @@ pub fn run(
             Err(admin_ops::ErrorKind::Usage.error(session::NO_PREVIEW))
         }
         Noun::Cib(cib::Verb::Schemas { directory }) => cib::schemas(&directory, tools).map(|()| 0),
-        Noun::Cib(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Cib)),
-        Noun::Quorum(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Quorum)),
+        Noun::Cib(verb) => offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Cib)),
+        Noun::Quorum(verb) => {
+            offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Quorum))
+        }
         Noun::History(args) => history::run(args, cli.json, cli.force),
         Noun::Health => Ok(health::run(&options)),
         Noun::Compare(args) => compare::run(&args, cli.json),
@@ -503,7 +527,9 @@ pub fn run(
         Noun::Stonith(stonith::Verb::Drill(args)) => {
             open().and_then(|mut s| drill::run(&mut s, &args))
         }
-        Noun::Stonith(verb) => finish(verb.run_offline(cli.json).map_err(Noun::Stonith)),
+        Noun::Stonith(verb) => {
+            offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Stonith))
+        }
         Noun::App(verb) => open().and_then(|mut s| app::run(&mut s, verb)),
         Noun::Database(verb) => open().and_then(|mut s| database::run(&mut s, verb)),
         Noun::Readiness(args) => open().and_then(|mut s| readiness::run(&mut s, &args)),
@@ -512,7 +538,7 @@ pub fn run(
         Noun::Apply(args) => open().and_then(|mut s| apply::run(&mut s, &args)),
         Noun::Import(args) if !args.needs_cluster() => import::print(&args, cli.json).map(|()| 0),
         Noun::Import(args) => open().and_then(|mut s| import::run(&mut s, &args)),
-        noun => connected(noun, &options),
+        noun => run_connected(noun, &options),
     };
     Ok(exit_status(result, cli.json))
 }
@@ -537,9 +563,10 @@ fn with_status(error: anyhow::Error, status: i32) -> anyhow::Error {
 
 /// Reports why a command failed; returns its exit status.
 fn fail(text: &str, status: i32, json: bool) -> i32 {
-    match json {
-        true => errln!("{}", serde_json::json!({ "error": text, "exit_status": status })),
-        false => errln!("systole: {text}"),
+    if json {
+        errln!("{}", serde_json::json!({ "error": text, "exit_status": status }));
+    } else {
+        errln!("systole: {text}");
     }
     status
 }
@@ -550,12 +577,14 @@ fn run_in(session: &mut Session, words: &[String]) -> anyhow::Result<()> {
     execute(Cli::try_parse_from(words)?.noun, session)
 }
 
-fn connected(noun: Noun, options: &Options) -> anyhow::Result<i32> {
+/// Opens a session, runs a command in it, and waits for its effects if `--wait` was given.
+fn run_connected(noun: Noun, options: &Options) -> anyhow::Result<i32> {
     let mut session = Session::open(options)?;
     execute(noun, &mut session)?;
     session.finish()
 }
 
+/// Runs a command in an open session.
 fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
     match noun {
         Noun::Status(args) => status::run(session, &args),
@@ -588,6 +617,7 @@ fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
         Noun::Quorum(verb) => quorum::run(session, &verb),
         Noun::Readiness(args) => readiness::run(session, &args).map(|_| ()),
         Noun::Verify(args) => verify::run(session, &args).map(|_| ()),
+        // `dispatch` has run these, and never passes them on.
         Noun::Daemon(_)
         | Noun::Witness(_)
         | Noun::Remote(_)
@@ -608,8 +638,8 @@ fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
 }
 
 /// Reports the result of [`BinaryCommand::Keygen`]. Returns the exit status.
-pub fn report_keygen(file: &Path, made: Result<(), String>, json: bool) -> i32 {
-    if let Err(reason) = made {
+pub fn report_keygen(file: &Path, result: Result<(), String>, json: bool) -> i32 {
+    if let Err(reason) = result {
         return fail(&reason, crm_api::exit::ERROR, json);
     }
     let file = file.display().to_string();
@@ -619,17 +649,19 @@ pub fn report_keygen(file: &Path, made: Result<(), String>, json: bool) -> i32 {
 }
 
 fn warn(json: bool, text: &str) {
-    match json {
-        true => errln!("{}", serde_json::json!({ "warning": text })),
-        false => errln!("warning: {text}"),
+    if json {
+        errln!("{}", serde_json::json!({ "warning": text }));
+    } else {
+        errln!("warning: {text}");
     }
 }
 
 /// Prints a line of standard error that has its own prefix; with `--json`, it becomes a warning.
 fn print_tool_warning(json: bool, line: &str) {
-    match json {
-        true => warn(json, line),
-        false => errln!("{line}"),
+    if json {
+        warn(json, line);
+    } else {
+        errln!("{line}");
     }
 }
 
@@ -645,17 +677,19 @@ fn tool_error(tool: &str, error: &ToolError, json: bool) -> anyhow::Error {
 
 /// Prints a notice that scripts also need: with `--json`, it becomes a warning.
 fn note(json: bool, text: &str) {
-    match json {
-        true => warn(json, text),
-        false => outln!("{text}"),
+    if json {
+        warn(json, text);
+    } else {
+        outln!("{text}");
     }
 }
 
 /// Reports a command's outcome for the named nodes, disks or files: a sentence, or one line of JSON.
 fn print_done(json: bool, outcome: &str, names: &[&str], text: &str) {
-    match json {
-        true => outln!("{}", serde_json::json!({ "outcome": outcome, "names": names })),
-        false => outln!("{text}"),
+    if json {
+        outln!("{}", serde_json::json!({ "outcome": outcome, "names": names }));
+    } else {
+        outln!("{text}");
     }
 }
 
@@ -664,7 +698,9 @@ fn print_list<T: serde::Serialize>(json: bool, items: &[T], line: impl Fn(&T) ->
     if json {
         print_json(&items);
     } else {
-        items.iter().for_each(|item| outln!("{}", line(item)));
+        for item in items {
+            outln!("{}", line(item));
+        }
     }
 }
 

@@ -85,9 +85,11 @@ struct Listed {
 }
 
 pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
+    // Node names are matched case-insensitively, so use the configured spelling.
     if let Verb::Attribute { node, .. } | Verb::Utilization { node, .. } = &mut verb {
         *node = named_or_local(session, Some(node.clone()))?;
     }
+
     match verb {
         Verb::List => list(session),
         Verb::Reboot(_) => bail!("a reboot cannot be combined with other commands"),
@@ -97,7 +99,7 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
         Verb::Maintenance { node } => act(session, node, NodeAction::Maintenance),
         Verb::Unmaintenance { node } => act(session, node, NodeAction::Unmaintenance),
         Verb::Attribute { node, pairs } if pairs.is_empty() => {
-            print_pairs(session.json, permanent(session, &node)?);
+            print_pairs(session.json, permanent_attributes(session, &node)?);
             Ok(())
         }
         Verb::Attribute { node, pairs } => {
@@ -157,6 +159,7 @@ fn act(session: &mut Session, node: Option<String>, action: NodeAction) -> anyho
     session.command(&Command::Node(node, action))
 }
 
+/// The configured spelling of the given node's name, or else the name of the local node.
 fn named_or_local(session: &mut Session, node: Option<String>) -> anyhow::Result<String> {
     let info = session.info()?;
     match node {
@@ -165,22 +168,31 @@ fn named_or_local(session: &mut Session, node: Option<String>) -> anyhow::Result
     }
 }
 
+/// Puts a node into standby. With `--wait`, also waits until it is empty, and with `or_undo` restores the former state
+/// if it does not become so.
 fn standby(session: &mut Session, node: Option<String>, or_undo: bool) -> anyhow::Result<()> {
     if or_undo && !session.waits() {
         let reason = "--or-undo needs --wait, such as --wait=300, and cannot be previewed";
         return Err(ErrorKind::Usage.error(reason));
     }
     let node = named_or_local(session, node)?;
-    let former = permanent(session, &node)?.into_iter().find(|(name, _)| name == "standby");
+
+    // An empty value stands for an attribute that is not set.
+    let attributes = permanent_attributes(session, &node)?;
+    let former = attributes.into_iter().find(|(name, _)| name == "standby");
     let former = former.map(|(_, value)| value).unwrap_or_default();
+
     session.command(&Command::Node(node.clone(), NodeAction::Standby))?;
     if !session.waits() {
         return Ok(());
     }
+
     let Err(error) = wait_until_empty(session, &node) else { return Ok(()) };
-    if !or_undo || is_true(Some(&former)) {
+    let was_in_standby = is_true(Some(&former));
+    if !or_undo || was_in_standby {
         return Err(error);
     }
+
     // Force the undo, so that it neither waits nor is refused.
     session.force = true;
     let undone = session.info().and_then(|info| {
@@ -195,21 +207,25 @@ fn standby(session: &mut Session, node: Option<String>, or_undo: bool) -> anyhow
     Err(error.context(format!("{node} is no longer in standby")))
 }
 
-/// Waits for the effects of a standby.
+/// Waits for the effects of a standby, and fails if resources remain on the node.
 fn wait_until_empty(session: &mut Session, node: &str) -> anyhow::Result<()> {
     let waited = session.finish();
-    let left = node::remaining_on(&view_of(session.cib()?), node);
-    let left = (!left.is_empty()).then(|| format!("{node} is not empty: {}", left.join(", ")));
-    match (waited, left) {
-        (Ok(_), None) => Ok(()),
-        (Ok(_), Some(left)) => bail!("{left}; the cluster has no further actions planned"),
-        (Err(error), None) => Err(error),
-        (Err(error), Some(left)) => Err(error.context(left)),
+    let remaining = node::remaining_on(&view_of(session.cib()?), node);
+    if remaining.is_empty() {
+        return waited.map(|_| ());
+    }
+
+    let reason = format!("{node} is not empty: {}", remaining.join(", "));
+    match waited {
+        Ok(_) => bail!("{reason}; the cluster has no further actions planned"),
+        Err(error) => Err(error.context(reason)),
     }
 }
 
-/// The permanent attributes of a node.
-fn permanent(session: &mut Session, node: &str) -> anyhow::Result<Vec<(String, String)>> {
+fn permanent_attributes(
+    session: &mut Session,
+    node: &str,
+) -> anyhow::Result<Vec<(String, String)>> {
     let cib = session.cib()?;
     let id = node::id(&cib, &session.info()?, node)?;
     let nodes = cib_model::section(cib.root(), "nodes");

@@ -1,4 +1,7 @@
 //! `systole resource`: resources, groups and clones.
+//!
+//! This file defines the verbs and their output. The changes themselves are built by
+//! [`admin_ops::configure::resource`]. Many verbs accept a tag in place of a resource, and then apply to its members.
 
 pub(crate) mod logs;
 mod show;
@@ -69,6 +72,7 @@ pub(crate) struct Position {
 }
 
 impl Position {
+    /// Extends the operation `append`, which adds `ids` at the end of a group, so that it puts them at this position.
     fn apply(
         &self,
         cib: &cib_xml::Doc,
@@ -392,6 +396,7 @@ impl Verb {
 }
 
 pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
+    // Replace a tag by its members.
     match &mut verb {
         Verb::Enable { ids }
         | Verb::Disable { ids }
@@ -430,7 +435,7 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Agents { spec } => agents::list(spec.as_deref(), session.json),
         Verb::Describe { agent } => agents::describe(&agent, session.json),
-        Verb::Create(create) => make(session, &create),
+        Verb::Create(create) => create_resource(session, &create),
         Verb::Delete { ids } => {
             session.change_as(&|cib| each(cib, &ids, |cib, id| resource::delete(cib, id)))
         }
@@ -447,19 +452,7 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
             rolling.resource(session, &id, &words)
         }
         Verb::Update { id, words, .. } => update(session, &id, &words),
-        Verb::Meta { id, pairs } => {
-            let pairs = all_respelled(&pairs);
-            let cib = session.cib()?;
-            let mut operations = Vec::new();
-            for id in resource::untagged(&cib, &[id]) {
-                operations.extend(resource::set(&cib, &id, "meta_attributes", &pairs)?);
-            }
-            if operations.is_empty() {
-                Ok(())
-            } else {
-                session.change(admin_ops::shared::edit::all(operations))
-            }
-        }
+        Verb::Meta { id, pairs } => set_meta(session, id, &pairs),
         Verb::Enable { ids } => {
             act_on_each(session, &ids, &ResourceAction::Enable)?;
             warn_of_disabled(session, &ids)
@@ -468,38 +461,12 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
         Verb::Manage { ids } => act_on_each(session, &ids, &ResourceAction::Manage),
         Verb::Unmanage { ids } => act_on_each(session, &ids, &ResourceAction::Unmanage),
         Verb::Restart { ids, timeout, rolling: true } => {
-            session.must_not_preview()?;
-            let (max_wait, json) = (Duration::from_secs(timeout), session.json);
-            let consent = session.consent(max_wait);
-            for id in &ids {
-                resource::restart_rolling(session, id, max_wait, consent, &mut |step| {
-                    progress!(json, "{step}")
-                })?;
-            }
-            Ok(())
+            restart_rolling(session, &ids, Duration::from_secs(timeout))
         }
         Verb::Restart { ids, timeout, rolling: false } => {
-            let max_wait = Duration::from_secs(timeout);
-            // A restart is complete only when the resources are running again.
-            session.wait_for_effects(max_wait)?;
-            ids.into_iter().try_for_each(|id| {
-                session.command_within(&Command::Resource(id, ResourceAction::Restart), max_wait)
-            })
+            restart(session, ids, Duration::from_secs(timeout))
         }
-        Verb::Hold { id, period, reason } => {
-            let end = placement::after(&period)?;
-            let who = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
-            let who = who.map_or_else(|| "somebody".to_owned(), |user| user.name);
-            for id in resource::untagged(&session.cib()?, std::slice::from_ref(&id)) {
-                hold::begin(session, &id, end, &format!("{who}: {}", reason.trim()))?;
-            }
-            progress!(
-                session.json,
-                "{id} is protected from planned interruptions until {}.",
-                end.text(true)
-            );
-            Ok(())
-        }
+        Verb::Hold { id, period, reason } => begin_hold(session, &id, &period, &reason),
         Verb::Release { id } => {
             for id in resource::untagged(&session.cib()?, std::slice::from_ref(&id)) {
                 hold::end(session, &id)?;
@@ -517,17 +484,7 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Ban { id, node, limits } => ban(session, id, node, &limits),
         Verb::Clear { id } => session.command(&Command::Resource(id, ResourceAction::Clear)),
-        Verb::Cleanup { ids, all, node } => {
-            let which = if ids.is_empty() { "all resources".to_owned() } else { ids.join(", ") };
-            let on = node.clone().unwrap_or_else(|| "all nodes".to_owned());
-            if all {
-                resource::refresh_all(session, node)?;
-            } else {
-                resource::clean_up(session, &ids, node)?;
-            }
-            session.report(&format!("Cleared the failures of {which} on {on}."));
-            Ok(())
-        }
+        Verb::Cleanup { ids, all, node } => clean_up(session, &ids, all, node),
         Verb::Group { group, ids, position } => session.change_as(&|cib| {
             position.apply(cib, resource::group(cib, &group, &ids)?, &group, &ids)
         }),
@@ -546,41 +503,14 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
             print_pairs(session.json, pairs_of(find(&cib, &id)?, "utilization"));
             Ok(())
         }
-        Verb::Utilization { id, pairs } => update(session, &id, &after("utilization", pairs)),
-        Verb::Failcount { id, node } => {
-            let cib = session.cib()?;
-            let view = view_of(cib.clone());
-            if let Some(id) = id.as_ref().filter(|id| executor_names(&view, id).is_empty()) {
-                find(&cib, id)?;
-            }
-            let found = fail_counts(&view, id.as_deref(), node.as_deref());
-            print_list(session.json, &found, |f| {
-                let last = f.last_s.map(|at_s| time(at_s.saturating_mul(1000)));
-                let last = last.map_or_else(String::new, |at| format!(", last {at}"));
-                format!("{} on {}: {}{last}", f.resource, f.node, f.count)
-            });
-            Ok(())
+        Verb::Utilization { id, pairs } => {
+            let words = [vec!["utilization".to_owned()], pairs].concat();
+            update(session, &id, &words)
         }
+        Verb::Failcount { id, node } => show_fail_counts(session, id.as_deref(), node.as_deref()),
         Verb::Logs(args) => logs::run(session, &args),
         Verb::Relations { id } => show::relations(session, &id),
-        Verb::Debug { action, id } => {
-            let option = match action {
-                Action::Start => "--force-start",
-                Action::Stop => "--force-stop",
-                Action::Promote => "--force-promote",
-                Action::Demote => "--force-demote",
-                Action::Monitor => "--force-check",
-                Action::Validate => "--validate",
-            };
-            match action {
-                Action::Start => crate::debug::ensure_not_elsewhere(session, &id, Role::Started)?,
-                Action::Promote => {
-                    crate::debug::ensure_not_elsewhere(session, &id, Role::Promoted)?
-                }
-                _ => {}
-            }
-            crate::debug::run(session, option, &id)
-        }
+        Verb::Debug { action, id } => run_agent(session, action, &id),
         Verb::Defaults { pairs } => defaults(session, "defaults", &pairs),
         Verb::Op(Op::Defaults { pairs }) => defaults(session, "op-defaults", &pairs),
         Verb::Op(Op::Add { id, action, pairs }) => {
@@ -602,9 +532,121 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
     }
 }
 
-fn after(word: &str, mut words: Vec<String>) -> Vec<String> {
-    words.insert(0, word.to_owned());
-    words
+fn set_meta(session: &mut Session, id: String, pairs: &[String]) -> anyhow::Result<()> {
+    let pairs = all_respelled(pairs);
+    let cib = session.cib()?;
+
+    let mut operations = Vec::new();
+    for id in resource::untagged(&cib, &[id]) {
+        operations.extend(resource::set(&cib, &id, "meta_attributes", &pairs)?);
+    }
+    if operations.is_empty() {
+        return Ok(());
+    }
+    session.change(admin_ops::shared::edit::all(operations))
+}
+
+fn restart(session: &mut Session, ids: Vec<String>, max_wait: Duration) -> anyhow::Result<()> {
+    // A restart is complete only when the resources are running again.
+    session.wait_for_effects(max_wait)?;
+
+    for id in ids {
+        session.command_within(&Command::Resource(id, ResourceAction::Restart), max_wait)?;
+    }
+    Ok(())
+}
+
+fn restart_rolling(
+    session: &mut Session,
+    ids: &[String],
+    max_wait: Duration,
+) -> anyhow::Result<()> {
+    session.must_not_preview()?;
+
+    let json = session.json;
+    let consent = session.consent(max_wait);
+    for id in ids {
+        resource::restart_rolling(session, id, max_wait, consent, &mut |step| {
+            progress!(json, "{step}")
+        })?;
+    }
+    Ok(())
+}
+
+fn begin_hold(session: &mut Session, id: &str, period: &str, reason: &str) -> anyhow::Result<()> {
+    let end = placement::after(period)?;
+    let user = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
+    let user = user.map_or_else(|| "somebody".to_owned(), |user| user.name);
+
+    for id in resource::untagged(&session.cib()?, &[id.to_owned()]) {
+        hold::begin(session, &id, end, &format!("{user}: {}", reason.trim()))?;
+    }
+    progress!(
+        session.json,
+        "{id} is protected from planned interruptions until {}.",
+        end.text(true)
+    );
+    Ok(())
+}
+
+fn clean_up(
+    session: &mut Session,
+    ids: &[String],
+    all: bool,
+    node: Option<String>,
+) -> anyhow::Result<()> {
+    let resources = if ids.is_empty() { "all resources".to_owned() } else { ids.join(", ") };
+    let nodes = node.clone().unwrap_or_else(|| "all nodes".to_owned());
+
+    if all {
+        resource::refresh_all(session, node)?;
+    } else {
+        resource::clean_up(session, ids, node)?;
+    }
+    session.report(&format!("Cleared the failures of {resources} on {nodes}."));
+    Ok(())
+}
+
+fn show_fail_counts(
+    session: &mut Session,
+    id: Option<&str>,
+    node: Option<&str>,
+) -> anyhow::Result<()> {
+    let cib = session.cib()?;
+    let view = view_of(cib.clone());
+
+    // A deleted resource may still be tracked. Any other must be configured.
+    if let Some(id) = id
+        && executor_names(&view, id).is_empty()
+    {
+        find(&cib, id)?;
+    }
+
+    print_list(session.json, &fail_counts(&view, id, node), |entry| {
+        let last = entry.last_s.map(|at_s| time(at_s.saturating_mul(1000)));
+        let last = last.map_or_else(String::new, |at| format!(", last {at}"));
+        format!("{} on {}: {}{last}", entry.resource, entry.node, entry.count)
+    });
+    Ok(())
+}
+
+/// Runs one action of a resource's agent on this node, as the matching option of `crm_resource` does.
+fn run_agent(session: &mut Session, action: Action, id: &str) -> anyhow::Result<()> {
+    match action {
+        Action::Start => crate::debug::ensure_not_elsewhere(session, id, Role::Started)?,
+        Action::Promote => crate::debug::ensure_not_elsewhere(session, id, Role::Promoted)?,
+        _ => {}
+    }
+
+    let option = match action {
+        Action::Start => "--force-start",
+        Action::Stop => "--force-stop",
+        Action::Promote => "--force-promote",
+        Action::Demote => "--force-demote",
+        Action::Monitor => "--force-check",
+        Action::Validate => "--validate",
+    };
+    crate::debug::run(session, option, id)
 }
 
 pub(crate) fn update(session: &mut Session, id: &str, words: &[String]) -> anyhow::Result<()> {
@@ -615,10 +657,10 @@ pub(crate) fn update(session: &mut Session, id: &str, words: &[String]) -> anyho
 }
 
 fn defaults(session: &mut Session, kind: &str, pairs: &[String]) -> anyhow::Result<()> {
-    match pairs.is_empty() {
-        true => objects::list(session, &[kind]),
-        false => session.change_as(&|cib| set_defaults(cib, kind, &all_respelled(pairs))),
+    if pairs.is_empty() {
+        return objects::list(session, &[kind]);
     }
+    session.change_as(&|cib| set_defaults(cib, kind, &all_respelled(pairs)))
 }
 
 /// Sets the role of a clone, given the clone or a resource in it.
@@ -631,6 +673,7 @@ fn set_role(session: &mut Session, id: &str, role: Role) -> anyhow::Result<()> {
     session.change_as(&|cib| resource::set_target_role(cib, clone, Some(role)))
 }
 
+/// Applies an action to the members of a tag, in one change.
 fn act_on_each_member(
     session: &mut Session,
     tag: &str,
@@ -657,13 +700,13 @@ fn act_on_each(
     session.edit(&ids.iter().map(command).collect::<Vec<_>>())
 }
 
-/// Warns about resources that stay stopped because their group or clone is disabled.
+/// After `enable`, warns about resources that stay stopped because a group, a clone or an earlier member is disabled.
 fn warn_of_disabled(session: &mut Session, ids: &[String]) -> anyhow::Result<()> {
     let view = view_of(session.cib()?);
     for id in ids {
-        let own = view.resources.iter().find(|rsc| *rsc.def.id == **id);
-        let above = |rsc: &&RscView| rsc.parent.map(|ix| &view.resources[ix]);
-        let ancestors = std::iter::successors(own.as_ref().and_then(above), above);
+        let enabled = view.resources.iter().find(|rsc| *rsc.def.id == **id);
+        let parent_of = |rsc: &&RscView| rsc.parent.map(|ix| &view.resources[ix]);
+        let ancestors = std::iter::successors(enabled.as_ref().and_then(parent_of), parent_of);
         if let Some(other) = ancestors.filter(|rsc| is_stopped(rsc)).last() {
             let other = &other.def.id;
             session.warn(&format!(
@@ -672,11 +715,11 @@ fn warn_of_disabled(session: &mut Session, ids: &[String]) -> anyhow::Result<()>
             ));
         }
 
-        // The members of a disabled group count as disabled too, as they still do in a preview.
-        if own.is_some_and(is_stopped) {
+        // In a dry run, the group is still disabled, and all its members then count as disabled too.
+        if enabled.is_some_and(is_stopped) {
             continue;
         }
-        let is_member = |rsc: &&RscView| above(rsc).is_some_and(|group| *group.def.id == **id);
+        let is_member = |rsc: &&RscView| parent_of(rsc).is_some_and(|group| *group.def.id == **id);
         if let Some(member) = view.resources.iter().filter(is_member).find(|rsc| is_stopped(rsc)) {
             let member = &member.def.id;
             session.warn(&format!(
@@ -688,7 +731,7 @@ fn warn_of_disabled(session: &mut Session, ids: &[String]) -> anyhow::Result<()>
     Ok(())
 }
 
-fn make(session: &mut Session, create: &Create) -> anyhow::Result<()> {
+fn create_resource(session: &mut Session, create: &Create) -> anyhow::Result<()> {
     let place = match (&create.group, &create.bundle) {
         (Some(group), _) => Place::Group(group),
         (None, Some(bundle)) => Place::Bundle(bundle),
@@ -707,11 +750,10 @@ fn make(session: &mut Session, create: &Create) -> anyhow::Result<()> {
             return Ok(creation);
         }
 
-        let user = create.group.as_ref().unwrap_or(&create.id);
-        Ok(crm_procedures::edit::all([
-            creation,
-            admin_ops::workloads::volume::use_all(cib, user, &create.volume)?,
-        ]))
+        // The whole group has to run where the volumes are mounted.
+        let volume_user = create.group.as_ref().unwrap_or(&create.id);
+        let constraints = admin_ops::workloads::volume::use_all(cib, volume_user, &create.volume)?;
+        Ok(crm_procedures::edit::all([creation, constraints]))
     })
 }
 

@@ -1,4 +1,8 @@
 //! A verb's connection to the cluster, or to a CIB in a file.
+//!
+//! A [`Session`] implements the global options once for all verbs. [`Session::change_as`] checks a change and reports
+//! it, or only previews it with `--dry-run`; [`Session::finish`] waits for its effects with `--wait`. In a dry run the
+//! connection also rejects every write, so a verb without a preview cannot change anything.
 
 use std::io::IsTerminal;
 use std::ops::{Deref, DerefMut};
@@ -31,7 +35,7 @@ pub(crate) const NO_PREVIEW: &str =
     "this command cannot be previewed, and nothing was done; omit --dry-run";
 
 /// Interval between progress messages while waiting.
-const PROGRESS: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Maximum lines in each part of a report.
 const REPORT_LINES_MAX: usize = 20;
@@ -45,14 +49,14 @@ pub(crate) struct Session {
     pub(crate) force: bool,
     /// CIB file used instead of the running cluster.
     pub(crate) file: Option<PathBuf>,
-    /// Whether to warn about problems that a change introduces.
-    advises: bool,
+    /// Whether each change is checked and reported; not in a batch, whose caller checks the result as a whole.
+    checks_changes: bool,
     /// Whether to report what commands did. Only a terminal gets these reports, so scripts see no output.
     reports: bool,
     /// Only preview changes.
     dry_run: bool,
     /// Whether a dry run has found something to change.
-    is_outstanding: bool,
+    has_pending_changes: bool,
     /// Timeout for waiting for the effects of changes; `None` to not wait.
     wait: Option<Duration>,
     /// The CIB before the changes being waited for.
@@ -88,11 +92,11 @@ impl Session {
             Some(path) => {
                 let file = FileCib::open(&path.to_string_lossy(), admin_base::cib::user());
                 let what = || format!("cannot read the CIB in {}", path.display());
-                Cluster::in_file(
-                    file.map_err(|e| refusal(exit::DATAERR, e.detail)).with_context(what)?,
-                )
+                let file = file.map_err(|e| refusal(exit::DATAERR, e.detail)).with_context(what)?;
+                Cluster::in_file(file)
             }
         };
+
         if options.wait.is_some() && !cluster.is_live() {
             let reason = "--wait needs a running cluster: changing a file triggers no actions";
             return Err(ErrorKind::Usage.error(reason));
@@ -102,10 +106,10 @@ impl Session {
         } else if path.as_deref() == Some(Path::new("-")) {
             cluster.freeze("standard input is read-only: save the CIB in a file to change it");
         }
+
         let Options { json, force, dry_run, wait, .. } = *options;
-        // Needed to distinguish the effects of a change from the prior state.
-        let waits = wait.is_some() && !dry_run;
-        let before = waits.then(|| cluster.cib()).transpose()?;
+        // The wait needs this CIB to distinguish the effects of a change from the prior state.
+        let before = if wait.is_some() && !dry_run { Some(cluster.cib()?) } else { None };
         let reports = !json && !dry_run && std::io::stdout().is_terminal();
         Ok(Session {
             force,
@@ -128,10 +132,10 @@ impl Session {
             json,
             force: false,
             file: None,
-            advises: true,
+            checks_changes: true,
             reports: false,
             dry_run: false,
-            is_outstanding: false,
+            has_pending_changes: false,
             wait: None,
             before: None,
         }
@@ -139,7 +143,7 @@ impl Session {
 
     /// A session for one of several related changes: the caller checks the result as a whole.
     pub(crate) fn for_batch(client: Client) -> Session {
-        Session { advises: false, ..Session::over(client, false) }
+        Session { checks_changes: false, ..Session::over(client, false) }
     }
 
     /// Changes the CIB, and warns about problems that the change introduces.
@@ -166,7 +170,9 @@ impl Session {
         self.change_and_report(&plan, &done)
     }
 
-    /// `done` describes the change; if it is empty, the changed entries are listed.
+    /// Checks the change that `plan` builds, applies or previews it, and reports it.
+    ///
+    /// `done` describes the change for the report; if it is empty, the changed entries are listed.
     fn change_and_report(
         &mut self,
         plan: &dyn Fn(&Doc) -> anyhow::Result<Operation>,
@@ -174,16 +180,18 @@ impl Session {
     ) -> anyhow::Result<()> {
         let before = self.cib()?;
         let operation = plan(&before)?;
-        if !self.advises {
+        if !self.checks_changes {
             return self.change_quietly(operation);
         }
+
         let after = preview::after(&before, &operation);
         if let Err(StoreError {
             kind: cib_store::ErrorKind::Exists, output: Some(report), ..
         }) = &after
         {
-            return Err(exists(report));
+            return Err(already_exists_error(report));
         }
+
         // If the change cannot be made at all, the store reports why.
         let warnings = match &after {
             Ok(after) => self.check(&before, after)?,
@@ -193,24 +201,37 @@ impl Session {
             let after = after.map_err(refused)?;
             return self.preview(&before, &after, &warnings);
         }
+
         if let Ok(after) = &after {
             for warning in preview::doubtful_starts(self, after)? {
                 self.warn(&warning);
             }
         }
-        // Predicted, because the cluster may have acted by the time the CIB is read again.
-        let report =
-            after.ok().filter(|_| self.reports).map(|after| self.describe(&before, &after, done));
-        // The plan is recomputed if the CIB changes concurrently.
-        let mut first = Some(operation);
-        self.change_with_consent(before, &mut |_, cib| first.take().map_or_else(|| plan(cib), Ok))?;
-        report.iter().flatten().for_each(|line| self.report(line));
-        for text in warnings.iter() {
+
+        // Build the report from the prediction: the cluster may have acted by the time the CIB is read again.
+        let report = match after {
+            Ok(after) if self.reports => self.describe(&before, &after, done),
+            _ => Vec::new(),
+        };
+
+        // The first attempt sends the operation that was checked. A retry after a concurrent change plans again.
+        let mut checked = Some(operation);
+        self.change_with_consent(before, &mut |_, cib| match checked.take() {
+            Some(operation) => Ok(operation),
+            None => plan(cib),
+        })?;
+
+        for line in &report {
+            self.report(line);
+        }
+        for text in &warnings {
             self.warn(text);
         }
         Ok(())
     }
 
+    /// The lines of the report on a change. The planned actions are omitted with `--wait`, which reports the actual
+    /// result.
     fn describe(&self, before: &Doc, after: &Doc, done: &[String]) -> Vec<String> {
         let entries = summary::entries(before, after);
         if entries.is_empty() {
@@ -219,7 +240,9 @@ impl Session {
         let mut lines = shortened(if done.is_empty() { entries } else { done.to_vec() });
         if self.is_live() && !self.waits() {
             let effects = shortened(preview::effects(after));
-            lines.extend((!effects.is_empty()).then(|| "Planned actions:".to_owned()));
+            if !effects.is_empty() {
+                lines.push("Planned actions:".to_owned());
+            }
             lines.extend(effects.iter().map(|effect| format!("  {effect}")));
         }
         lines
@@ -260,14 +283,17 @@ impl Session {
         command: &Command,
         max_wait: Duration,
     ) -> anyhow::Result<()> {
-        if !command.is_edit() {
-            self.must_not_preview()?;
-            let transaction = Transaction::new(self.consent(max_wait));
-            command.execute(&mut self.cluster, &transaction, max_wait)?;
-            command.done().iter().for_each(|text| self.report(text));
-            return Ok(());
+        if command.is_edit() {
+            return self.edit(std::slice::from_ref(command));
         }
-        self.edit(std::slice::from_ref(command))
+
+        self.must_not_preview()?;
+        let transaction = Transaction::new(self.consent(max_wait));
+        command.execute(&mut self.cluster, &transaction, max_wait)?;
+        if let Some(text) = command.done() {
+            self.report(&text);
+        }
+        Ok(())
     }
 
     pub(crate) fn warn(&self, text: &str) {
@@ -276,16 +302,16 @@ impl Session {
 
     /// Rejects a dry run of a command that cannot be previewed.
     pub(crate) fn must_not_preview(&self) -> anyhow::Result<()> {
-        match self.dry_run {
-            true => Err(ErrorKind::Usage.error(NO_PREVIEW)),
-            false => Ok(()),
+        if self.dry_run {
+            return Err(ErrorKind::Usage.error(NO_PREVIEW));
         }
+        Ok(())
     }
 
     /// In a dry run, shows a preview that the verb has made itself, and returns true.
     pub(crate) fn previews(&mut self, preview: &Preview) -> bool {
         if self.dry_run {
-            self.is_outstanding |= preview.outcome == Outcome::Outstanding;
+            self.has_pending_changes |= preview.outcome == Outcome::Outstanding;
             preview.tell(self.json);
         }
         self.dry_run
@@ -297,14 +323,14 @@ impl Session {
 
     /// Shows what a change would do.
     fn preview(&mut self, before: &Doc, after: &Doc, warnings: &[String]) -> anyhow::Result<()> {
-        let wrong = preview::schema_problems(after);
-        if !wrong.is_empty() {
-            return Err(ErrorKind::Invalid.error(wrong.join("; ")));
+        let problems = preview::schema_problems(after);
+        if !problems.is_empty() {
+            return Err(ErrorKind::Invalid.error(problems.join("; ")));
         }
         let preview = Preview::of(self, before, after)?
             .with(&[], warnings)
             .with(&[], &preview::doubtful_starts(self, after)?);
-        self.is_outstanding |= preview.outcome == Outcome::Outstanding;
+        self.has_pending_changes |= preview.outcome == Outcome::Outstanding;
         preview.tell(self.json);
         Ok(())
     }
@@ -321,9 +347,10 @@ impl Session {
         after: &Doc,
     ) -> anyhow::Result<Vec<String>> {
         let writer = if self.force { Writer::Forced } else { writer };
-        let surroundings = &match self.is_live() {
-            true => verify::on_this_host(before, Vec::new()),
-            false => audit::surroundings(before, None, Vec::new()),
+        let surroundings = &if self.is_live() {
+            verify::on_this_host(before, Vec::new())
+        } else {
+            audit::surroundings(before, None, Vec::new())
         };
 
         let review = Change { before, after, writer, agents: &Installed, surroundings }.review();
@@ -338,9 +365,10 @@ impl Session {
         if self.force {
             return DisruptionPolicy::Forced;
         }
-        let on_wait: fn(&str) = match self.json {
-            true => |reasons: &str| progress!(true, "waiting: {reasons}"),
-            false => |reasons: &str| errln!("waiting: {reasons}"),
+        let on_wait: fn(&str) = if self.json {
+            |reasons| progress!(true, "waiting: {reasons}")
+        } else {
+            |reasons| errln!("waiting: {reasons}")
         };
         DisruptionPolicy::Wait { max_wait, on_wait }
     }
@@ -350,7 +378,7 @@ impl Session {
         let consent = self.consent(self.wait.unwrap_or_default());
         let before = Transaction::new(consent).commit(&mut self.cluster, cib, plan)?;
         if self.before.is_some() {
-            // Failures during the wait were not caused by this change.
+            // The change may have waited for a hold or a limit. Failures during that time were not caused by it.
             self.before = Some(before.clone());
         }
         Ok(before)
@@ -380,21 +408,23 @@ impl Session {
     /// On timeout, or if an operation fails during the wait.
     pub(crate) fn finish(&mut self) -> anyhow::Result<i32> {
         let (Some(max_wait), Some(before)) = (self.wait, self.before.take()) else {
-            return Ok(if self.is_outstanding { CHANGES_PENDING } else { exit::OK });
+            return Ok(if self.has_pending_changes { CHANGES_PENDING } else { exit::OK });
         };
-        let tells = !self.json && std::io::stderr().is_terminal();
-        let mut told = Instant::now();
-        let after = settle::settle(&mut self.cluster, max_wait, |left| {
-            if tells && told.elapsed() >= PROGRESS {
-                errln!("waiting for the cluster: {}", left.join(", "));
-                told = Instant::now();
+
+        let shows_progress = !self.json && std::io::stderr().is_terminal();
+        let mut last_progress = Instant::now();
+        let after = settle::settle(&mut self.cluster, max_wait, |remaining| {
+            if shows_progress && last_progress.elapsed() >= PROGRESS_INTERVAL {
+                errln!("waiting for the cluster: {}", remaining.join(", "));
+                last_progress = Instant::now();
             }
         })?;
         if self.reports {
-            shortened(summary::placements(&before, &after))
-                .iter()
-                .for_each(|line| self.report(line));
+            for line in shortened(summary::placements(&before, &after)) {
+                self.report(&line);
+            }
         }
+
         let failed = settle::new_failures(&before, &after);
         if !failed.is_empty() {
             bail!("the change was made, but {}; see 'systole status'", failed.join("; "));
@@ -403,6 +433,7 @@ impl Session {
     }
 }
 
+/// Truncates a list to [`REPORT_LINES_MAX`] lines, the last of which counts the omitted ones.
 fn shortened(mut lines: Vec<String>) -> Vec<String> {
     if lines.len() > REPORT_LINES_MAX {
         let more = lines.split_off(REPORT_LINES_MAX - 1).len();
@@ -412,7 +443,7 @@ fn shortened(mut lines: Vec<String>) -> Vec<String> {
 }
 
 /// Builds an "already exists" error from the store's report.
-fn exists(report: &str) -> anyhow::Error {
+fn already_exists_error(report: &str) -> anyhow::Error {
     let report = Doc::parse(report).ok();
     let found = report.as_ref().and_then(|report| report.root().child("failed_update"));
     let id = found.and_then(|found| found.attr("id")).unwrap_or("it");

@@ -38,14 +38,16 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<()> {
     }
     let has_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let can_draw = admin_base::cib::env("TERM").is_some_and(|name| name != "dumb");
-    match has_terminal && can_draw && !session.json {
-        true => terminal::run(),
-        false => print_again_and_again(session),
+    if has_terminal && can_draw && !session.json {
+        terminal::run()
+    } else {
+        print_on_every_change(session)
     }
 }
 
 /// Watch mode for scripts and non-interactive terminals.
-fn print_again_and_again(session: &mut Session) -> anyhow::Result<()> {
+fn print_on_every_change(session: &mut Session) -> anyhow::Result<()> {
+    // Events arrive on a connection of their own, so that `session` stays free for queries.
     let mut events = Session::connect(session.json)?;
     events.ask(Request::Subscribe)?;
     loop {
@@ -57,23 +59,29 @@ fn print_again_and_again(session: &mut Session) -> anyhow::Result<()> {
         if admin_base::print::stdout_is_closed() {
             return Ok(());
         }
-        loop {
-            if let Response::Event(event) = events.receive()?
-                && !matches!(event.kind, EventKind::Log { .. })
-            {
-                break;
-            }
-        }
+
+        wait_for_change(&mut events)?;
         std::thread::sleep(SETTLE);
     }
 }
 
+/// Blocks until the cluster sends an event other than a log line.
+fn wait_for_change(events: &mut Session) -> anyhow::Result<()> {
+    loop {
+        if let Response::Event(event) = events.receive()?
+            && !matches!(event.kind, EventKind::Log { .. })
+        {
+            return Ok(());
+        }
+    }
+}
+
 fn show(session: &mut Session) -> anyhow::Result<()> {
-    let shown = status::of(session)?;
+    let status = status::of(session)?;
     if session.json {
-        print_json(&shown);
+        print_json(&status);
     } else {
-        out!("{}", text(&shown));
+        out!("{}", text(&status));
     }
     Ok(())
 }
@@ -83,6 +91,6 @@ pub(crate) fn text_of(session: &mut Session) -> anyhow::Result<String> {
     Ok(text(&status::of(session)?))
 }
 
-fn text(shown: &Status) -> String {
-    lines::lines(shown).iter().map(|line| format!("{}\n", line.text)).collect()
+fn text(status: &Status) -> String {
+    lines::lines(status).iter().map(|line| format!("{}\n", line.text)).collect()
 }

@@ -136,8 +136,12 @@ fn level(session: &mut Session, verb: Level) -> anyhow::Result<()> {
         Level::Add { node, index, devices } => {
             let info = session.info()?;
             session.change_as(&|cib| {
+                // The node and the devices must exist.
                 node::id(cib, &info, &node)?;
-                devices.iter().try_for_each(|device| find(cib, device).map(drop))?;
+                for device in &devices {
+                    find(cib, device)?;
+                }
+
                 let words = [node.clone(), index.to_string(), devices.join(",")];
                 object::create(cib, "level", &words)
             })
@@ -156,7 +160,7 @@ impl Verb {
     /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
     pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
         match self {
-            Verb::Describe { agent } => Ok(agents::describe(&named_device(&agent), json)),
+            Verb::Describe { agent } => Ok(agents::describe(&full_agent_name(&agent), json)),
             verb => Err(verb),
         }
     }
@@ -177,7 +181,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
                 resource::delete(cib, id)
             })
         }),
-        Verb::Describe { agent } => agents::describe(&named_device(&agent), session.json),
+        Verb::Describe { agent } => agents::describe(&full_agent_name(&agent), session.json),
         Verb::Level(verb) => level(session, verb),
         Verb::Sbd(verb) => sbd::run(session, &verb),
         Verb::Watchdog(verb) => watchdog::run(session, &verb),
@@ -190,13 +194,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             if !yes && action != "on" {
                 confirm_fence(session, &node, &action)?;
             }
-            let timeout_ms = timeout.saturating_mul(1000);
-            let done = if action == "on" { "unfenced" } else { "fenced" };
-            let text = format!("{node} was {done}; the device confirmed it");
-            let (target, delay_ms, tag) = (node.clone(), Some(0), None);
-            session.ask(Request::Fence { target, action, timeout_ms, delay_ms, tag })?;
-            print_done(session.json, done, &[&node], &text);
-            Ok(())
+            fence(session, &node, action, timeout)
         }
         Verb::Confirm { node, i_have_checked } => {
             if !i_have_checked {
@@ -215,25 +213,43 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
             Ok(())
         }
         Verb::History { clear: false } => history(session),
-        Verb::Readiness => {
-            let all = session.readiness()?;
-            if all.is_empty() && !session.json {
-                outln!(
-                    "Nothing is verified: there is no fence device or only one node, or fencing-enabled or \
-                     fencing-verify-interval disables verification."
-                );
-            }
-            print_list(session.json, &all, |readiness| {
-                let at = readiness.verified_s.map(|s| time(s.saturating_mul(1000)));
-                let at = at.map_or_else(String::new, |at| format!(" (last success: {at})"));
-                format!("{readiness}{at}")
-            });
-            watchdog::warn_of_power_loss(session);
-            Ok(())
-        }
+        Verb::Readiness => show_readiness(session),
         Verb::Drill(args) => drill::run(session, &args).map(|_| ()),
         Verb::Audit(args) => audit::run(session, &args).map(|_| ()),
     }
+}
+
+fn fence(session: &mut Session, node: &str, action: String, timeout_s: u64) -> anyhow::Result<()> {
+    let outcome = if action == "on" { "unfenced" } else { "fenced" };
+    session.ask(Request::Fence {
+        target: node.to_owned(),
+        action,
+        timeout_ms: timeout_s.saturating_mul(1000),
+        delay_ms: Some(0),
+        tag: None,
+    })?;
+
+    let text = format!("{node} was {outcome}; the device confirmed it");
+    print_done(session.json, outcome, &[node], &text);
+    Ok(())
+}
+
+fn show_readiness(session: &mut Session) -> anyhow::Result<()> {
+    let nodes = session.readiness()?;
+    if nodes.is_empty() && !session.json {
+        outln!(
+            "Nothing is verified: there is no fence device or only one node, or fencing-enabled or \
+             fencing-verify-interval disables verification."
+        );
+    }
+
+    print_list(session.json, &nodes, |readiness| {
+        let at = readiness.verified_s.map(|s| time(s.saturating_mul(1000)));
+        let at = at.map_or_else(String::new, |at| format!(" (last success: {at})"));
+        format!("{readiness}{at}")
+    });
+    watchdog::warn_of_power_loss(session);
+    Ok(())
 }
 
 /// Asks a user at a terminal before a node is fenced. Scripts are not asked.
@@ -243,19 +259,18 @@ fn confirm_fence(session: &mut Session, node: &str, action: &str) -> anyhow::Res
     }
     session.must_not_preview()?;
     session.ensure_live()?;
+
     let cib = session.cib()?;
     let node = node::spelling(&cib, &session.info()?, node);
-    let (effects, risks) = (
-        fence_preview::effects_of_loss(session, &cib, &node)?,
-        fence_preview::risks(session, &node)?,
-    );
+    let effects = fence_preview::effects_of_loss(session, &cib, &node)?;
+    let risks = fence_preview::risks(session, &node)?;
     out!("{}", paragraphs(&[], &effects, &risks));
-    match prompt_yes_no(&format!(
-        "Fence {node} ({action}) now, without stopping its resources first?"
-    ))? {
-        true => Ok(()),
-        false => Err(edit::refusal(DECLINED, format!("{node} was not fenced"))),
+
+    let question = format!("Fence {node} ({action}) now, without stopping its resources first?");
+    if !prompt_yes_no(&question)? {
+        return Err(edit::refusal(DECLINED, format!("{node} was not fenced")));
     }
+    Ok(())
 }
 
 fn is_device(cib: &Doc, resource: Node<'_>) -> bool {
@@ -265,7 +280,7 @@ fn is_device(cib: &Doc, resource: Node<'_>) -> bool {
 
 /// Builds a fence device from `stonith create` arguments.
 pub(crate) fn device(id: &str, agent: &str, mut words: Vec<String>) -> anyhow::Result<Doc> {
-    let agent = named_device(agent);
+    let agent = full_agent_name(agent);
     if !words.iter().any(|word| word.starts_with("provides="))
         && unfences(&agent, named(&agent)?.metadata())?
     {
@@ -275,7 +290,7 @@ pub(crate) fn device(id: &str, agent: &str, mut words: Vec<String>) -> anyhow::R
 }
 
 /// The full name of a fence agent.
-fn named_device(agent: &str) -> String {
+fn full_agent_name(agent: &str) -> String {
     format!("stonith:{}", agent.trim_start_matches("stonith:"))
 }
 
@@ -284,7 +299,8 @@ fn named_device(agent: &str) -> String {
 fn unfences(agent: &str, metadata: Result<String, NoMetadata>) -> anyhow::Result<bool> {
     match metadata {
         Ok(text) => Ok(FenceAgent::from_metadata(&text).is_some_and(|agent| agent.unfences)),
-        // Without unfencing, these report a successful fence while the node can still write.
+        // Agents that use reservations always need it. Otherwise they report a successful fence while the node can
+        // still write.
         Err(_) if cib_model::known_agents::uses_reservations(agent) => Ok(true),
         Err(NoMetadata { reason, has_timed_out: true }) => bail!(
             "{reason}, so it is unknown whether the device needs 'meta provides=unfencing'; try again, or \
@@ -297,16 +313,16 @@ fn unfences(agent: &str, metadata: Result<String, NoMetadata>) -> anyhow::Result
 
 fn history(session: &mut Session) -> anyhow::Result<()> {
     let entries = fence_history::history(session)?;
-    print_list(session.json, &entries, |e| {
-        let device = e.device.as_deref().unwrap_or("no device");
-        let why = e.reason.as_ref().map_or_else(String::new, |r| format!(": {r}"));
+    print_list(session.json, &entries, |entry| {
+        let device = entry.device.as_deref().unwrap_or("no device");
+        let reason = entry.reason.as_ref().map_or_else(String::new, |r| format!(": {r}"));
         format!(
-            "{} {} of {} by {device} for {}: {}{why}",
-            time(e.at.saturating_mul(1000)),
-            e.action,
-            e.target,
-            e.client,
-            e.state
+            "{} {} of {} by {device} for {}: {}{reason}",
+            time(entry.at.saturating_mul(1000)),
+            entry.action,
+            entry.target,
+            entry.client,
+            entry.state
         )
     });
     Ok(())

@@ -82,7 +82,7 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
 pub(crate) fn enable(session: &mut Session, device: &str) -> anyhow::Result<Option<String>> {
     session.ensure_live()?;
     watchdog::check(session, &read_conf(Path::new(CONF))?, device)?;
-    if session.must_not_preview().is_err() {
+    if session.is_dry_run() {
         session.change_as(&|cib| watchdog::enable(cib, device))?;
         return Ok(None);
     }

@@ -1,4 +1,10 @@
 //! Fence devices for a new cluster: given on the command line, or entered interactively and tested.
+//!
+//! A device comes from a [`Source`], or from the dialogue in [`ask`]. For a BMC, the operator may give only the address
+//! and the login; [`Device::resolved`] then finds the agent by testing the BMC.
+//!
+//! A device that controls the wrong host would report success without fencing its node. So no two nodes may have the
+//! same BMC or plug, and an answer that could identify a node is never the default for the next node.
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
@@ -36,7 +42,7 @@ const DEVICE_TEST_TIMEOUT: Duration = Duration::from_secs(30);
 const COMMON_PARAMETERS: [&str; 3] = ["ip", "username", "password"];
 /// Answers that are often the same for all nodes. Any other answer may identify the node: reusing it would
 /// make a device fence the wrong node and report success.
-const SHARED: [&str; 3] = ["agent", "username", "password"];
+const SHARED_ANSWERS: [&str; 3] = ["agent", "username", "password"];
 /// Additional parameters that select a protocol or its timing, and so cannot identify a node.
 const SHARED_PARAMETERS: [&str; 14] = [
     "lanplus",
@@ -74,6 +80,7 @@ impl FromStr for Device {
 
     fn from_str(text: &str) -> anyhow::Result<Device> {
         let mut words = split(text)?;
+        // Without an agent, the second word is already a parameter.
         if words.get(1).is_some_and(|word| word.contains('=')) {
             words.insert(1, bmc::AUTO.to_owned());
         }
@@ -93,7 +100,9 @@ impl FromStr for Device {
     }
 }
 
-/// The errors do not quote the text. Where its quoting is wrong, the end of a password cannot be found.
+/// Splits a device's definition into words, as a shell would.
+///
+/// The errors do not include the text: if its quoting is wrong, the end of a password cannot be found to redact it.
 fn split(text: &str) -> anyhow::Result<Vec<String>> {
     let mut script = common_text::words::script(text, common_text::words::Dialect::Shell);
     ensure!(
@@ -167,7 +176,7 @@ impl Device {
         Device { agent: agent.to_owned(), ..self.clone() }
     }
 
-    /// Tests the device from this host. That needs no cluster.
+    /// Tests the device from this host. The configuration is built in memory, so no cluster is needed.
     fn test(&self) -> Result<(), TestFailure> {
         let configured = || -> anyhow::Result<Configuration> {
             let empty = Doc::parse("<cib><configuration><resources/></configuration></cib>")?;
@@ -175,25 +184,33 @@ impl Device {
             Ok(Configuration::from(cib_model::fencing(cib.root(), Date::now().time())))
         };
 
-        let known = configured().map_err(|error| format!("{error:#}"))?;
-        let device =
-            known.devices.get(&self.id()).ok_or("the resource is not a fence device".to_owned())?;
+        let configuration = configured().map_err(|error| format!("{error:#}"))?;
+        let device = configuration
+            .devices
+            .get(&self.id())
+            .ok_or("the resource is not a fence device".to_owned())?;
         admin_base::devices::test(device, DEVICE_TEST_TIMEOUT)
     }
 
     /// Tests the device, and finds its agent if none was given.
     ///
-    /// A node never fences itself, and often cannot reach its own BMC. So the device of the `own` node only must not
-    /// reject its login, and is taken to be like the `others`.
-    fn resolved(&self, own: &str, others: &[Device], may_ask: bool) -> anyhow::Result<Device> {
-        let result = if self.agent == bmc::AUTO {
-            let is_trusted = || {
-                others
-                    .iter()
-                    .any(|other| other.parameters.iter().any(|word| word == "ssl_insecure=1"))
-            };
+    /// A node never fences itself, and often cannot reach its own BMC. So the device of `local_node` may fail the
+    /// test, unless it rejects the login. If its agent is unknown, it gets the agent and the protocol settings of a BMC
+    /// among `others`, the devices that have been resolved before.
+    fn resolved(
+        &self,
+        local_node: &str,
+        others: &[Device],
+        may_ask: bool,
+    ) -> anyhow::Result<Device> {
+        let needs_agent = self.agent == bmc::AUTO;
+        let result = if needs_agent {
+            // The operator is not asked again after accepting an unverified certificate for another BMC.
+            let has_trusted_another = others
+                .iter()
+                .any(|other| other.parameters.iter().any(|word| word == "ssl_insecure=1"));
             bmc::detect(self, Device::test, |reason| {
-                may_ask && (is_trusted() || bmc::ask_for_trust(reason))
+                may_ask && (has_trusted_another || bmc::ask_for_trust(reason))
             })
         } else {
             self.test().map(|()| self.clone())
@@ -203,62 +220,69 @@ impl Device {
             Err(failure) => failure,
         };
 
-        let model = match self.agent.as_str() {
-            bmc::AUTO => others.iter().find(|other| crm_fencer::is_bmc_agent(&other.agent)),
-            _ => Some(self),
-        };
-        match model {
-            Some(model)
-                if self.nodes == [own] && failure.obstacle != Some(Obstacle::RejectedLogin) =>
-            {
-                errln!(
-                    "This node cannot use its own fence device, so the other nodes will test it: {}",
-                    failure.reason
-                );
-                let mut device = self.with_agent(&model.agent);
-                if self.agent == bmc::AUTO {
-                    device
-                        .parameters
-                        .extend(model.parameters.iter().filter(|word| is_shared(word)).cloned());
-                }
-                Ok(device)
-            }
-            _ => Err(anyhow!(
-                "the fence device of {} failed its test: {}",
-                self.nodes.join(", "),
+        let may_fail =
+            self.nodes == [local_node] && failure.obstacle != Some(Obstacle::RejectedLogin);
+        let untested = if needs_agent { self.modelled_on(others) } else { Some(self.clone()) };
+        if may_fail && let Some(device) = untested {
+            errln!(
+                "This node cannot use its own fence device, so the other nodes will test it: {}",
                 failure.reason
-            )),
+            );
+            return Ok(device);
         }
+        Err(anyhow!(
+            "the fence device of {} failed its test: {}",
+            self.nodes.join(", "),
+            failure.reason
+        ))
+    }
+
+    /// This device with the agent and the protocol settings of the first BMC among `others`, if there is one.
+    fn modelled_on(&self, others: &[Device]) -> Option<Device> {
+        let model = others.iter().find(|other| crm_fencer::is_bmc_agent(&other.agent))?;
+
+        let mut device = self.with_agent(&model.agent);
+        device.parameters.extend(model.parameters.iter().filter(|word| is_shared(word)).cloned());
+        Some(device)
+    }
+
+    /// This device with an agent that [`ensure_distinct`] can check. For a BMC whose agent is not known yet, any BMC
+    /// agent will do, because only the addresses are compared.
+    pub(super) fn with_placeholder_agent(&self) -> Device {
+        if self.agent == bmc::AUTO { self.with_agent("fence_systole_ipmi") } else { self.clone() }
     }
 }
 
-/// Tests the BMCs among the devices, which need nothing of the cluster, and finds their agents.
+/// Tests the BMCs among the devices, and finds their agents. Unlike other devices, a BMC can be tested before the
+/// cluster exists. Returns all devices, in their original order.
 pub(super) fn resolve_bmcs(
     devices: &[Device],
-    own: &str,
+    local_node: &str,
     may_ask: bool,
 ) -> anyhow::Result<Vec<Device>> {
-    let (of_own, of_others): (Vec<&Device>, Vec<&Device>) =
-        devices.iter().partition(|device| device.nodes == [own]);
+    // The local node's device comes last, because it may have to be modelled on the others.
+    let (local, remote): (Vec<&Device>, Vec<&Device>) =
+        devices.iter().partition(|device| device.nodes == [local_node]);
 
     let mut resolved: Vec<Device> = Vec::new();
-    for device in of_others.into_iter().chain(of_own) {
-        let is_bmc = device.agent == bmc::AUTO || crm_fencer::is_bmc_agent(&device.agent);
-        resolved.push(if is_bmc {
-            device.resolved(own, &resolved, may_ask)?
+    for device in remote.into_iter().chain(local) {
+        if device.agent == bmc::AUTO || crm_fencer::is_bmc_agent(&device.agent) {
+            resolved.push(device.resolved(local_node, &resolved, may_ask)?);
         } else {
-            device.clone()
-        });
+            resolved.push(device.clone());
+        }
     }
 
     resolved.sort_by_key(|device| devices.iter().position(|given| given.nodes == device.nodes));
     Ok(resolved)
 }
 
+/// Whether a `NAME=VALUE` word is one of the [`SHARED_PARAMETERS`].
 fn is_shared(word: &str) -> bool {
     edit::pair(word).is_ok_and(|(name, _)| SHARED_PARAMETERS.contains(&name))
 }
 
+/// The operation that creates or updates the devices.
 fn creation(devices: &[Device]) -> anyhow::Result<Operation> {
     let one = |device: &Device| {
         let element = stonith::device(&device.id(), &device.agent, device.words())?;
@@ -280,31 +304,34 @@ pub(super) fn ensure_distinct(before: &Doc, devices: &[Device]) -> anyhow::Resul
 
 /// Tests devices before anything is changed for them, and returns them with their agents.
 pub(super) fn test_all(session: &mut Session, devices: &[Device]) -> anyhow::Result<Vec<Device>> {
-    let is_tested = session.is_live() && !session.force;
-    let (unknown, known): (Vec<Device>, Vec<Device>) =
+    let runs_tests = session.is_live() && !session.force;
+    let (without_agent, with_agent): (Vec<Device>, Vec<Device>) =
         devices.iter().cloned().partition(|device| device.agent == bmc::AUTO);
     ensure!(
-        is_tested || unknown.is_empty(),
+        runs_tests || without_agent.is_empty(),
         "without a test of the device, its agent has to be named"
     );
-    ensure_distinct(&session.cib()?, &known)?;
-    if !is_tested {
-        return Ok(known);
+    ensure_distinct(&session.cib()?, &with_agent)?;
+    if !runs_tests {
+        return Ok(with_agent);
     }
 
     let before = session.cib()?;
-    session.check(&before, &preview::after(&before, &creation(&known)?)?)?;
-    let tested: Vec<Device> = devices
-        .iter()
-        .map(|device| device.resolved("", &[], false))
-        .collect::<anyhow::Result<_>>()?;
+    session.check(&before, &preview::after(&before, &creation(&with_agent)?)?)?;
+
+    let mut tested = Vec::new();
+    for device in devices {
+        // No node counts as the local one, so every device has to pass its test.
+        tested.push(device.resolved("", &[], false)?);
+    }
     ensure_distinct(&before, &tested)?;
     Ok(tested)
 }
 
 /// Creates or updates the devices in one operation, without warning about devices that are still missing.
 pub(super) fn create(session: &mut Session, devices: &[Device]) -> anyhow::Result<()> {
-    let (before, operation) = (session.cib()?, creation(devices)?);
+    let before = session.cib()?;
+    let operation = creation(devices)?;
     session.check(&before, &preview::after(&before, &operation)?)?;
     session.change_quietly(operation)
 }
@@ -312,21 +339,25 @@ pub(super) fn create(session: &mut Session, devices: &[Device]) -> anyhow::Resul
 /// What the operator has entered for earlier nodes.
 #[derive(Default)]
 pub(super) struct Answers {
-    /// By question.
+    /// The default answer to each question. The key is the name of a parameter, `agent` for the first question, which
+    /// also accepts a BMC's address, `more` for additional parameters, or `disks`.
     texts: BTreeMap<String, String>,
+    /// The devices that have been created.
     devices: Vec<Device>,
 }
 
-/// Prompts for a node's fence device until one works or the user skips it. `own` is the local node.
+/// Prompts for a node's fence device until one works or the user skips it.
 pub(super) fn ask(
     session: &mut Session,
     node: &str,
-    own: &str,
+    local_node: &str,
     answers: &mut Answers,
 ) -> anyhow::Result<()> {
     errln!("\nHow can the other nodes power off {node}?");
     let Answers { texts, devices } = answers;
     keep_shared(texts);
+
+    // Without an agent to reuse, the default for the first question is the address that the node's BMC reports.
     if !texts.contains_key("agent") {
         propose_address(node, &bmc_addresses(session)?, texts);
         if let Some(address) = texts.remove("ip") {
@@ -344,6 +375,7 @@ pub(super) fn ask(
         if answer.is_empty() || answer == NONE {
             return Ok(());
         }
+
         if let Some(method) = Method::named(&answer) {
             match method.set_up(session, &question(method.question(), "disks", texts)?) {
                 Ok(()) => return Ok(()),
@@ -358,26 +390,20 @@ pub(super) fn ask(
             };
             (answer, parameters)
         } else {
-            (
-                bmc::AUTO.to_owned(),
-                ask_for_login(&answer, std::mem::take(&mut reuses_login), texts)?,
-            )
+            let parameters = ask_for_login(&answer, reuses_login, texts)?;
+            // If the previous node's login does not work, the next attempt asks for one.
+            reuses_login = false;
+            (bmc::AUTO.to_owned(), parameters)
         };
         let device = Device { nodes: vec![node.to_owned()], agent, parameters };
 
-        // Any BMC agent shows whether another node has this address already.
-        let named = if device.agent == bmc::AUTO {
-            device.with_agent("fence_systole_ipmi")
-        } else {
-            device.clone()
-        };
-        if let Err(error) = ensure_distinct(&session.cib()?, &[named]) {
+        if let Err(error) = ensure_distinct(&session.cib()?, &[device.with_placeholder_agent()]) {
             errln!("{error:#}. Please correct that.");
             texts.remove("ip");
             continue;
         }
 
-        let created = device.resolved(own, devices, true).and_then(|device| {
+        let created = device.resolved(local_node, devices, true).and_then(|device| {
             create(session, slice::from_ref(&device))?;
             Ok(device)
         });
@@ -392,16 +418,22 @@ pub(super) fn ask(
     }
 }
 
+/// Whether the answer to the first question is an address, because it is nothing else that the question offers.
+fn is_bmc_address(answer: &str) -> bool {
+    !is_agent(answer) && answer != NONE && Method::named(answer).is_none()
+}
+
 fn is_agent(answer: &str) -> bool {
     answer.starts_with("fence_") || answer.starts_with("stonith:")
 }
 
+/// Returns the parameters of the BMC at `address`. With `reuses`, the previous login is used without a prompt.
 fn ask_for_login(
     address: &str,
     reuses: bool,
     answers: &mut BTreeMap<String, String>,
 ) -> anyhow::Result<Vec<String>> {
-    // It may have been copied from a browser.
+    // The address may be a URL that was copied from a browser.
     let address = address.strip_prefix("https://").unwrap_or(address);
     let address = address.split('/').next().unwrap_or(address);
 
@@ -416,7 +448,7 @@ fn ask_for_login(
     Ok(parameters)
 }
 
-/// `None` if the agent cannot be used.
+/// Prompts for the parameters of a fence agent. Returns `None`, after printing why, if the agent cannot be used.
 fn ask_for_parameters(
     session: &mut Session,
     node: &str,
@@ -437,8 +469,11 @@ fn ask_for_parameters(
     let mut given = Vec::new();
     for name in names {
         let value = question(&name, &name, answers)?;
-        given.extend((!value.is_empty()).then(|| format!("{name}={value}")));
+        if !value.is_empty() {
+            given.push(format!("{name}={value}"));
+        }
     }
+
     let more =
         question(&format!("Additional parameters, as NAME=VALUE …, or '{NONE}'"), "more", answers)?;
     if more != NONE {
@@ -471,17 +506,15 @@ fn propose_address(node: &str, reported: &BmcAddresses, answers: &mut BTreeMap<S
     }
 }
 
+/// Forgets the answers that could identify the previous node, so that they are not the defaults for the next one.
 fn keep_shared(answers: &mut BTreeMap<String, String>) {
     let mut more = answers.get("more").and_then(|text| split(text).ok()).unwrap_or_default();
     more.retain(|word| is_shared(word));
-    // The first answer may be the address of a BMC.
-    answers.retain(|key, answer| {
-        SHARED.contains(&key.as_str())
-            && (key != "agent"
-                || is_agent(answer)
-                || answer == NONE
-                || Method::named(answer).is_some())
-    });
+
+    answers.retain(|key, _| SHARED_ANSWERS.contains(&key.as_str()));
+    if answers.get("agent").is_some_and(|answer| is_bmc_address(answer)) {
+        answers.remove("agent");
+    }
     if !more.is_empty() {
         answers.insert("more".to_owned(), admin_ops::syntax::text::for_shell(&more));
     }
@@ -523,8 +556,10 @@ fn question(
         Some(answer) => format!(" [{answer}]"),
         None => String::new(),
     };
+
     admin_base::print::eprint(format_args!("  {about}{shown}: "));
     let line = if secret { read_hidden()? } else { read_line()? };
+
     let answer = match line.trim() {
         "" => default.cloned().unwrap_or_default(),
         answer => answer.to_owned(),
@@ -545,11 +580,13 @@ fn read_hidden() -> anyhow::Result<String> {
     let stdin = std::io::stdin();
     let before = tcgetattr(stdin.as_fd())?;
     let mut hidden = before.clone();
+
+    // As a signal, Ctrl-C would end the process and leave the terminal without echo. Make it end the line instead.
     hidden.local_flags.remove(LocalFlags::ECHO | LocalFlags::ISIG);
     hidden.control_chars[SpecialCharacterIndices::VEOL as usize] = INTERRUPT;
     tcsetattr(stdin.as_fd(), SetArg::TCSANOW, &hidden)?;
 
-    // A terminal returns one line for each read. Ctrl-C would leave it without echo, so that only ends the line.
+    // A terminal returns one line for each read.
     let mut input = stdin.lock();
     let line = input.fill_buf().map(<[u8]>::to_vec);
     tcsetattr(stdin.as_fd(), SetArg::TCSANOW, &before)?;

@@ -87,9 +87,10 @@ pub(crate) struct Add {
 
 impl Add {
     fn node(&self) -> anyhow::Result<NewNode> {
-        let mut node: NewNode = match self.addresses.is_empty() {
-            true => self.name.parse()?,
-            false => format!("{}={}", self.name, self.addresses.join(",")).parse()?,
+        let mut node: NewNode = if self.addresses.is_empty() {
+            self.name.parse()?
+        } else {
+            format!("{}={}", self.name, self.addresses.join(",")).parse()?
         };
         node.votes_only = self.votes_only;
         Ok(node)
@@ -133,23 +134,12 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
     // Validate now, so that errors are reported here and not on the joining node.
     text_with(file, &node)?;
     let mut guest = verb.offer.wait(session, &node.name)?;
-    // The file may have changed in the meantime.
-    let granted = text_with(file, &node).and_then(|(text, is_new)| {
-        match is_new {
-            // JSON output consists of only the token and the outcome.
-            true if session.json => {
-                session.ask(Request::Reload { text: Some(text.clone()), new_key: false })?;
-            }
-            true => reload(session, Some(text.clone()), false, &node.name)?,
-            false => {}
-        }
-        if let Some(site) = &verb.site {
-            wait_until_known(session, &node.name)?;
-            sites::place(session, &node.name, site)?;
-        }
-        join::grant(&node.name, text)
-    });
+
+    // The joining node is told the result, also if it is an error.
+    let granted =
+        configure_node(session, verb, &node).and_then(|text| join::grant(&node.name, text));
     join::send_grant(&mut guest, granted)?;
+
     let text = format!(
         "{} received its files. It becomes a member once its daemon is started.",
         node.name
@@ -158,7 +148,25 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The daemon learns of a node shortly after the ring has adopted the file.
+/// Adds a node to the running cluster's configuration, and to its site. Returns the new `corosync.conf`.
+fn configure_node(session: &mut Session, verb: &Add, node: &NewNode) -> anyhow::Result<String> {
+    // Read the file again: it may have changed during the wait for the node.
+    let (text, is_new) = text_with(Path::new(CONF), node)?;
+    if is_new && session.json {
+        // `reload` would print a result, but JSON output consists of only the token and the outcome.
+        session.ask(Request::Reload { text: Some(text.clone()), new_key: false })?;
+    } else if is_new {
+        reload(session, Some(text.clone()), false, &node.name)?;
+    }
+
+    if let Some(site) = &verb.site {
+        wait_until_known(session, &node.name)?;
+        sites::place(session, &node.name, site)?;
+    }
+    Ok(text)
+}
+
+/// Waits until the daemon lists a new node, which it does shortly after the ring has adopted the file.
 fn wait_until_known(session: &mut Session, node: &str) -> anyhow::Result<()> {
     let until = Instant::now() + ADOPTION_TIME;
     while session.info()?.nodes.iter().all(|(_, name, _)| name != node) {
@@ -190,32 +198,23 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
         info.name != name,
         "{name} is the local node; run the command on another node, which will stop it"
     );
+
     if is_member(session, name)? {
-        begin_to_leave(session, Some(name))?;
-        progress!(session.json, "Stopping {name}: its resources move to other nodes or stop.");
-        session.ask(Request::UpdateAttributes(vec![shutdown(name)]))?;
-        let until = Instant::now() + STOP_TIME;
-        while is_member(session, name)? {
-            ensure!(
-                Instant::now() < until,
-                "{name} did not stop within {} minutes; see 'systole status'",
-                STOP_TIME.as_secs() / 60
-            );
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        if view_of(session.cib()?).resources.iter().any(|rsc| rsc.promotable) {
-            std::thread::sleep(AGENT_GRACE_PERIOD);
-        }
+        stop_node(session, name)?;
     }
+
     match reload(session, Some(text), false, "") {
-        Err(_) if session.force && is_down_by_order(session, name)? => abandon(session, name)?,
+        Err(_) if session.force && is_down_with_lowered_votes(session, name)? => {
+            abandon(session, name)?
+        }
         result => result?,
     }
     remote::purge(session, name)?;
 
     let state = admin_ops::state::facts::state(session)?;
-    let left = config.nodes.len() - 1;
-    for service in state.services.iter().filter(|service| service.needed >= left.max(2)) {
+    let remaining_nodes = config.nodes.len() - 1;
+    for service in state.services.iter().filter(|service| service.needed >= remaining_nodes.max(2))
+    {
         session.warn(&format!(
             "the {} {} needs {} running nodes to commit, so it now stops writing if a node fails. {}",
             service.noun, service.id, service.needed, service.see_also.text
@@ -229,8 +228,30 @@ fn remove(session: &mut Session, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Makes another node stop its resources and leave, and waits until it has.
+fn stop_node(session: &mut Session, name: &str) -> anyhow::Result<()> {
+    begin_to_leave(session, Some(name))?;
+    progress!(session.json, "Stopping {name}: its resources move to other nodes or stop.");
+    session.ask(Request::UpdateAttributes(vec![shutdown(name)]))?;
+
+    let until = Instant::now() + STOP_TIME;
+    while is_member(session, name)? {
+        ensure!(
+            Instant::now() < until,
+            "{name} did not stop within {} minutes; see 'systole status'",
+            STOP_TIME.as_secs() / 60
+        );
+        std::thread::sleep(POLL_INTERVAL);
+    }
+
+    if view_of(session.cib()?).resources.iter().any(|rsc| rsc.promotable) {
+        std::thread::sleep(AGENT_GRACE_PERIOD);
+    }
+    Ok(())
+}
+
 /// Whether a node is known to be down, while the members have quorum only because an operator has lowered the votes.
-fn is_down_by_order(session: &mut Session, name: &str) -> anyhow::Result<bool> {
+fn is_down_with_lowered_votes(session: &mut Session, name: &str) -> anyhow::Result<bool> {
     let ring = session.membership()?;
     let view = view_of(session.cib()?);
     let is_down =
@@ -238,15 +259,21 @@ fn is_down_by_order(session: &mut Session, name: &str) -> anyhow::Result<bool> {
     Ok(is_down && ring.quorate && ring.expected_votes < ring.highest_expected)
 }
 
-/// The absent nodes have a majority of the old votes, so a mere removal would leave them a cluster of their own.
+/// Abandons a node instead of removing it. The absent nodes have a majority of the old votes, so after a mere removal
+/// they could form a cluster of their own (split brain).
 fn abandon(session: &mut Session, name: &str) -> anyhow::Result<()> {
     let plan = Plan::new(session, &[name.to_owned()])?;
-    // The `--force` of this verb is about quorum and limits, and says nothing against a fence device.
+    // The `--force` of this verb overrides quorum and limits, but not a fence device that reports the node as powered
+    // on.
     let doubts = plan.check_power(session, IfPowered::Refuse)?;
 
     session.warn(&format!("{name} is abandoned, as by 'systole node abandon'"));
-    doubts.iter().for_each(|line| session.warn(line));
-    plan.consequences(session)?.iter().for_each(|line| session.warn(line));
+    for line in &doubts {
+        session.warn(line);
+    }
+    for line in &plan.consequences(session)? {
+        session.warn(line);
+    }
     plan.carry_out(session)?;
 
     if session.json {

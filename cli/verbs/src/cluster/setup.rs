@@ -1,5 +1,11 @@
 //! `systole cluster setup`: creates a cluster from one of its nodes.
 //!
+//! [`run`] has these phases:
+//! 1. Check the arguments, the host and the BMCs, before anything is changed.
+//! 2. Write `corosync.conf` and the key, start the daemon, and wait until the other nodes have joined.
+//! 3. Configure defaults, sites, the witness and fencing.
+//! 4. Test the fence devices, report the result, and offer drills.
+//!
 //! Each step is idempotent, so repeating the command resumes an interrupted setup.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,53 +103,49 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     if let Some(file) = &verb.config {
         return write_only(verb, file, &text, json);
     }
+
     let config = parse_named(CONF, &text)?;
-    let own_node = Host::here().find_node(&config).with_context(|| {
+    let local_entry = Host::here().find_node(&config).with_context(|| {
         "this host's name and addresses match none of the nodes; run the command on one of the nodes, or \
          use --config FILE to only write the file"
     })?;
-    let own = host::name(own_node);
-    let devices =
-        verb.fence.iter().map(Source::devices).collect::<anyhow::Result<Vec<_>>>()?.concat();
+    let local_node = host::name(local_entry);
+
+    let mut devices = Vec::new();
+    for source in &verb.fence {
+        devices.extend(source.devices()?);
+    }
     check_devices(&devices, &config)?;
     sites::check(&verb.site, &Vec::from_iter(config.nodes.iter().map(host::name)))?;
+
     // A repeated setup may find a witness that was added in the meantime.
     let existing = existing_config(verb);
     let has_witness = existing.as_ref().is_some_and(|known| known.quorum.device.is_some());
-    let witness = match &verb.witness {
-        None if config.quorum.two_node && !has_witness && can_ask(json) => {
-            ask_for_witness(&text, &config)?
-        }
-        given => given.clone(),
-    };
-    let obstacle = match &witness {
+    let mut witness = verb.witness.clone();
+    if witness.is_none() && config.quorum.two_node && !has_witness && can_ask(json) {
+        witness = ask_for_witness(&text, &config)?;
+    }
+
+    // Whether watchdogs can be used depends on the quorum that the cluster will have, including its witness.
+    let watchdog_obstacle = match &witness {
         Some(host) => {
             quorum_obstacle(&parse_named(CONF, &witness::conf_with(&text, &config, host)?)?)
         }
         None => quorum_obstacle(existing.as_ref().unwrap_or(&config)),
     };
     if verb.watchdog
-        && let Some(obstacle) = &obstacle
+        && let Some(watchdog_obstacle) = &watchdog_obstacle
     {
-        bail!("--watchdog cannot be used: {obstacle}");
+        bail!("--watchdog cannot be used: {watchdog_obstacle}");
     }
-    preflight::check(&config, own_node, witness.as_deref(), verb.ssh, json)?;
-    let devices = fence_devices::resolve_bmcs(&devices, own, can_ask(json))?;
+
+    preflight::check(&config, local_entry, witness.as_deref(), verb.ssh, json)?;
+    let devices = fence_devices::resolve_bmcs(&devices, local_node, can_ask(json))?;
 
     write_files(verb, &text, &config, json)?;
-    if crm_ipc::Client::connect().is_err() {
-        if has_systemd() {
-            service::check_host(json)?;
-            service::apply(Action::Start, json)?;
-        } else {
-            note(
-                json,
-                "This host does not run systemd: start 'systole daemon' with its service manager.",
-            );
-        }
-    }
+    start_daemon(json)?;
     let mut session = connect(json)?;
-    gather(&mut session, verb, &config)?;
+    invite_other_nodes(&mut session, verb, &config)?;
     if has_systemd() {
         service::apply(Action::Enable, json)?;
     }
@@ -154,19 +156,18 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     }
     sites::record(&mut session, &verb.site)?;
 
-    if let Some(host) = witness.clone() {
-        let Setup { ssh, no_watchdog, wait: expires, port, .. } = *verb;
-        witness::add(&mut session, &witness::Setup { host, ssh, no_watchdog, expires, port })?;
+    if let Some(host) = &witness {
+        add_witness(&mut session, verb, host)?;
     }
     for (method, disks) in [(Method::Sbd, &verb.sbd), (Method::Reservations, &verb.reservations)] {
         if let Some(disks) = disks {
             method.set_up(&mut session, disks)?;
         }
     }
-    create_devices(&mut session, &devices, own)?;
+    create_devices(&mut session, &devices, local_node)?;
 
     let has_sbd = admin_ops::fence::watchdog::options(&session.cib()?).sbd().is_some();
-    if obstacle.is_none() && !has_sbd && !verb.no_watchdog {
+    if watchdog_obstacle.is_none() && !has_sbd && !verb.no_watchdog {
         if witness.is_some() && !verb.watchdog {
             witness::try_watchdogs(&mut session)?;
         } else {
@@ -177,8 +178,8 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     test_devices(&mut session)?;
     watchdog::warn_of_power_loss(&mut session);
     pair::state_recovery_time(&mut session);
-    report_health(&mut session, &verb.name, own)?;
-    offer_drills(&mut session, own)?;
+    report_health(&mut session, &verb.name, local_node)?;
+    offer_drills(&mut session, local_node)?;
     pair::offer_margin(&mut session, can_ask(json))?;
 
     if !json && let Some(table) = crate::check::forecast(&mut session) {
@@ -187,7 +188,38 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A script inherits the operator's terminal but does not answer prompts.
+fn add_witness(session: &mut Session, verb: &Setup, host: &str) -> anyhow::Result<()> {
+    let setup = witness::Setup {
+        host: host.to_owned(),
+        ssh: verb.ssh,
+        no_watchdog: verb.no_watchdog,
+        expires: verb.wait,
+        port: verb.port,
+    };
+    witness::add(session, &setup)?;
+    Ok(())
+}
+
+/// Starts the local daemon unless it is running, or tells the operator to do so.
+fn start_daemon(json: bool) -> anyhow::Result<()> {
+    if crm_ipc::Client::connect().is_ok() {
+        return Ok(());
+    }
+    if !has_systemd() {
+        note(
+            json,
+            "This host does not run systemd: start 'systole daemon' with its service manager.",
+        );
+        return Ok(());
+    }
+
+    service::check_host(json)?;
+    service::apply(Action::Start, json)?;
+    Ok(())
+}
+
+/// Whether the operator can be prompted. `--json` indicates a script, which inherits the operator's terminal but does
+/// not answer prompts.
 fn can_ask(json: bool) -> bool {
     !json && std::io::stdin().is_terminal()
 }
@@ -218,14 +250,19 @@ fn check_devices(devices: &[Device], config: &Config) -> anyhow::Result<()> {
     if let Some(name) = devices.iter().flat_map(|device| &device.nodes).find(|name| !known(name)) {
         bail!("--fence names the node {name}, which is not one of the cluster's nodes");
     }
+
     let mut ids = BTreeSet::new();
-    if let Some(device) = devices.iter().find(|device| !ids.insert(device.id())) {
-        bail!(
-            "two of the devices given with --fence would be called {}; create one of them afterwards, with \
-             'systole stonith create'",
-            device.id()
-        );
+    for device in devices {
+        if !ids.insert(device.id()) {
+            bail!(
+                "two of the devices given with --fence would be called {}; create one of them afterwards, with \
+                 'systole stonith create'",
+                device.id()
+            );
+        }
     }
+
+    // The cluster does not exist yet, so check the devices against a CIB that has only its nodes.
     let mut cib = Doc::parse("<cib><configuration><resources/></configuration></cib>")?;
     let configuration = cib.root().child("configuration").context("it was just created")?.id();
     let nodes = cib.append_element(configuration, "nodes");
@@ -235,14 +272,11 @@ fn check_devices(devices: &[Device], config: &Config) -> anyhow::Result<()> {
         cib.set_attr(node, "uname", host::name(known));
     }
 
-    // Any BMC agent shows whether two nodes have one address.
-    let named = |device: &Device| match device.agent.as_str() {
-        super::bmc::AUTO => device.with_agent("fence_systole_ipmi"),
-        _ => device.clone(),
-    };
-    fence_devices::ensure_distinct(&cib, &Vec::from_iter(devices.iter().map(named)))
+    let devices = Vec::from_iter(devices.iter().map(Device::with_placeholder_agent));
+    fence_devices::ensure_distinct(&cib, &devices)
 }
 
+/// Handles `--config`: writes the file, and prints the steps that are left to the operator.
 fn write_only(verb: &Setup, file: &Path, text: &str, json: bool) -> anyhow::Result<()> {
     let shown = file.display();
     ensure!(
@@ -255,6 +289,7 @@ fn write_only(verb: &Setup, file: &Path, text: &str, json: bool) -> anyhow::Resu
     if json {
         return Ok(());
     }
+
     let config = parse_named(&shown.to_string(), text)?;
     let key = files::key_of(file, &config);
     if !key.exists() {
@@ -287,6 +322,7 @@ fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow:
         }
         return Ok(());
     }
+
     ensure_unused()?;
     if destroy::is_unfinished(&verb.name) || (verb.force && file.exists() && destroy::is_unused()) {
         progress!(json, "This host has an earlier setup without resources, which is replaced.");
@@ -302,8 +338,9 @@ fn write_files(verb: &Setup, text: &str, config: &Config, json: bool) -> anyhow:
         verb.force || !files::belongs_to_a_cluster(file),
         "{CONF} exists, so this node may belong to another cluster; use --force to replace it"
     );
-    if let Some(own) = Host::here().find_node(config) {
-        links::bind(config, own)?;
+
+    if let Some(local_node) = Host::here().find_node(config) {
+        links::bind(config, local_node)?;
     }
     files::install(file, text, Some(&files::new_key()?), |text| note(json, text))?;
     progress!(json, "Wrote {CONF} for {} nodes, and a new key.", verb.nodes.len());
@@ -325,24 +362,20 @@ fn connect(json: bool) -> anyhow::Result<Session> {
 }
 
 /// The other nodes that are not members.
-fn absent(session: &mut Session) -> anyhow::Result<BTreeSet<String>> {
+fn absent_nodes(session: &mut Session) -> anyhow::Result<BTreeSet<String>> {
     let info = session.info()?;
     let others = info.nodes.into_iter().filter(|(id, _, member)| *id != info.local && !member);
     Ok(others.map(|(_, name, _)| name).collect())
 }
 
 /// Distributes the files to the other nodes and waits until all have joined.
-fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Result<()> {
-    let mut missing = absent(session)?;
+fn invite_other_nodes(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Result<()> {
+    let mut missing = absent_nodes(session)?;
     if missing.is_empty() {
         return Ok(());
     }
     let json = session.json;
-    let names = |missing: &BTreeSet<String>| {
-        missing.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
-    };
     let invitation = invitation::open(session, verb.port, TokenUses::Many)?;
-    let token = invitation.token.to_string();
     let mut logins = Logins::none();
     if verb.ssh {
         let hosts = config.nodes.iter().filter(|node| missing.contains(host::name(node)));
@@ -354,14 +387,17 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         let missing: Vec<&str> = missing.iter().map(String::as_str).collect();
         invitation::print_token(&invitation, &missing, verb.wait);
     } else {
+        let token = invitation.token.to_string();
         outln!(
             "\nInstall Systole on {}, and run there as root:\n  systole cluster join --start\nToken (valid \
              for {} minutes):\n  {token}\n",
-            names(&missing),
+            comma_separated(&missing),
             verb.wait
         );
     }
+
     let until = Instant::now() + Duration::from_secs(60 * verb.wait);
+    // When each node received its files.
     let mut granted_at = BTreeMap::new();
     while !missing.is_empty() {
         if let Some((mut guest, host)) = invitation.wait(Instant::now() + POLL_INTERVAL) {
@@ -377,6 +413,7 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
         }
         logins.check()?;
 
+        // Report a node that has its files but does not join. Its entry is removed, so it is reported only once.
         let is_late =
             |name: &String, at: &mut Instant| missing.contains(name) && at.elapsed() > JOIN_TIME;
         if let Some((name, _)) = granted_at.extract_if(.., is_late).next() {
@@ -390,22 +427,27 @@ fn gather(session: &mut Session, verb: &Setup, config: &Config) -> anyhow::Resul
             note(json, &text);
         }
 
-        let now = absent(session)?;
-        for name in missing.difference(&now) {
+        let still_missing = absent_nodes(session)?;
+        for name in missing.difference(&still_missing) {
             progress!(json, "{name} is online.");
         }
-        if now != missing && !now.is_empty() {
-            progress!(json, "Waiting for {}.", names(&now));
+        if still_missing != missing && !still_missing.is_empty() {
+            progress!(json, "Waiting for {}.", comma_separated(&still_missing));
         }
-        missing = now;
+        missing = still_missing;
+
         ensure!(
             Instant::now() < until,
             "{} did not join in time. Run the same command again to continue. If the daemon is running \
              there, diagnose the problem with 'systole doctor' and 'systole membership' on that node",
-            names(&missing)
+            comma_separated(&missing)
         );
     }
     Ok(())
+}
+
+fn comma_separated(names: &BTreeSet<String>) -> String {
+    names.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
 }
 
 /// Waits until the cluster has quorum and a DC.
@@ -439,7 +481,7 @@ fn defaults(cib: &Doc) -> anyhow::Result<Option<Operation>> {
 }
 
 /// Creates the given devices, and prompts for nodes that have none.
-fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow::Result<()> {
+fn create_devices(session: &mut Session, given: &[Device], local_node: &str) -> anyhow::Result<()> {
     let cib = session.cib()?;
     let mut new = Vec::new();
     for device in given {
@@ -449,16 +491,17 @@ fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow:
     }
     if !new.is_empty() {
         fence_devices::create(session, &new)?;
-        let json = session.json;
-        new.iter().for_each(|new| progress!(json, "Configured the fence device {}.", new.id()));
+        for device in &new {
+            progress!(session.json, "Configured the fence device {}.", device.id());
+        }
     }
     if !can_ask(session.json) {
         return Ok(());
     }
 
-    // This node's BMC comes last: if it cannot be reached from here, it is taken to be like the others.
+    // This node's BMC comes last: if it cannot be reached from here, it gets the settings of another node's BMC.
     let mut names = Vec::from_iter(session.info()?.nodes.into_iter().map(|(_, name, _)| name));
-    names.sort_by_key(|name| name == own);
+    names.sort_by_key(|name| name == local_node);
 
     let mut answers = fence_devices::Answers::default();
     for name in names {
@@ -467,13 +510,14 @@ fn create_devices(session: &mut Session, given: &[Device], own: &str) -> anyhow:
             bail!("unexpected response from the daemon");
         };
         if devices.is_empty() {
-            fence_devices::ask(session, &name, own, &mut answers)?;
+            fence_devices::ask(session, &name, local_node, &mut answers)?;
         }
     }
     Ok(())
 }
 
-/// Enables watchdogs if the flag or the operator asks for them. Only with the flag is a failed check an error.
+/// Enables watchdogs if `--watchdog` was given (`is_requested`), or if the operator agrees at a prompt. A failure ends
+/// the setup only in the first case.
 fn offer_watchdogs(session: &mut Session, is_requested: bool) -> anyhow::Result<()> {
     if !is_requested {
         let is_enabled =
@@ -519,15 +563,19 @@ fn test_devices(session: &mut Session) -> anyhow::Result<()> {
         session.json,
         "\nEach node is testing the fence devices of the other nodes. This takes up to a minute."
     );
-    let (until, mut told) = (Instant::now() + TEST_TIME, BTreeSet::new());
+
+    let until = Instant::now() + TEST_TIME;
+    let mut reported = BTreeSet::new();
     loop {
         let all = session.readiness()?;
         for readiness in all.iter().filter(|readiness| is_decided(readiness)) {
-            if told.insert(readiness.node.clone()) {
+            if reported.insert(readiness.node.clone()) {
                 progress!(session.json, "{readiness}");
             }
         }
-        if !all.is_empty() && told.len() == all.len() || Instant::now() > until {
+
+        let is_complete = !all.is_empty() && reported.len() == all.len();
+        if is_complete || Instant::now() > until {
             return Ok(());
         }
         std::thread::sleep(POLL_INTERVAL);
@@ -535,8 +583,10 @@ fn test_devices(session: &mut Session) -> anyhow::Result<()> {
 }
 
 /// Reports that the cluster is healthy, or what is missing.
-fn report_health(session: &mut Session, cluster: &str, own: &str) -> anyhow::Result<()> {
-    let (status, nodes) = (status::of(session)?, session.info()?.nodes);
+fn report_health(session: &mut Session, cluster: &str, local_node: &str) -> anyhow::Result<()> {
+    let status = status::of(session)?;
+    let nodes = session.info()?.nodes;
+
     // Setup may be repeated on a cluster with resources, which are not its concern.
     let mut problems = status.health.problems;
     problems.retain(|problem| problem.code.is_headline() && problem.subject.resource.is_none());
@@ -554,8 +604,9 @@ fn report_health(session: &mut Session, cluster: &str, own: &str) -> anyhow::Res
         "cluster {cluster} is running, but has problems:\n  {}",
         missing.join("\n  ")
     );
+
     let names: Vec<&str> = nodes.iter().map(|(_, name, _)| name.as_str()).collect();
-    let drill = names.iter().find(|name| **name != own).map_or_else(String::new, |other| {
+    let drill = names.iter().find(|name| **name != local_node).map_or_else(String::new, |other| {
         format!(
             "Only a drill proves that a device controls the right host. A drill restarts the node; run one \
              for each node, from a different node:\n  {}\n",
@@ -573,27 +624,34 @@ fn report_health(session: &mut Session, cluster: &str, own: &str) -> anyhow::Res
 }
 
 /// Offers to test the fence devices and watchdogs of the other nodes that have not passed a drill.
-fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
+fn offer_drills(session: &mut Session, local_node: &str) -> anyhow::Result<()> {
     if !can_ask(session.json) {
         return Ok(());
     }
     let cib = session.cib()?;
     let last = admin_ops::fence::drill::last(&cib, admin_ops::fence::drill::EVERY_DAYS);
-    let fences = Vec::from_iter(
-        last.into_iter().filter(|last| last.overdue && last.node != own).map(|last| last.node),
+    let fence_drills = Vec::from_iter(
+        last.into_iter()
+            .filter(|last| last.overdue && last.node != local_node)
+            .map(|last| last.node),
     );
 
-    let mut watchdogs = Vec::new();
+    let mut watchdog_drills = Vec::new();
     if admin_ops::fence::watchdog::are_relied_on(&cib) {
-        watchdogs.extend(session.info()?.nodes.into_iter().map(|(_, name, _)| name));
-        watchdogs.retain(|node| {
-            node != own && admin_ops::fence::drill::has_watchdog_fired(&cib, node).is_none()
+        watchdog_drills.extend(session.info()?.nodes.into_iter().map(|(_, name, _)| name));
+        watchdog_drills.retain(|node| {
+            node != local_node && admin_ops::fence::drill::has_watchdog_fired(&cib, node).is_none()
         });
     }
 
-    let restarted =
-        Vec::from_iter(BTreeSet::from_iter(fences.iter().chain(&watchdogs).map(String::as_str)));
-    let again = if watchdogs.is_empty() {
+    let restarted = Vec::from_iter(BTreeSet::from_iter(
+        fence_drills.iter().chain(&watchdog_drills).map(String::as_str),
+    ));
+    if restarted.is_empty() {
+        return Ok(());
+    }
+
+    let again = if watchdog_drills.is_empty() {
         ""
     } else {
         " Its watchdog is tested too, by a further restart."
@@ -601,23 +659,23 @@ fn offer_drills(session: &mut Session, own: &str) -> anyhow::Result<()> {
     let order = if restarted.len() > 1 { ", one at a time" } else { "" };
     let question =
         format!("\nRun the drills now? This restarts {}{order}.{again}", restarted.join(", "));
-    if restarted.is_empty() || !prompt_yes_no(&question)? {
+    if !prompt_yes_no(&question)? {
         return Ok(());
     }
 
-    for node in &fences {
+    for node in &fence_drills {
         drill::confirmed(session, node, admin_ops::fence::drill::DEFAULT_TIMEOUT)?;
     }
-    for node in &watchdogs {
+    for node in &watchdog_drills {
         drill::of_watchdog(session, node, true, admin_ops::fence::drill::DEFAULT_TIMEOUT)?;
     }
 
     outln!("To test this node, run on another node:");
-    if !fences.is_empty() {
-        outln!("  {}", command!("systole stonith drill {}", own).bare());
+    if !fence_drills.is_empty() {
+        outln!("  {}", command!("systole stonith drill {}", local_node).bare());
     }
-    if !watchdogs.is_empty() {
-        outln!("  {}", command!("systole stonith watchdog drill {}", own).bare());
+    if !watchdog_drills.is_empty() {
+        outln!("  {}", command!("systole stonith watchdog drill {}", local_node).bare());
     }
     Ok(())
 }

@@ -229,7 +229,7 @@ pub(super) fn begin_to_leave(session: &Session, node: Option<&str>) -> anyhow::R
     admin_ops::operate::quorum::ensure_kept_without(&mut other, node)?;
 
     // The recorded shutdown would stop the node, even if the request that follows is refused.
-    if session.must_not_preview().is_err() || !may_stop_nodes() {
+    if session.is_dry_run() || !may_stop_nodes() {
         return disruption::ensure_may_leave(&mut other, node).map(|()| false);
     }
     disruption::begin_to_leave(&mut other, node)

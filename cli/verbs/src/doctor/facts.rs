@@ -1,4 +1,6 @@
-//! Collects data about the machine.
+//! Collects the [`Facts`] about this machine from its files, its processes, `corosync.conf` and the CIB.
+//!
+//! Nothing here fails: a file that the daemon would refuse becomes a finding, and other unknown values stay empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
@@ -51,13 +53,19 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, depth: Depth, probes: &Pro
     let has_daemon = session.is_ok();
     // May fail for lack of permission, or because the daemon has a different version.
     let info = session.and_then(|mut session| session.info());
-    let (environment, refused) = match Environment::from_files(common_fs::read_optional) {
-        Ok(environment) => (environment, None),
-        Err(reason) => (Environment::default(), Some(unreadable(&reason))),
+
+    let mut startup_errors = Vec::new();
+    let environment = match Environment::from_files(common_fs::read_optional) {
+        Ok(environment) => environment,
+        Err(reason) => {
+            startup_errors.push(unreadable(&reason));
+            Environment::default()
+        }
     };
+
     let disks = disks_named(environment.get("SBD_DEVICE").unwrap_or_default());
     let mut facts = Facts {
-        refused: refused.into_iter().collect(),
+        startup_errors,
         clock: (probes.clock)(),
         has_daemon,
         running: info.ok().map(|info| info.version),
@@ -70,19 +78,24 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, depth: Depth, probes: &Pro
         has_multipathd: succeeds("pidof", &["multipathd"]),
         space: DIRECTORIES
             .into_iter()
-            .filter_map(|directory| Some((directory, free(directory)?)))
+            .filter_map(|directory| Some((directory, free_mib(directory)?)))
             .collect(),
         ..Facts::default()
     };
-    let mut name = None;
-    match read(conf) {
-        Ok(config) => name = configured(&config, probes, &mut facts),
-        Err(found) => facts.refused.extend(found),
+
+    let mut node_name = None;
+    match read_config(conf) {
+        Ok(config) => node_name = inspect_config(&config, probes, &mut facts),
+        Err(findings) => facts.startup_errors.extend(findings),
     }
-    match cib.or(Some(Path::new(CIB)).filter(|own| own.exists())).map(read_cib) {
-        Some(Ok(cib)) => tried(cib, name.as_deref(), depth, &mut facts),
-        Some(Err(reason)) => facts.refused.push(unreadable(&reason)),
-        None => {}
+
+    // A node that has never been a member has no CIB of its own.
+    let local_cib = Some(Path::new(CIB)).filter(|path| path.exists());
+    if let Some(path) = cib.or(local_cib) {
+        match read_cib(path) {
+            Ok(cib) => inspect_cib(cib, node_name.as_deref(), depth, &mut facts),
+            Err(reason) => facts.startup_errors.push(unreadable(&reason)),
+        }
     }
     facts
 }
@@ -91,7 +104,7 @@ fn unreadable(reason: &dyn std::fmt::Display) -> Finding {
     error(format!("{reason:#}")).with_repair("fix this as root")
 }
 
-fn read(conf: &Path) -> Result<Config, Vec<Finding>> {
+fn read_config(conf: &Path) -> Result<Config, Vec<Finding>> {
     let text = match common_fs::read(conf) {
         Ok(text) => text,
         Err(reason) if reason.is_missing() => {
@@ -113,71 +126,88 @@ fn read(conf: &Path) -> Result<Config, Vec<Finding>> {
 }
 
 /// Checks this host's entry in the configuration. Returns the node name.
-fn configured(config: &Config, probes: &Probes, facts: &mut Facts) -> Option<String> {
+fn inspect_config(config: &Config, probes: &Probes, facts: &mut Facts) -> Option<String> {
     if config.totem.encrypted {
         let key = config.totem.keyfile.as_deref().unwrap_or("/etc/corosync/authkey");
-        facts.refused.extend((probes.key)(Path::new(key)).err().map(Finding::from));
+        if let Err(obstacle) = (probes.key)(Path::new(key)) {
+            facts.startup_errors.push(obstacle.into());
+        }
     }
+
     if facts.watchdog.is_none() && !facts.on_corosync {
         facts.watchdog = config.watchdog.device.as_deref().and_then(inspect_watchdog);
     }
     let device = config.quorum.device.as_ref();
     facts.has_external_device = device.is_some_and(|d| d.is_external || facts.on_corosync);
-    let is_free = !facts.has_daemon && facts.others.is_empty();
+
+    // A running cluster manager would hold the ports itself.
+    let tests_ports = !facts.has_daemon && facts.others.is_empty();
     match (probes.local)(config) {
         Ok(node) => {
             let node = node?;
-            facts.links = links(config, &node, is_free);
+            facts.links = links(config, &node, tests_ports);
             node.name
         }
         Err(obstacle) => {
-            facts.refused.push(obstacle.into());
+            facts.startup_errors.push(obstacle.into());
             None
         }
     }
 }
 
-/// The node's links. Ports are tested only if no cluster manager is running, since it would hold them.
-fn links(config: &Config, node: &Node, is_free: bool) -> Vec<Link> {
-    let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
-    let ours: BTreeSet<IpAddr> = interfaces
-        .filter_map(|interface| {
-            let address = interface.address?;
-            let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-            v4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
-        })
-        .collect();
-    let link = |(number, address): (&u8, &String)| {
-        let port = config.port(*number);
-        let found = (address.as_str(), port).to_socket_addrs().into_iter().flatten();
+/// Resolves the node's address on each link. With `tests_ports`, also checks whether the link's port is free.
+fn links(config: &Config, node: &Node, tests_ports: bool) -> Vec<Link> {
+    let local_ips = local_ips();
+
+    let mut links = Vec::new();
+    for (&number, address) in &node.addresses {
+        let port = config.port(number);
+        let resolved = (address.as_str(), port).to_socket_addrs().into_iter().flatten();
         let chosen = membership_conf::choose_address(
-            &Vec::from_iter(found),
+            &Vec::from_iter(resolved),
             config.totem.ip_version.as_deref(),
         );
         let ips = Vec::from_iter(chosen.map(|address| address.ip()));
-        let own = ips.iter().find(|ip| ours.contains(ip));
-        let is_taken = |ip: &IpAddr| {
-            let bound = UdpSocket::bind((*ip, port));
-            bound.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
-        };
-        let taken = is_free && own.is_some_and(is_taken);
-        let is_ours = own.is_some();
-        Link { number: *number, address: address.clone(), ips, is_ours, port, taken }
-    };
-    node.addresses.iter().map(link).collect()
+
+        let local_ip = ips.iter().copied().find(|ip| local_ips.contains(ip));
+        let is_local = local_ip.is_some();
+        let is_port_taken = tests_ports && local_ip.is_some_and(|ip| is_udp_port_taken(ip, port));
+        links.push(Link { number, address: address.clone(), ips, is_local, port, is_port_taken });
+    }
+    links
 }
 
-/// Tests the agents and fence devices that the cluster uses on node `name`.
-fn tried(cib: Doc, name: Option<&str>, depth: Depth, facts: &mut Facts) {
+/// The addresses of this host's interfaces.
+fn local_ips() -> BTreeSet<IpAddr> {
+    let mut ips = BTreeSet::new();
+    for interface in nix::ifaddrs::getifaddrs().into_iter().flatten() {
+        let Some(address) = interface.address else { continue };
+        if let Some(v4) = address.as_sockaddr_in() {
+            ips.insert(IpAddr::V4(v4.ip()));
+        } else if let Some(v6) = address.as_sockaddr_in6() {
+            ips.insert(IpAddr::V6(v6.ip()));
+        }
+    }
+    ips
+}
+
+fn is_udp_port_taken(ip: IpAddr, port: u16) -> bool {
+    UdpSocket::bind((ip, port)).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
+}
+
+/// Collects the facts that depend on the CIB, for the node `name`. Only [`Depth::Agents`] runs any agents.
+fn inspect_cib(cib: Doc, name: Option<&str>, depth: Depth, facts: &mut Facts) {
     let schema = cib.root().attr("validate-with").map(str::to_owned);
     facts.newer_schema = schema.filter(|name| cib_schema::Schema::named(name).is_none());
+
     let now = Date::now().time();
     let devices = Configuration::from(cib_model::fencing_on(cib.root(), now, name)).devices;
     let lists = devices.values().filter_map(|device| device.params.get("devices"));
     let disks = lists.flat_map(|list| list.split([',', ';', ' '])).map(PathBuf::from);
     facts.disks.extend(separate_paths(Path::new(SYS), disks));
-    let by_mpath = devices.values().any(|device| device.agent == "fence_mpath");
-    facts.lacks_key = by_mpath && !has_key(Path::new("/etc"));
+
+    let uses_fence_mpath = devices.values().any(|device| device.agent == "fence_mpath");
+    facts.lacks_reservation_key = uses_fence_mpath && !has_key(Path::new("/etc"));
     facts.has_only_watchdogs =
         !devices.is_empty() && devices.values().all(|device| device.agent == WATCHDOG_AGENT);
     if depth == Depth::Host {
@@ -185,57 +215,73 @@ fn tried(cib: Doc, name: Option<&str>, depth: Depth, facts: &mut Facts) {
     }
 
     let surroundings = Surroundings { host: Some(PathBuf::from("/")), ..Surroundings::default() };
-    facts.of_rules =
+    facts.rule_findings =
         Input::new(&cib, &Unasked, &surroundings).findings(|rule| rule.topic == Topic::Host);
 
     let model = Model::from_doc(&Arc::new(cib), now);
+    let resources = one_resource_per_agent(&model);
     // A node does not fence itself, and often cannot reach its own BMC.
-    let uses = |device: &&Device| {
+    let is_used_here = |device: &&Device| {
         name.is_none_or(|name| !device.banned.contains(name) && device.hosts() != [name])
     };
-    // One resource for each agent.
-    let mut used = BTreeMap::new();
-    // A bundle without a resource inside has no agent of its own.
-    for resource in
-        rules::primitives(&model.resources).into_iter().filter(|resource| resource.agent.is_some())
-    {
-        let agent = Agent {
-            class: resource.class.as_deref().unwrap_or_default().to_owned(),
-            provider: resource.provider.as_deref().map(str::to_owned),
-            name: resource.agent.as_deref().unwrap_or_default().to_owned(),
-        };
-        used.entry(agent).or_insert(resource);
-    }
+
     // Run in parallel, as each check may be slow.
     std::thread::scope(|scope| {
-        let look = |(agent, resource)| scope.spawn(move || unable(&agent, resource));
-        let looks: Vec<_> = used.into_iter().map(look).collect();
-        let ask = |device| scope.spawn(move || silent(device));
-        let asked: Vec<_> = devices.values().filter(uses).map(ask).collect();
-        let reasons = looks.into_iter().filter_map(|thread| thread.join().ok().flatten());
-        facts.unable = reasons.collect();
-        facts.silent =
-            asked.into_iter().filter_map(|thread| thread.join().ok().flatten()).collect();
+        let mut resource_checks = Vec::new();
+        for (agent, resource) in resources {
+            resource_checks.push(scope.spawn(move || check_resource(&agent, resource)));
+        }
+        let mut device_checks = Vec::new();
+        for device in devices.values().filter(is_used_here) {
+            device_checks.push(scope.spawn(move || check_device(device)));
+        }
+
+        for check in resource_checks {
+            facts.unrunnable_resources.extend(check.join().ok().flatten());
+        }
+        for check in device_checks {
+            facts.unresponsive_devices.extend(check.join().ok().flatten());
+        }
     });
 }
 
+/// The first resource that uses each agent.
+fn one_resource_per_agent(model: &Model) -> BTreeMap<Agent, &ResourceDef> {
+    let mut resources = BTreeMap::new();
+    for resource in rules::primitives(&model.resources) {
+        // A bundle without a resource inside has no agent of its own.
+        let Some(name) = resource.agent.as_deref() else { continue };
+        let agent = Agent {
+            class: resource.class.as_deref().unwrap_or_default().to_owned(),
+            provider: resource.provider.as_deref().map(str::to_owned),
+            name: name.to_owned(),
+        };
+        resources.entry(agent).or_insert(resource);
+    }
+    resources
+}
+
 /// Returns the resource and the reason if its agent reports that it cannot run here.
-fn unable(agent: &Agent, resource: &ResourceDef) -> Option<(String, String)> {
+fn check_resource(agent: &Agent, resource: &ResourceDef) -> Option<(String, String)> {
     let pairs = resource.params.0.iter().flat_map(|block| &block.pairs);
     let params: Vec<_> = pairs.map(|p| (p.name.to_string(), p.value.to_string())).collect();
-    let reason = match agent.is_installed() {
-        true => agent.lacks(&params)?,
-        false => format!("the agent {agent} is not installed; {}", agent.remedy(None).text),
+    let reason = if agent.is_installed() {
+        agent.lacks(&params)?
+    } else {
+        format!("the agent {agent} is not installed; {}", agent.remedy(None).text)
     };
     Some((resource.id.to_string(), reason))
 }
 
 /// Returns the device and the reason if it does not respond.
-fn silent(device: &Device) -> Option<(String, String)> {
-    Some((device.id.clone(), admin_base::devices::answers(device, DEVICE_TEST_TIMEOUT).err()?))
+fn check_device(device: &Device) -> Option<(String, String)> {
+    match admin_base::devices::answers(device, DEVICE_TEST_TIMEOUT) {
+        Ok(_) => None,
+        Err(reason) => Some((device.id.clone(), reason)),
+    }
 }
 
-/// Whether a command succeeds. The service that it queries may hang.
+/// Whether a command succeeds within 10 s. It needs a timeout because the service that it queries may hang.
 fn succeeds(program: &str, words: &[&str]) -> bool {
     let mut command = Command::new("timeout");
     command.args(["10", program]).args(words).stdin(Stdio::null());
@@ -254,7 +300,7 @@ pub(crate) fn running(programs: &[&str]) -> Vec<String> {
     for pid in common_fs::processes::ids().unwrap_or_default() {
         let Ok(file) = std::fs::read_link(format!("/proc/{pid}/exe")) else { continue };
         let name = file.file_name().unwrap_or_default().to_string_lossy();
-        // An upgrade or a removal of its package does not end a program.
+        // A program keeps running after its package was upgraded or removed, and the kernel then adds this suffix.
         let name = name.trim_end_matches(" (deleted)");
         if programs.contains(&name) && !is_in_container(pid) {
             found.insert(name.to_owned());
@@ -263,7 +309,8 @@ pub(crate) fn running(programs: &[&str]) -> Vec<String> {
     found.into_iter().collect()
 }
 
-/// A cluster manager with its own processes and network belongs to another host, as far as this one is concerned.
+/// Whether a process has its own PID and network namespaces. A cluster manager in those does not conflict with the
+/// daemon.
 fn is_in_container(pid: i32) -> bool {
     ["pid", "net"].into_iter().all(|kind| {
         let theirs = std::fs::read_link(format!("/proc/{pid}/ns/{kind}"));
@@ -282,11 +329,16 @@ fn watchdog(environment: &Environment) -> Option<Watchdog> {
 }
 
 fn inspect_watchdog(device: &str) -> Option<Watchdog> {
+    // SBD's value for no watchdog.
+    if device == "/dev/null" {
+        return None;
+    }
+
     let name = Path::new(device).file_name()?.to_str()?;
     // The first watchdog has two device names.
     let number = if name == "watchdog" { "watchdog0" } else { name };
     let nowayout = std::fs::read_to_string(format!("/sys/class/watchdog/{number}/nowayout"));
-    (device != "/dev/null").then(|| Watchdog {
+    Some(Watchdog {
         device: device.to_owned(),
         exists: Path::new(device).exists(),
         nowayout: nowayout.is_ok_and(|text| text.trim() == "1"),
@@ -294,7 +346,7 @@ fn inspect_watchdog(device: &str) -> Option<Watchdog> {
 }
 
 /// Free space in MiB.
-fn free(directory: &str) -> Option<u64> {
+fn free_mib(directory: &str) -> Option<u64> {
     let state = nix::sys::statvfs::statvfs(directory).ok()?;
     Some(state.blocks_available() * state.fragment_size() / (1 << 20))
 }

@@ -96,7 +96,7 @@ pub(crate) fn enable(
     let new_disks = disks_to_initialize(disks, &nodes, session.force)?;
 
     let options = set_options(&before, &list, watchdog)?;
-    if session.must_not_preview().is_err() {
+    if session.is_dry_run() {
         session.change(edit::all(vec![options, fence_device(&list, &default_timeouts()?)?]))?;
         return Ok(None);
     }
