@@ -82,8 +82,8 @@ pub fn name_from_path(path: &Path) -> Option<&'static str> {
     names().find(|name| called == *name)
 }
 
-/// Runs the agent `name`, of this crate or of `others`, with `args` (the action first) in this process's
-/// environment. Returns the OCF exit code.
+/// Runs the agent `name` with `args` (the action first) in this process's environment. The agent is one of this crate,
+/// or one of `others`. Returns the OCF exit code.
 pub fn run(name: &str, args: &[String], others: &[Agent]) -> i32 {
     let Some(agent) = AGENTS.iter().chain(others).find(|agent| agent.metadata.name == name) else {
         eprintln!("ocf-exit-reason:Unknown agent {name}");
@@ -96,8 +96,9 @@ pub fn run(name: &str, args: &[String], others: &[Agent]) -> i32 {
     agent.run(args.first().map_or("", String::as_str), environment).code()
 }
 
-/// Validates parameters in this process, which is cheap enough for all resources of a CIB. `environment` is that of
-/// a call. `None` if the agent is not in this crate.
+/// Validates parameters without starting a process, which makes it cheap enough for all resources of a CIB.
+/// `environment` has the variables that a call of the agent would get. Returns `None` if the agent is not in this
+/// crate.
 pub fn validate(name: &str, environment: BTreeMap<String, String>) -> Option<Result<(), Failure>> {
     let agent = AGENTS.iter().find(|agent| agent.metadata.name == name)?;
     Some(agent.validate(environment))
@@ -124,17 +125,17 @@ impl Agent {
                 print(&format!("{}\n", self.metadata.usage()));
                 return ExitCode::Success;
             }
-            _ if self.metadata.supports(action) || self.internal.contains(&action) => {}
-            _ => {
-                eprintln!("{}", self.metadata.usage());
-                return ExitCode::Unimplemented;
-            }
+            _ => {}
+        }
+        if !self.metadata.supports(action) && !self.internal.contains(&action) {
+            eprintln!("{}", self.metadata.usage());
+            return ExitCode::Unimplemented;
         }
 
         let context = Context::new(environment, action, self.metadata);
         match (self.act)(&context, action) {
             Ok(()) => ExitCode::Success,
-            // The check is repeated, and would fill the log with a reason that is known.
+            // The readiness check runs periodically, and would fill the log with the same reason.
             Err(failure) if action == CHECK => failure.code,
             Err(failure) => {
                 if let Some(lack) = failure.lack {
