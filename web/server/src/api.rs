@@ -49,6 +49,7 @@ use utoipa::OpenApi;
 use crate::app::App;
 use crate::{health, metrics};
 
+/// The routes below `/api/v1`. Each handler must also be listed in [`Document`], to appear in `openapi.json`.
 pub(crate) fn routes() -> Router<App> {
     Router::new()
         .route("/openapi.json", get(async || Json(document::completed(&Document::openapi()))))
@@ -119,7 +120,7 @@ pub(crate) fn routes() -> Router<App> {
 /// Maximum size of a login request, which needs no authentication.
 const LOGIN_BYTES: usize = 16 << 10;
 
-/// Builds a login route.
+/// Builds a `POST` route for a login, whose body is limited to [`LOGIN_BYTES`].
 pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<App> {
     post(handler).layer(DefaultBodyLimit::max(LOGIN_BYTES))
 }

@@ -102,8 +102,11 @@ fn write_pages(command: &clap::Command, directory: &Path) -> anyhow::Result<()> 
     let page = clap_mangen::Man::new(command.clone()).section("8");
     let written = page.generate_to(directory);
     written.with_context(|| format!("cannot write to {}", directory.display()))?;
-    let mut below = command.get_subcommands().filter(|command| !command.is_hide_set());
-    below.try_for_each(|command| write_pages(command, directory))
+
+    for subcommand in command.get_subcommands().filter(|command| !command.is_hide_set()) {
+        write_pages(subcommand, directory)?;
+    }
+    Ok(())
 }
 
 fn manage_tokens(settings: &settings::Settings, verb: Verb) -> anyhow::Result<()> {
@@ -136,7 +139,8 @@ fn manage_tokens(settings: &settings::Settings, verb: Verb) -> anyhow::Result<()
     Ok(())
 }
 
-/// A token for a mistyped name would be useless, and would later act for whoever gets that name.
+/// Requires that the user of a new token exists. A token for a mistyped name would be useless now, and would later act
+/// for whoever gets an account of that name.
 fn check_user(user: &str) -> anyhow::Result<()> {
     let found = nix::unistd::User::from_name(user);
     let found = found.with_context(|| format!("cannot look up user {user}"))?;
@@ -157,21 +161,26 @@ fn serve(settings: settings::Settings) -> anyhow::Result<()> {
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
+
     runtime.block_on(async {
         let tls = tls::prepare(&settings)?;
         let clusters = Clusters::read(settings.clusters.as_deref())?;
         let collector = Collector::configured(settings.otlp.as_deref())?;
+
         let listener = connections::listen(&settings).await?;
-        let at = listener.local_addr()?;
+        let address = listener.local_addr()?;
         let scheme = if tls.is_some() { "https" } else { "http" };
-        info!("listening on {scheme}://{at}");
+        info!("listening on {scheme}://{address}");
+
+        // Start the background tasks.
         let app = App::new(&settings, clusters);
         app.clusters.follow()?;
         if let Some(collector) = collector {
             app.traces.send_to(collector)?;
         }
+
         let router = router::of(app, settings.open_metrics);
-        // Only relevant under systemd.
+        // Tell systemd that the server is ready. Without systemd, the result does not matter.
         let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
         connections::serve(listener, tls, router).await
     })

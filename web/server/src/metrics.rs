@@ -47,11 +47,13 @@ use crate::record;
 use crate::traces::Traces;
 
 /// Cache lifetime of the values.
-const AGE: Duration = Duration::from_secs(1);
+const CACHE_TIME: Duration = Duration::from_secs(1);
 /// Number of history entries read for the histograms.
-const HISTORY: u32 = 200;
+const HISTORY_ENTRIES: u32 = 200;
 /// Pacemaker's `INFINITY` score.
 const INFINITY: i32 = 1_000_000;
+/// The `op-status` of an operation that has begun but has no result yet.
+const OP_STATUS_PENDING: i32 = -1;
 
 /// The handler's state.
 #[derive(Clone)]
@@ -77,7 +79,7 @@ pub(crate) fn routes<S>(app: &App, open: bool) -> Router<S> {
         daemon: app.daemon.clone(),
         access: Arc::clone(&app.access),
         open,
-        latest: Arc::new(Cached::new(AGE)),
+        latest: Arc::new(Cached::new(CACHE_TIME)),
         timings: Arc::new(Timings::new(now_ms)),
         traces: app.traces.clone(),
     };
@@ -96,19 +98,24 @@ pub(crate) async fn metrics(
     Shared(source): Shared<Source>,
     user: Result<User, Problem>,
 ) -> Result<Text, Problem> {
-    if !source.open && source.daemon.scope(&user?.name).await? == cib_store::acl::Scope::Part {
-        let text = "this user is restricted by ACLs, but metrics cover the whole cluster";
-        return Err(Problem::new(StatusCode::FORBIDDEN, text));
+    if !source.open {
+        let user = user?;
+        if source.daemon.scope(&user.name).await? == cib_store::acl::Scope::Part {
+            let text = "this user is restricted by ACLs, but metrics cover the whole cluster";
+            return Err(Problem::new(StatusCode::FORBIDDEN, text));
+        }
     }
-    let read = async {
-        let collected = source.daemon.run_as_server(collect).await;
-        match collected {
+
+    // This future runs only if the cached text has expired.
+    let refresh = async {
+        let encoded = match source.daemon.run_as_server(collect).await {
             Ok(collected) => text(&collected, &source.timings, &source.traces),
             Err(problem) => without_cluster(&problem),
-        }
-        .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+        };
+        encoded.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
     };
-    let text = source.latest.get(read).await?;
+    let text = source.latest.get(refresh).await?;
+
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     Ok(([(header::CONTENT_TYPE, HeaderValue::from_static(kind))], text.to_string()))
 }
@@ -131,7 +138,7 @@ fn collect(cluster: &mut Cluster) -> anyhow::Result<Collected> {
     let Response::Absences(absences) = cluster.ask(Request::Absences)? else {
         anyhow::bail!("unexpected response from the daemon");
     };
-    let transitions = record::transitions(record::entries(cluster, None, HISTORY)?);
+    let transitions = record::transitions(record::entries(cluster, None, HISTORY_ENTRIES)?);
     let facts = admin_ops::state::facts::state(cluster)?;
     let failover = Report::of(&facts, Effort::QUICK);
     Ok(Collected {
@@ -175,6 +182,7 @@ fn flag(holds: bool) -> f64 {
     f64::from(u8::from(holds))
 }
 
+/// Converts a Pacemaker score, in which one million means infinity.
 fn score(score: i32) -> f64 {
     match score {
         INFINITY.. => f64::INFINITY,
@@ -183,45 +191,55 @@ fn score(score: i32) -> f64 {
     }
 }
 
+/// The metrics while the daemon does not respond.
 fn without_cluster(problem: &Problem) -> Result<String, std::fmt::Error> {
     tracing::debug!("cannot collect cluster metrics: {problem}");
-    let (mut registry, mut text) = (Registry::default(), String::new());
+    let mut registry = Registry::default();
     one(&mut registry, "systole_up", "Whether the cluster daemon on this node is responding", 0.0);
-    encode(&mut text, &registry)?;
-    Ok(text)
+    encoded(&registry)
 }
 
+/// All metrics, in the OpenMetrics format.
 fn text(all: &Collected, timings: &Timings, traces: &Traces) -> Result<String, std::fmt::Error> {
     let ClusterState { model, view, .. } = &all.facts;
-    let cib = &all.facts.cib;
-    let (fencing, maintenance) =
-        (model.options.flag("fencing-enabled"), model.options.flag("maintenance-mode"));
-    let mut registry = Registry::default();
-    let to = &mut registry;
-    one(to, "systole_up", "Whether the cluster daemon on this node is responding", 1.0);
-    health::register(to, &all.facts, &all.health);
-    nodes(to, &all.facts, view);
-    resources(to, view);
-    readiness::register(to, &all.failover);
-    configuration(to, cib);
-    one(to, "ha_cluster_pacemaker_stonith_enabled", "Whether fencing is enabled", flag(fencing));
+    let registry = &mut Registry::default();
+
+    one(registry, "systole_up", "Whether the cluster daemon on this node is responding", 1.0);
+    health::register(registry, &all.facts, &all.health);
+    nodes(registry, &all.facts, view);
+    resources(registry, view);
+    operation_history(registry, view);
+    readiness::register(registry, &all.failover);
+    configuration(registry, &all.facts.cib);
+
+    let fencing = model.options.flag("fencing-enabled");
+    let help = "Whether fencing is enabled";
+    one(registry, "ha_cluster_pacemaker_stonith_enabled", help, flag(fencing));
     let help = "The number of fencing operations in progress";
-    one(to, "systole_fencing_pending", help, all.fencing as f64);
+    one(registry, "systole_fencing_pending", help, all.fencing as f64);
+
+    let maintenance = model.options.flag("maintenance-mode");
     let help = "Whether the cluster as a whole is in maintenance";
-    one(to, "ha_cluster_pacemaker_maintenance_mode_enabled", help, flag(maintenance));
-    ring::votes(to, &all.ring);
-    ring::links(to, &all.ring);
-    drbd::register(to, &all.drbd);
-    all.statistics.register(to);
+    one(registry, "ha_cluster_pacemaker_maintenance_mode_enabled", help, flag(maintenance));
+
+    ring::votes(registry, &all.ring);
+    ring::links(registry, &all.ring);
+    drbd::register(registry, &all.drbd);
+    all.statistics.register(registry);
     timings.update(&all.absences, &all.transitions);
-    timings.register(to);
-    traces.register(to);
+    timings.register(registry);
+    traces.register(registry);
+
+    encoded(registry)
+}
+
+fn encoded(registry: &Registry) -> Result<String, std::fmt::Error> {
     let mut text = String::new();
-    encode(&mut text, &registry)?;
+    encode(&mut text, registry)?;
     Ok(text)
 }
 
-fn nodes(to: &mut Registry, all: &ClusterState, view: &Overview) {
+fn nodes(registry: &mut Registry, all: &ClusterState, view: &Overview) {
     let states = view.nodes.iter().flat_map(|node| {
         let kind = if node.sort == NodeSort::Cluster { "member" } else { "remote" };
         let dc = all.info.dc.as_deref() == Some(&*node.name);
@@ -246,7 +264,8 @@ fn nodes(to: &mut Registry, all: &ClusterState, view: &Overview) {
         })
     });
     let help = "The status of each node: 1 if it is in that status, 0 if not";
-    many(to, "ha_cluster_pacemaker_nodes", help, states);
+    many(registry, "ha_cluster_pacemaker_nodes", help, states);
+
     let attributes = view.nodes.iter().flat_map(|node| {
         node.attrs.iter().map(|(name, value)| {
             let labels = vec![
@@ -258,13 +277,16 @@ fn nodes(to: &mut Registry, all: &ClusterState, view: &Overview) {
         })
     });
     let help = "Permanent and transient node attributes; always 1";
-    many(to, "ha_cluster_pacemaker_node_attributes", help, attributes);
-    let of = |name: &str| vec![("node", name.to_owned())];
-    let health = view.nodes.iter().map(|node| (of(&node.name), score(node.health)));
+    many(registry, "ha_cluster_pacemaker_node_attributes", help, attributes);
+
+    let node_label = |name: &str| vec![("node", name.to_owned())];
+    let health = view.nodes.iter().map(|node| (node_label(&node.name), score(node.health)));
     let help = "The health of each node: below zero red, zero yellow, above zero green";
-    many(to, "systole_node_health", help, health);
-    let members = all.info.nodes.iter().map(|(_, name, member)| (of(name), flag(*member)));
-    many(to, "systole_node_member", "Whether each node is a member of the cluster", members);
+    many(registry, "systole_node_health", help, health);
+
+    let members = all.info.nodes.iter().map(|(_, name, member)| (node_label(name), flag(*member)));
+    many(registry, "systole_node_member", "Whether each node is a member of the cluster", members);
+
     let ready = all.fence_readiness.iter().filter_map(|readiness| {
         let value = match readiness.state {
             Ready::Unknown => return None,
@@ -272,15 +294,16 @@ fn nodes(to: &mut Registry, all: &ClusterState, view: &Overview) {
             Ready::Reduced => 0.5,
             Ready::No => 0.0,
         };
-        Some((of(&readiness.node), value))
+        Some((node_label(&readiness.node), value))
     });
     let help = "Whether each node can be fenced by the others: 1 yes, 0.5 not by all devices, 0 no";
-    many(to, "systole_node_fence_ready", help, ready);
+    many(registry, "systole_node_fence_ready", help, ready);
 }
 
-fn resources(to: &mut Registry, view: &Overview) {
+fn resources(registry: &mut Registry, view: &Overview) {
     let primitives = view.resources.iter().filter(|rsc| rsc.def.kind == ResourceKind::Primitive);
     let states = primitives.flat_map(|rsc| {
+        // A stopped resource gets one set of values, without a node.
         let places: Vec<Option<usize>> = match rsc.nodes[..] {
             [] => vec![None],
             _ => rsc.nodes.iter().copied().map(Some).collect(),
@@ -288,68 +311,84 @@ fn resources(to: &mut Registry, view: &Overview) {
         places.into_iter().flat_map(|node| resource_states(view, rsc, node))
     });
     let help = "The status of each resource: 1 if it is in that status, 0 if not";
-    many(to, "ha_cluster_pacemaker_resources", help, states);
+    many(registry, "ha_cluster_pacemaker_resources", help, states);
+
     let clones = view.resources.iter().filter(|rsc| {
         rsc.promotable && rsc.parent.is_none() && !rsc.children.is_empty() && !rsc.disabled
     });
     let promoted = clones.map(|clone| {
-        let (mut count, mut parts) = (0, clone.children.clone());
-        while let Some(part) = parts.pop().map(|part| &view.resources[part]) {
-            parts.extend(&part.children);
-            count += usize::from(part.children.is_empty() && part.role == Role::Promoted);
-        }
-        (vec![("resource", clone.shown_id.to_string())], count as f64)
+        (vec![("resource", clone.shown_id.to_string())], promoted_primitives(view, clone) as f64)
     });
     let help = "The number of promoted instances of each promotable clone that is enabled";
-    many(to, "systole_promoted_instances", help, promoted);
+    many(registry, "systole_promoted_instances", help, promoted);
+
     let problems = reported_problems(view)
         .map(|(id, node, _)| (vec![("node", node.to_owned()), ("resource", id.to_owned())], 1.0));
     let help =
         "1 while an agent reports a problem, such as a database standby that is not streaming";
-    many(to, "systole_resource_problem", help, problems);
+    many(registry, "systole_resource_problem", help, problems);
+}
+
+/// The number of promoted primitives among a resource and its descendants.
+fn promoted_primitives(view: &Overview, rsc: &RscView) -> usize {
+    if rsc.children.is_empty() {
+        return usize::from(rsc.role == Role::Promoted);
+    }
+    rsc.children.iter().map(|child| promoted_primitives(view, &view.resources[*child])).sum()
+}
+
+/// Adds the metrics from the nodes' operation histories.
+fn operation_history(registry: &mut Registry, view: &Overview) {
     let histories = || {
-        view.history.iter().flat_map(|on| {
-            let node = view.nodes[on.node].name.to_string();
-            on.resources.iter().map(move |rsc| {
+        view.history.iter().flat_map(|history| {
+            let node = view.nodes[history.node].name.to_string();
+            history.resources.iter().map(move |rsc| {
                 (vec![("node", node.clone()), ("resource", rsc.id.to_string())], rsc)
             })
         })
     };
     let counts = histories().map(|(labels, rsc)| (labels, score(rsc.fail_count)));
     let help = "The number of failures of each resource on each node";
-    many(to, "ha_cluster_pacemaker_fail_count", help, counts);
-    let pending = view.history.iter().map(|on| {
-        let ops = on.resources.iter().flat_map(|rsc| view.ops(rsc));
-        let count = ops.filter(|op| op.status == Some(-1)).count();
-        (vec![("node", view.nodes[on.node].name.to_string())], count as f64)
+    many(registry, "ha_cluster_pacemaker_fail_count", help, counts);
+
+    let pending = view.history.iter().map(|history| {
+        let ops = history.resources.iter().flat_map(|rsc| view.ops(rsc));
+        let count = ops.filter(|op| op.status == Some(OP_STATUS_PENDING)).count();
+        (vec![("node", view.nodes[history.node].name.to_string())], count as f64)
     });
     let help = "The number of pending operations on each node";
-    many(to, "systole_operations_pending", help, pending);
+    many(registry, "systole_operations_pending", help, pending);
+
     let limits =
         histories().map(|(labels, rsc)| (labels, f64::from(view.resources[rsc.rsc].ban_after)));
     let help = "The number of failures after which a resource is moved off a node";
-    many(to, "ha_cluster_pacemaker_migration_threshold", help, limits);
+    many(registry, "ha_cluster_pacemaker_migration_threshold", help, limits);
 }
 
+/// The values of `ha_cluster_pacemaker_resources` for a primitive on one node.
 fn resource_states(
     view: &Overview,
     rsc: &RscView,
     node: Option<usize>,
 ) -> impl Iterator<Item = (Labels, f64)> {
-    let (mut group, mut clone) = (String::new(), String::new());
-    let mut above = rsc.parent;
-    while let Some(parent) = above.map(|at| &view.resources[at]) {
+    let mut group = String::new();
+    let mut clone = String::new();
+    let mut ancestor = rsc.parent;
+    while let Some(parent) = ancestor.map(|at| &view.resources[at]) {
         match parent.def.kind {
             ResourceKind::Group => group = parent.shown_id.to_string(),
             _ => clone = parent.shown_id.to_string(),
         }
-        above = parent.parent;
+        ancestor = parent.parent;
     }
+
     let agent = match (&rsc.def.class, &rsc.def.provider, &rsc.def.agent) {
         (Some(class), Some(provider), Some(agent)) => format!("{class}::{provider}:{agent}"),
         (Some(class), None, Some(agent)) => format!("{class}:{agent}"),
         _ => String::new(),
     };
+
+    // `ha_cluster_exporter` uses the former role names.
     let role = match role(view, rsc) {
         Role::Promoted => "master",
         Role::Unpromoted => "slave",
@@ -387,25 +426,27 @@ fn resource_states(
     })
 }
 
-fn configuration(to: &mut Registry, cib: &Doc) {
+fn configuration(registry: &mut Registry, cib: &Doc) {
     let Version { epoch, num_updates, .. } = Version::of(cib);
     let help = "The total number of configuration changes";
-    one(to, "systole_configuration_epoch", help, epoch as f64);
+    one(registry, "systole_configuration_epoch", help, epoch as f64);
     let help = "The number of status updates since the last configuration change";
-    one(to, "systole_status_updates", help, num_updates as f64);
+    one(registry, "systole_status_updates", help, num_updates as f64);
+
     let written = cib.root().attr("cib-last-written").and_then(seconds_of);
     let help = "When the configuration was last changed, in seconds since the epoch";
-    one(to, "ha_cluster_pacemaker_config_last_change", help, written.unwrap_or(0) as f64);
+    one(registry, "ha_cluster_pacemaker_config_last_change", help, written.unwrap_or(0) as f64);
+
     let section = cib_model::section(cib.root(), "constraints");
     let all = section.into_iter().flat_map(|section| section.children_named("rsc_location"));
-    let scores = all.filter_map(|constraint| {
+    let on_one_node = all.filter(|constraint| constraint.attr("node").is_some());
+    let scores = on_one_node.filter_map(|constraint| {
         let text = |name: &str| constraint.attr(name).unwrap_or_default().to_owned();
         let value = match constraint.attr("score")?.trim_start_matches('+') {
             "INFINITY" => f64::INFINITY,
             "-INFINITY" => f64::NEG_INFINITY,
             number => number.parse().ok()?,
         };
-        constraint.attr("node")?;
         let labels = vec![
             ("constraint", text("id")),
             ("node", text("node")),
@@ -415,15 +456,16 @@ fn configuration(to: &mut Registry, cib: &Doc) {
         Some((labels, value))
     });
     let help = "Location constraints of resources; the value is the score";
-    many(to, "ha_cluster_pacemaker_location_constraints", help, scores);
+    many(registry, "ha_cluster_pacemaker_location_constraints", help, scores);
 }
 
 /// Parses a UTC timestamp such as `Fri Oct 18 11:48:22 2019`.
 fn seconds_of(text: &str) -> Option<i64> {
     const MONTHS: [&str; 12] =
         ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let mut words = text.split_whitespace().skip(1);
-    let (month, day, time, year) = (words.next()?, words.next()?, words.next()?, words.next()?);
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let [_weekday, month, day, time, year, ..] = words[..] else { return None };
+
     let month = MONTHS.iter().position(|name| *name == month)? + 1;
     Some(Date::parse(&format!("{year}-{month:02}-{day:0>2} {time}Z"))?.epoch())
 }

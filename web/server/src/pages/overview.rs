@@ -23,11 +23,12 @@ use crate::app::App;
 struct Page {
     frame: Frame,
     cluster: String,
+    /// After a change that has redirected to this page, the resulting version; see [`After::done`].
     done: Option<String>,
     may_create: bool,
     tone: Severity,
     verdict: String,
-    matters: Vec<Matter>,
+    matters: Vec<ProblemEntry>,
     quorum: String,
     forecast: Option<admin_ops::judge::forecast::Table>,
     nodes: Vec<nodes::Card>,
@@ -39,25 +40,27 @@ struct Page {
     at: String,
 }
 
-struct Matter {
+/// An entry in the list of problems: a root cause, with the problems that follow from it.
+struct ProblemEntry {
     problem: Problem,
     consequences: Vec<String>,
     /// The page that previews the remedy's command, and its label.
     button: Option<(String, &'static str)>,
 }
 
-impl Matter {
-    fn of(Group { cause, consequences }: &Group<'_>, rights: &Rights) -> Matter {
-        Matter {
+impl ProblemEntry {
+    fn of(Group { cause, consequences }: &Group<'_>, rights: &Rights) -> ProblemEntry {
+        ProblemEntry {
             problem: (*cause).clone(),
             consequences: consequences.iter().map(|problem| problem.as_consequence()).collect(),
-            button: cause.steps.iter().find_map(|step| button(step.typed.as_ref()?, rights)),
+            button: cause.steps.iter().find_map(|step| remedy_button(step.typed.as_ref()?, rights)),
         }
     }
 }
 
-/// Only for commands that give nothing up.
-fn button(command: &Command, rights: &Rights) -> Option<(String, &'static str)> {
+/// The link and label of a button for a remedy's command, if the user may run it. Only harmless commands get a button:
+/// those that clear failures, or end a standby, a maintenance or an unmanaged state.
+fn remedy_button(command: &Command, rights: &Rights) -> Option<(String, &'static str)> {
     let may_change_nodes = rights.may_change("nodes", None);
     let (list, name, action, label) = match command {
         Command::CleanUp { resource } if rights.may_clean_up(resource) => {
@@ -90,25 +93,37 @@ pub(super) async fn show(
     Query(after): Query<After>,
 ) -> PageResult {
     let rights = Rights::of(&app, &user).await?;
-    let sees_all = user.reads_everything();
+    let reads_everything = user.reads_everything();
     let read = app.daemon.run(&user.name, move |cluster| {
         let state = State::read(cluster)?;
-        let databases = databases::read(cluster, &state, |_| sees_all);
-        let forecast = if sees_all { super::forecast::read(cluster) } else { None };
+        let databases = databases::read(cluster, &state, |_| reads_everything);
+        let forecast = if reads_everything { super::forecast::read(cluster) } else { None };
         Ok((state, databases, forecast))
     });
     let (mut state, databases, forecast) = read.await?;
+
+    // The containers of bundles are guest nodes to the cluster, but are not shown as nodes.
     state.status.nodes.retain(|node| nodes::container(&state.view, &node.name).is_none());
     let health = &state.status.health;
-    let (mut services, mut devices) = (Vec::new(), Vec::new());
-    for top in &state.status.resources {
-        let table = if top.is_fence_device() { &mut devices } else { &mut services };
-        table.extend(rows::of(&state, top));
+
+    let mut services = Vec::new();
+    let mut devices = Vec::new();
+    for resource in &state.status.resources {
+        let table = if resource.is_fence_device() { &mut devices } else { &mut services };
+        table.extend(rows::of(&state, resource));
     }
+
     let votes = state.ring.as_ref().map(|ring| {
         format!(": {} of {} votes, {} required", ring.total_votes, ring.expected_votes, ring.quorum)
     });
     let has = if state.status.quorate { "has" } else { "has no" };
+    let quorum = format!("This partition {has} quorum{}.", votes.unwrap_or_default());
+
+    let witness = state.status.witness.clone().map(|witness| {
+        let severity = if witness.voting { Severity::Good } else { Severity::Warning };
+        (severity, witness)
+    });
+
     render(&Page {
         frame: Frame::new(&app, &user, "overview"),
         cluster: state.status.cluster.clone(),
@@ -116,13 +131,14 @@ pub(super) async fn show(
         may_create: rights.may_change("resources", None),
         tone: overall(health),
         verdict: health.summary.clone(),
-        matters: grouped(&health.problems).iter().map(|group| Matter::of(group, &rights)).collect(),
-        quorum: format!("This partition {has} quorum{}.", votes.unwrap_or_default()),
+        matters: grouped(&health.problems)
+            .iter()
+            .map(|group| ProblemEntry::of(group, &rights))
+            .collect(),
+        quorum,
         forecast,
         nodes: nodes::cards(&state),
-        witness: state.status.witness.clone().map(|witness| {
-            (if witness.voting { Severity::Good } else { Severity::Warning }, witness)
-        }),
+        witness,
         databases,
         volumes: state.volumes.clone(),
         services,
