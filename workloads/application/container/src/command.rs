@@ -1,4 +1,7 @@
-//! Access to the runtime through its command.
+//! Controls containers by running the engine's command-line program, `podman` or `docker`.
+//!
+//! Errors are classified by the program's error output. A health check that could be run returns a [`Verdict`]; a
+//! [`Failure`] means that the engine itself could not be used.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -21,14 +24,15 @@ use super::runtime::{
 /// The most characters that a message quotes from a line of output.
 const LINE_MAX: usize = 300;
 
-/// A pull needs only a few writes to complete an image. One that stays incomplete is damaged.
+/// The backoff between attempts while a concurrent pull has stored an image without its manifest. The pull needs only a
+/// few more writes, so an image that is still incomplete after these pauses is damaged.
 const PULL_PAUSES: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(400), Duration::from_millis(1500)];
 
 /// The runtime's command, known to exist.
 pub(super) struct Command {
     path: PathBuf,
-    /// For each call that has no timeout of its own.
+    /// The timeout of each call that has none of its own.
     timeout: Option<Duration>,
 }
 
@@ -50,7 +54,7 @@ impl Command {
         if runtime.starts_with('/') {
             let path = PathBuf::from(runtime);
             if !path.is_file() {
-                return Err(missing(runtime));
+                return Err(not_installed(runtime));
             }
             return Ok(Self { path, timeout: None });
         }
@@ -64,10 +68,10 @@ impl Command {
                 return Ok(Self { path, timeout: None });
             }
         }
-        Err(missing(&wanted.join(" nor ")))
+        Err(not_installed(&wanted.join(" nor ")))
     }
 
-    /// Gives up on each call that takes longer.
+    /// Sets the default timeout of calls.
     pub(super) fn within(self, timeout: Duration) -> Command {
         Command { timeout: Some(timeout), ..self }
     }
@@ -76,7 +80,7 @@ impl Command {
         Process::new(&self.path)
     }
 
-    /// `None` for another program with the same interface.
+    /// The engine, judged by the program's name; `None` for another program with the same interface.
     pub(super) fn engine(&self) -> Option<Engine> {
         Engine::named(&self.name())
     }
@@ -90,19 +94,20 @@ impl Command {
         self.output(self.process().args(arguments))
     }
 
-    /// Repeats a call that another process's pull has disturbed. Podman offers no way to wait for that pull.
+    /// Runs a call, and retries it if it has failed because of a concurrent pull. Podman offers no way to wait for that
+    /// pull.
     pub(super) fn output(&self, process: &mut Process) -> Result<Output, Failure> {
         for pause in PULL_PAUSES {
-            let output = self.attempt(process)?;
+            let output = self.run_once(process)?;
             if output.status.success() || !lacks_manifest(&error_line(&output)) {
                 return Ok(output);
             }
             std::thread::sleep(pause);
         }
-        self.attempt(process)
+        self.run_once(process)
     }
 
-    fn attempt(&self, process: &mut Process) -> Result<Output, Failure> {
+    fn run_once(&self, process: &mut Process) -> Result<Output, Failure> {
         let Some(timeout) = self.timeout else {
             return common_fs::bounded::output(process).map_err(|error| self.cannot_run(&error));
         };
@@ -114,7 +119,10 @@ impl Command {
         })
     }
 
-    /// `None` if it was killed at its timeout, which leaves out the time in which `server` is held up.
+    /// Runs a process, and reads its output with `collect`. Returns `None` if the process was killed at its timeout.
+    ///
+    /// Time in which the process or the process `server` is held up by an overloaded host does not count towards the
+    /// timeout; see [`overload::receive`].
     fn output_within(
         &self,
         timeout: Duration,
@@ -129,7 +137,7 @@ impl Command {
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || sender.send(collect(child)).is_ok());
         let Some(output) = overload::receive(&receiver, timeout, server) else {
-            // It may have just exited.
+            // The kill fails if the process has just exited.
             let _ = kill(pid, Signal::SIGKILL);
             return Ok(None);
         };
@@ -140,6 +148,7 @@ impl Command {
         Failure::generic(format!("Cannot run {}: {error}", self.name()))
     }
 
+    /// Returns the standard output of a call, and fails unless its exit status is 0.
     pub(super) fn call_successfully(&self, arguments: &[&str]) -> Result<String, Failure> {
         let output = self.call(arguments)?;
         if output.status.success() {
@@ -165,7 +174,7 @@ impl Command {
         let mut create = vec!["create", "--name", &name];
         create.extend(arguments.iter().map(AsRef::as_ref));
 
-        // An interrupted call may have left one behind.
+        // An interrupted action may have left a container of this name behind.
         if self.call_successfully(&create).is_err() {
             self.remove(&name, AnonymousVolumes::Delete).ok();
             self.call_successfully(&create)?;
@@ -215,7 +224,7 @@ impl Command {
 
         let began = Instant::now();
         let verdict = self.call_within(timeout, process, pid)?;
-        // The command outlives the runtime's client.
+        // The timeout kills only the engine's client. The check in the container keeps running, so find it by its mark.
         if verdict.is_err() && began.elapsed() >= timeout {
             kill_marked(&mark);
         }
@@ -229,6 +238,7 @@ impl Command {
         }
     }
 
+    /// Runs a process as a health check: a timeout or a non-zero exit status makes the verdict an error.
     pub(super) fn call_within(
         &self,
         timeout: Duration,
@@ -295,7 +305,7 @@ fn last_lines(output: &Output) -> String {
     format!("{}; {line}", error_line(output))
 }
 
-fn missing(what: &str) -> Failure {
+fn not_installed(what: &str) -> Failure {
     Failure::new(ExitCode::NotInstalled, format!("{what} is not installed"))
 }
 
@@ -305,7 +315,7 @@ pub(super) fn kill_marked(mark: &str) {
 
     for process in common_fs::processes::Process::all().unwrap_or_default() {
         if process.variable(name).is_some_and(|found| found == value.as_bytes()) {
-            // It may have just exited.
+            // The kill fails if the process has just exited.
             let _ = kill(Pid::from_raw(process.pid), Signal::SIGKILL);
         }
     }
@@ -319,13 +329,14 @@ pub(super) fn error_line(output: &Output) -> String {
             && !["See '", "Run '", "Usage:"].iter().any(|start| line.starts_with(start))
     };
     let text = String::from_utf8_lossy(&output.stderr);
-    let mut messages = text.lines().rev().filter(is_message);
-    let error = messages.clone().find(|line| !is_warning(line));
-    let line = error.or_else(|| messages.next()).unwrap_or("no message");
+    let messages: Vec<&str> = text.lines().filter(is_message).collect();
+
+    let last_error = messages.iter().rfind(|line| !is_warning(line));
+    let line = last_error.or(messages.last()).copied().unwrap_or("no message");
     line.chars().take(LINE_MAX).collect()
 }
 
-/// Docker's form, and Podman's forms with and without a terminal.
+/// Whether a line is a warning, in Docker's format or in Podman's formats with and without a terminal.
 fn is_warning(line: &str) -> bool {
     line.starts_with("WARNING:")
         || line.starts_with("WARN[")
@@ -337,6 +348,8 @@ impl Runtime for Command {
         const STATE: &str =
             "{{.State.Running}} {{.State.Status}} {{.State.ExitCode}} {{.State.Pid}}";
         const SETTINGS: &str = "{{.Config.StopSignal}},{{.HostConfig.RestartPolicy.Name}}";
+
+        // The engine also accepts a prefix of an id as a name, so the result may be about another container.
         let identity = if could_be_id(name) { " {{.Id}} {{.Name}}" } else { "" };
         let format = format!("{STATE}{identity};{SETTINGS}");
 
@@ -353,6 +366,7 @@ impl Runtime for Command {
         }
 
         let text = String::from_utf8_lossy(&output.stdout);
+        // The output is `RUNNING STATUS EXIT_CODE PID [ID NAME];STOP_SIGNAL,RESTART_POLICY`.
         let (state, settings) = text.trim_end().split_once(';').unwrap_or((&text, ""));
         let state = match state.split_whitespace().collect::<Vec<_>>()[..] {
             [_, _, _, _, id, found] if is_another(name, id, found) => {

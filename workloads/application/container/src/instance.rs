@@ -222,10 +222,14 @@ impl<'a> Instance<'a> {
         })
     }
 
-    /// That has left only its mark of the start. The processes of an unknown engine cannot be looked for.
+    /// The record to assume for a container that an earlier release has started.
+    ///
+    /// An earlier release wrote no record for a container, only a marker file at its start. With a known engine, the
+    /// container's processes can be searched for instead. With an unknown engine they cannot, so the marker file means
+    /// that the container may still run.
     fn record_of_earlier_release(&self) -> Option<Record> {
-        let is_known = self.config.command().is_ok_and(|command| command.engine().is_some());
-        (!is_known && self.config.started_mark.exists()).then_some(Record::Invisible)
+        let is_known_engine = self.config.command().is_ok_and(|command| command.engine().is_some());
+        (!is_known_engine && self.config.started_mark.exists()).then_some(Record::Invisible)
     }
 
     fn inspect(&self) -> Result<Inspection, Failure> {

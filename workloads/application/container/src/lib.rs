@@ -1,7 +1,12 @@
 //! `ocf:systole:container`: a container run by Podman or Docker. It runs the services of applications, and also
 //! single containers and bundles that need its parameters.
 //!
-//! It keeps the invariants of all agents in [`resource_agents_agents`]. How the engines differ is stated in
+//! This file dispatches the agent's actions, and implements `start` and `monitor`. A container is either a server,
+//! which must keep running, or a task, which counts as running after it has exited successfully ([`Completion`]). The
+//! marker file [`Config::started_mark`] tells later actions what is known about the container. It is empty after a
+//! start, and may later contain [`SERVER`] or [`COMPLETED`].
+//!
+//! The agent keeps the invariants of all agents in [`resource_agents_agents`]. How the engines differ is stated in
 //! [`application_workload::engine`].
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
@@ -61,10 +66,10 @@ use self::runtime::{Runtime, State, Verdict};
 /// How long before its timeout a start stops waiting for the health checks.
 const REPORT_TIME: Duration = Duration::from_secs(3);
 /// With [`Completion::Early`], a container that a monitor finds running after this time is a server.
-const EARLY: Duration = Duration::from_secs(9);
+const EARLY_EXIT_PERIOD: Duration = Duration::from_secs(9);
 /// The content of a server's [`Config::started_mark`].
 const SERVER: &str = "server";
-/// Its content once the cluster has a record of the container's completion.
+/// The content of the marker file once the cluster has a record of the container's completion.
 const COMPLETED: &str = "completed";
 
 pub const AGENT: Agent = Agent {
@@ -74,27 +79,32 @@ pub const AGENT: Agent = Agent {
 };
 
 fn act(context: &Context, action: &str) -> Result<(), Failure> {
-    // The copy concerns no single container.
-    if action == copy::ACTION {
-        return data_copy::act(context);
+    match action {
+        // These actions need no `Config`, or read their own. A copy of data concerns no single container.
+        copy::ACTION => data_copy::act(context),
+        image::PULL => image::pull(context),
+        cib_model::container::COMMAND => one_off::run(context),
+        END_COMMANDS => dependents::end_all(context),
+
+        // These accept invalid parameters: a container that cannot have been started with them is not running.
+        "monitor" => match Config::for_existing(context) {
+            Some(config) => monitor(context, &config),
+            None => Err(Failure::answer(ExitCode::NotRunning)),
+        },
+        "stop" => {
+            if let Some(config) = Config::for_existing(context) {
+                stop::stop(context, &config)?;
+                clean_up(context, &config);
+            }
+            Ok(())
+        }
+
+        _ => act_with_valid_config(context, action),
     }
-    if action == image::PULL {
-        return image::pull(context);
-    }
-    if action == cib_model::container::COMMAND {
-        return one_off::run(context);
-    }
-    if action == END_COMMANDS {
-        return dependents::end_all(context);
-    }
-    if matches!(action, "monitor" | "stop") {
-        return match (Config::for_existing(context), action) {
-            (Some(config), "monitor") => monitor(context, &config),
-            (Some(config), _) => stop::stop(context, &config).map(|()| clean_up(context, &config)),
-            (None, "monitor") => Err(Failure::answer(ExitCode::NotRunning)),
-            (None, _) => Ok(()),
-        };
-    }
+}
+
+/// Runs one of the actions that fail if a parameter is invalid.
+fn act_with_valid_config(context: &Context, action: &str) -> Result<(), Failure> {
     let config = Config::of(context)?;
     match action {
         "start" => start(context, config),
@@ -113,12 +123,14 @@ fn act(context: &Context, action: &str) -> Result<(), Failure> {
 fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
     // Leave time to report a hanging pull or an unhealthy container, instead of a bare timeout.
     let mut deadline = Deadline::after(context.timeout() - REPORT_TIME.min(context.timeout() / 4));
+
     let state = host::ask_engine(&Instance::to_start(context, &config))?;
     let runtime = config.runtime(context.timeout())?;
     match state {
         State::Running { .. } if config.completion != Completion::Required => {
             return mark_started(context, &config, "");
         }
+        // A task that must complete is still running, so wait for it below.
         State::Running { .. } => {}
         State::Unsettled { status } => return Err(unsettled(&config, &status)),
         State::Ended { .. } | State::Absent if has_completed_earlier(&config)? => {
@@ -152,14 +164,14 @@ fn has_completed_earlier(config: &Config) -> Result<bool, Failure> {
     Ok(exits.begin()? == Outcome::Completed)
 }
 
-/// Tells the cluster that a task has completed. After a failure, the next monitor or the stop tries again.
+/// Tells the cluster that a task has completed. If that fails, the next monitor or the stop tries again.
 fn record_completion(config: &Config, state: &State) {
     let Some(exits) = &config.exits else { return };
     if !has_completed(config, state) || !may_stay_exited(config) || is_completion_recorded(config) {
         return;
     }
     match exits.note_completion() {
-        // Without the mark, it is only recorded once more.
+        // If the marker file cannot be written, the completion is merely recorded again.
         Ok(()) => _ = common_fs::volatile::write(&config.started_mark, COMPLETED),
         Err(failure) => eprintln!("{WARNING}{}", failure.reason.unwrap_or_default()),
     }
@@ -203,15 +215,18 @@ fn provide(context: &Context, config: &mut Config) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Creates and starts a new container, after its image, networks and volumes.
 fn create(context: &Context, config: &mut Config, deadline: &mut Deadline) -> Result<(), Failure> {
     let command = config.command()?;
     command
         .ensure_image(config, deadline.left())
         .map_err(|failure| failure.for_lack_of(Lack::Image))?;
+
     for network in &config.networks {
         networks::ensure(&command, network)?;
     }
     volumes::prepare(&command, config)?;
+
     let mut has_data = !config.volumes.is_empty();
     if config.is_service {
         let names = image_volumes::mount(&command, config)?;
@@ -234,6 +249,7 @@ fn create(context: &Context, config: &mut Config, deadline: &mut Deadline) -> Re
         }
         result => result?,
     }
+
     addresses::remember(&command, config);
     if has_data {
         lost_data::close_orders(context, config);
@@ -241,6 +257,7 @@ fn create(context: &Context, config: &mut Config, deadline: &mut Deadline) -> Re
     Ok(())
 }
 
+/// Writes the marker file. A task needs the file to count as completed, so only for a task is a failed write an error.
 fn mark_started(context: &Context, config: &Config, content: &str) -> Result<(), Failure> {
     let written = std::fs::create_dir_all(context.state_dir())
         .and_then(|()| common_fs::volatile::write(&config.started_mark, content));
@@ -254,6 +271,7 @@ fn mark_started(context: &Context, config: &Config, content: &str) -> Result<(),
     }
 }
 
+/// Removes the files that a start has written on the host.
 fn clean_up(context: &Context, config: &Config) {
     secrets::remove(context, &config.name);
     payload::remove(context, &config.name);
@@ -261,7 +279,8 @@ fn clean_up(context: &Context, config: &Config) {
     let _ = std::fs::remove_file(&config.started_mark);
 }
 
-fn has_exited(config: &Config, status: &str, exit_code: i64) -> String {
+/// The exit reason for a container that has ended.
+fn exit_reason(config: &Config, status: &str, exit_code: i64) -> String {
     match status {
         runtime::GONE => format!("The processes of container {} have ended", config.name),
         "exited" | "stopped" => {
@@ -277,27 +296,28 @@ fn has_completed(config: &Config, state: &State) -> bool {
     config.completion != Completion::Never && matches!(status.as_str(), "exited" | "stopped")
 }
 
-/// False if the cluster has not started the container, or if it has turned out to be a server.
+/// Whether a successful exit counts as completion. It does not if the cluster has not started the container, or if the
+/// container has turned out to be a server.
 fn may_stay_exited(config: &Config) -> bool {
     std::fs::read_to_string(&config.started_mark).is_ok_and(|text| text != SERVER)
 }
 
-fn note_server(config: &Config) {
-    let age = config
-        .started_mark
-        .metadata()
-        .and_then(|mark| mark.modified())
-        .ok()
-        .and_then(|at| at.elapsed().ok());
-    if config.completion == Completion::Early
-        && age.is_some_and(|age| age >= EARLY)
-        && may_stay_exited(config)
-    {
-        // The next monitor tries again.
+/// Marks a running container as a server once it has outlived [`EARLY_EXIT_PERIOD`]. A later exit is then a failure.
+fn mark_if_server(config: &Config) {
+    if config.completion != Completion::Early {
+        return;
+    }
+    let Ok(started_at) = config.started_mark.metadata().and_then(|mark| mark.modified()) else {
+        return;
+    };
+
+    if started_at.elapsed().is_ok_and(|age| age >= EARLY_EXIT_PERIOD) && may_stay_exited(config) {
+        // If the write fails, the next monitor tries again.
         let _ = common_fs::volatile::write(&config.started_mark, SERVER);
     }
 }
 
+/// The failure for a container that neither runs nor has ended, such as a paused one.
 fn unsettled(config: &Config, status: &str) -> Failure {
     Failure::generic(format!("Container {} is {status}", config.name))
 }
@@ -310,11 +330,13 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
         }
         other => other?,
     };
+
     record_completion(config, &state);
     match state {
         _ if has_completed(config, &state) && may_stay_exited(config) => Ok(()),
         State::Absent | State::Ended { .. } if is_completion_recorded(config) => Ok(()),
-        // A start waits for the exit. If this counted as started, what depends on the job would not.
+        // The start of such a task waits for its exit, so that start was interrupted. If the task counted as started,
+        // the resources that depend on it would start before it has completed.
         State::Running { .. } if config.completion == Completion::Required => {
             Err(Failure::generic(format!(
                 "The start of container {} was interrupted before it completed",
@@ -322,43 +344,45 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
             )))
         }
         State::Running { pid } => {
-            pid.into_iter().for_each(ocf::name_process);
+            if let Some(pid) = pid {
+                ocf::name_process(pid);
+            }
             if !context.is_probe() {
                 ports::restore_forwarding(config);
-                note_server(config);
+                mark_if_server(config);
             }
             check_health(&instance, config, pid)
         }
         State::Absent => Err(Failure::answer(ExitCode::NotRunning)),
         State::Unsettled { status } => Err(unsettled(config, &status)),
         State::Ended { status, exit_code } => {
-            Err(Failure::new(ExitCode::NotRunning, has_exited(config, &status, exit_code)))
+            Err(Failure::new(ExitCode::NotRunning, exit_reason(config, &status, exit_code)))
         }
     }
 }
 
 fn check_health(instance: &Instance<'_>, config: &Config, pid: Option<i32>) -> Result<(), Failure> {
-    // This has no timeout of its own, after which the engine could be asked.
+    // Check the engine first: `monitor_cmd` has no timeout of its own, so a hung engine would block it.
     if config.monitor_cmd.is_some() {
-        match instance.engine_fault() {
-            Some(fault) => skip_check(&fault),
-            None => excuse_engine(instance, check_inside(config))?.map_err(Failure::generic)?,
+        if let Some(fault) = instance.engine_fault() {
+            log_skipped_check(&fault);
+        } else {
+            let verdict = pass_if_engine_failed(instance, run_monitor_cmd(config))?;
+            verdict.map_err(Failure::generic)?;
         }
     }
 
     let Some(health) = &config.health else { return Ok(()) };
-    let mut verdict = excuse_engine(
-        instance,
-        health.check_command(&config.runtime, &config.name, pid, health.timeout),
-    )?;
+    let result = health.check_command(&config.runtime, &config.name, pid, health.timeout);
+    let mut verdict = pass_if_engine_failed(instance, result)?;
     if verdict.is_ok() {
         verdict = health.check_port(pid, health.timeout)?;
     }
     health.count(verdict).map_err(Failure::generic)
 }
 
-/// A check that has failed because of the engine says nothing about the container.
-fn excuse_engine(
+/// Counts a health check as passed if it has failed because of the engine, which says nothing about the container.
+fn pass_if_engine_failed(
     instance: &Instance<'_>,
     result: Result<Verdict, Failure>,
 ) -> Result<Verdict, Failure> {
@@ -369,16 +393,16 @@ fn excuse_engine(
     };
     let Some(fault) = fault else { return result };
 
-    skip_check(&fault);
+    log_skipped_check(&fault);
     Ok(Ok(()))
 }
 
-fn skip_check(fault: &str) {
+fn log_skipped_check(fault: &str) {
     eprintln!("the container runs, but its health command cannot: {fault}");
 }
 
 /// Runs `monitor_cmd`, which only the action's timeout limits.
-fn check_inside(config: &Config) -> Result<Verdict, Failure> {
+fn run_monitor_cmd(config: &Config) -> Result<Verdict, Failure> {
     let Some(check) = &config.monitor_cmd else { return Ok(Ok(())) };
     let words = ["sh", "-c", check].map(str::to_owned);
     let verdict = config.command()?.execute(&config.name, &words, Duration::MAX, None)?;

@@ -11,7 +11,7 @@ use super::config::Config;
 use super::instance::Instance;
 use super::parameters::Completion;
 use super::runtime::State;
-use super::{REPORT_TIME, check_inside, has_completed, has_exited, unsettled};
+use super::{REPORT_TIME, exit_reason, has_completed, run_monitor_cmd, unsettled};
 
 /// Set by the cluster: how often the container has failed lately, on all nodes.
 const RECENT_FAILURES: &str = "OCF_RESKEY_CRM_meta_recent_failures";
@@ -80,7 +80,7 @@ pub(super) fn wait_until_healthy(
             Completion::Required => {
                 Err(format!("Container {} has not completed in time", config.name))
             }
-            _ => check_inside(config)?,
+            _ => run_monitor_cmd(config)?,
         };
         if verdict.is_ok()
             && let Some(health) = &config.health
@@ -115,7 +115,7 @@ fn running_process(config: &Config, state: State) -> Result<Option<i32>, Failure
         State::Ended { status, exit_code } => {
             // This code tells a deployment that the service may only be waiting for another one.
             let code = if config.is_service { ExitCode::NotRunning } else { ExitCode::Generic };
-            Err(Failure::new(code, has_exited(config, &status, exit_code)))
+            Err(Failure::new(code, exit_reason(config, &status, exit_code)))
         }
         State::Absent => Err(Failure::generic(format!(
             "Container {} disappeared after it was started",
