@@ -1,5 +1,11 @@
-//! An instance's long-running supervisor. Its loop observes the state, steps the member and executes the
-//! decision.
+//! The supervisor: the long-running process that manages one PostgreSQL instance.
+//!
+//! Replication and failover are decided by a [`Member`], a state machine without I/O. The supervisor is its driver.
+//! Each step of the loop reads the state that the members share through the cluster, observes the local server, steps
+//! the member, executes the member's action, and publishes the member's report.
+//!
+//! Only the loop changes the member. Other threads run slow jobs and receive the agent's orders, and send an [`Event`]
+//! to the loop. The agent's actions get their answer from the [`Monitor`], so they never wait for a step.
 
 mod configure;
 mod duties;
@@ -20,7 +26,7 @@ use database_replication::login::Refusal;
 use database_replication::monitor::{Faults, Monitor, Publication};
 use database_replication::shutdown::Shutdown;
 use database_replication::{Data, Decision, Job, Local, Member, Position, Report};
-use database_replication::{Request, Role, Server, State};
+use database_replication::{Request, Role, Server, Shared, State};
 
 use super::archive::Archive;
 use super::cluster::{self, Cluster};
@@ -50,29 +56,43 @@ use super::watchdog::Watchdog;
 use super::{METADATA, diagnosis, jobs, room};
 use resource_agents_agents::ocf::Context;
 
-/// The time between steps. It grows once the member is steady, and once nothing has changed for [`BUSY_TIME`].
-const PAUSES: [Duration; 3] =
-    [Duration::from_millis(10), Duration::from_millis(100), Duration::from_millis(500)];
+/// The pause between steps while the member is not steady and something has changed within [`BUSY_TIME`].
+const SHORT_PAUSE: Duration = Duration::from_millis(10);
+/// The pause if the member is steady or nothing has changed, but not both; also after an error, and during a stop.
+const MEDIUM_PAUSE: Duration = Duration::from_millis(100);
+/// The pause once the member is steady and nothing has changed for [`BUSY_TIME`].
+const LONG_PAUSE: Duration = Duration::from_millis(500);
+/// The pause after a step that has executed an action.
+const PAUSE_AFTER_ACTION: Duration = Duration::from_millis(1);
+/// The capacity of the event queue, and the number of queued events that are handled before a step.
+const EVENTS_MAX: usize = 64;
 /// The longest pause of a primary, which bounds the age of what it remembers as acknowledged.
 const PRIMARY_PAUSE: Duration = Duration::from_millis(200);
 /// How often a pausing standby checks that its WAL receiver exists.
 const RECEIVER_POLL: Duration = Duration::from_millis(50);
+/// How long after a change the pauses stay shorter.
 const BUSY_TIME: Duration = Duration::from_secs(2);
+/// The interval of the periodic work in [`upkeep`].
 const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 /// Settings are checked this often, and in each maintenance run for some time after a reload.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 const PROMOTED_BY_HAND: &str = "it was promoted by hand, and is being converted back to a standby";
 
+/// A message from another thread to the loop.
 enum Event {
+    /// The cluster's state may have changed, so the next step is due at once.
     Wake,
+    /// An order from one of the agent's actions.
     Order(Order),
-    Written(anyhow::Result<()>),
+    /// A write of the database's record to the cluster has ended.
+    RecordWritten(anyhow::Result<()>),
     JobEnded(anyhow::Result<()>),
+    /// The postmaster has exited, for this reason.
     ServerEnded(String),
     PoolersPaused,
 }
 
-/// Shared with the threads that answer for the loop.
+/// The [`Monitor`] and its clock, shared with the threads that must keep working while the loop is blocked.
 #[derive(Clone)]
 struct SharedMonitor {
     monitor: Arc<Mutex<Monitor>>,
@@ -92,10 +112,13 @@ impl SharedMonitor {
 struct Supervisor {
     config: Config,
     installation: Installation,
+    /// The name of this node.
     node: String,
     journal: Journal,
     events: SyncSender<Event>,
     monitor: SharedMonitor,
+
+    /// The state machine that makes all decisions.
     member: Member,
     progress: ProgressWriter,
     cluster: Cluster,
@@ -108,7 +131,10 @@ struct Supervisor {
     slots: Slots,
     inspection: Inspection,
     logins: Logins,
+
+    /// The server's main process, from its start until its exit has been handled.
     postmaster: Option<Postmaster>,
+    /// The supervisor's own session with the server.
     sql: Option<Connection>,
     observer: Observer,
     refusals: Refusals,
@@ -118,17 +144,23 @@ struct Supervisor {
     /// The data comes from `copy_command`, and has not streamed yet.
     has_unproven_copy: bool,
     replication: Replication,
-    /// The quorum has changed, so commits that wait may have their copies already.
+    /// The synchronous quorum has changed. Waiting commits may satisfy the new one, but PostgreSQL releases them only
+    /// when a standby replies.
     needs_replies: bool,
+    /// The node from which the server is configured to stream.
     upstream: Option<String>,
+
+    /// The job that runs in another thread.
     job: Option<(Job, Arc<Signals>)>,
     /// The shell command of the latest order to restore.
     restore_command: String,
     /// The directories that restores and rebuilds have moved aside.
     kept_data: Vec<PathBuf>,
+    /// The thread that deletes data which was moved aside.
     deletion: Option<JoinHandle<anyhow::Result<()>>>,
     /// The end of the WAL when the server last responded.
-    end: Option<Position>,
+    wal_end: Option<Position>,
+
     checked: Checked,
     settings_refusal: Option<Refusal>,
     /// The number of requests to reload, and why the latest has failed.
@@ -138,14 +170,20 @@ struct Supervisor {
     order_closed_at: Option<Instant>,
     /// The password hash that this supervisor gave the replication role, unless that has to be done again.
     role_hash: Option<String>,
+    /// When the periodic work last ran.
     upkeep_at: Option<Instant>,
+    /// When the server's settings were last checked.
     checked_at: Option<Instant>,
+    /// When the server's settings were last written and reloaded.
     reloaded_at: Instant,
+
     /// The last failure of the driver itself, until a step succeeds.
     error: Option<(String, Instant)>,
     /// A manual change that was reverted.
     notice: Option<(String, Instant)>,
-    last: Report,
+    /// The report of the previous step.
+    last_report: Report,
+    /// The time of the latest event, or change of the record or the report. It determines the pause between steps.
     changed_at: Instant,
     is_stopping: bool,
 }
@@ -163,13 +201,16 @@ pub(super) fn run() -> anyhow::Result<()> {
     let Order::Configure(environment) = control::receive(std::io::stdin())? else {
         bail!("the supervisor is started by the action 'start'");
     };
+
     let context = context_of(environment);
     let config = config_of(&context)?;
     let node = context.node().context("the node has no name")?.to_owned();
     let node_directory = setup::open_node_directory(&config.place);
     let listener = setup::prepare(&context, &config)?;
-    let (events, inbox) = sync_channel(64);
-    let (journal, wake) = (Journal::of(&config.place), events.clone());
+
+    let (events, inbox) = sync_channel(EVENTS_MAX);
+    let journal = Journal::of(&config.place);
+    let wake = events.clone();
     let progress = ProgressFiles::open(&config.place.home, node_directory, journal.clone())?;
     let mut supervisor = Supervisor {
         installation: Installation::find(&config)?,
@@ -206,7 +247,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         restore_command: String::new(),
         kept_data: Vec::new(),
         deletion: None,
-        end: None,
+        wal_end: None,
         checked: Checked::default(),
         settings_refusal: None,
         reloads: 0,
@@ -218,16 +259,20 @@ pub(super) fn run() -> anyhow::Result<()> {
         reloaded_at: Instant::now(),
         error: None,
         notice: None,
-        last: Report::default(),
+        last_report: Report::default(),
         changed_at: Instant::now(),
         is_stopping: false,
     };
-    let (monitor, events, watchdog) =
-        (supervisor.monitor.clone(), supervisor.events.clone(), supervisor.watchdog.clone());
+
+    // This thread answers the agent's actions, so that they do not wait for a step.
+    let monitor = supervisor.monitor.clone();
+    let events = supervisor.events.clone();
+    let watchdog = supervisor.watchdog.clone();
     std::thread::Builder::new().spawn(move || {
-        control::serve(&listener, |order| answer(order, &monitor, &events, &watchdog))
+        control::serve(&listener, |order| answer_order(order, &monitor, &events, &watchdog))
     })?;
 
+    // This thread reports hung storage, which also blocks the loop.
     let monitor = supervisor.monitor.clone();
     let watchdog = supervisor.watchdog.clone();
     let amender = supervisor.cluster.amender();
@@ -244,7 +289,8 @@ pub(super) fn run() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn answer(
+/// Returns the instance's status to the agent at once, and forwards the order to the loop.
+fn answer_order(
     order: Order,
     monitor: &SharedMonitor,
     events: &SyncSender<Event>,
@@ -271,27 +317,42 @@ impl Supervisor {
         self.monitor.now()
     }
 
+    /// Handles events and runs steps until the instance has stopped.
     fn run(&mut self, inbox: &Receiver<Event>) {
         let mut pause = Duration::ZERO;
-        while !(self.is_stopping && self.postmaster.is_none() && self.archive.wind_down()) {
-            let first = self.await_event(inbox, pause);
-            first.into_iter().chain(inbox.try_iter().take(64)).for_each(|event| self.handle(event));
+        loop {
+            // A stop is complete once the server has exited and the archiving task has ended.
+            if self.is_stopping && self.postmaster.is_none() && self.archive.wind_down() {
+                break;
+            }
+
+            if let Some(event) = self.await_event(inbox, pause) {
+                self.handle(event);
+            }
+            for event in inbox.try_iter().take(EVENTS_MAX) {
+                self.handle(event);
+            }
+
             self.monitor.lock().step_begins(self.now());
             self.watch_shutdown();
             if self.is_stopping {
-                pause = PAUSES[1];
+                pause = MEDIUM_PAUSE;
                 if self.postmaster.as_ref().is_some_and(|server| !server.is_stopping()) {
                     self.stop_server();
                 }
                 continue;
             }
-            pause = self.step().unwrap_or_else(|error| {
-                self.failed(&error);
-                PAUSES[1]
-            });
+
+            pause = match self.step() {
+                Ok(pause) => pause,
+                Err(error) => {
+                    self.note_error(&error);
+                    MEDIUM_PAUSE
+                }
+            };
         }
 
-        self.hand_over_ledger().unwrap_or_else(|error| self.failed(&error));
+        self.hand_over_ledger().unwrap_or_else(|error| self.note_error(&error));
         self.release_poolers();
         setup::withdraw(&self.config);
         self.journal.note("instance stopped");
@@ -321,8 +382,10 @@ impl Supervisor {
         postmaster.watch_shutdown(&self.installation, &others);
     }
 
-    /// Nobody would be left to resume the poolers after the last instance. Each withdraws its report before it
-    /// looks for others, so one of several that stop together finds none.
+    /// Resumes the connection poolers if this is the last instance, because no other would be left to do that.
+    ///
+    /// Each instance withdraws its report before it reads the other reports. If several stop at the same time, at least
+    /// one of them therefore finds no other.
     fn release_poolers(&mut self) {
         if self.poolers.is_empty() {
             return;
@@ -335,7 +398,9 @@ impl Supervisor {
         }
     }
 
-    /// The exit of the WAL receiver also ends the pause, because a crashed primary waits for this standby's answer.
+    /// Waits up to `pause` for an event.
+    ///
+    /// The exit of the WAL receiver also ends the wait, because a crashed primary waits for this standby's answer.
     fn await_event(&mut self, inbox: &Receiver<Event>, pause: Duration) -> Option<Event> {
         let Some(receiver) = self.observer.receiver_pid.take() else {
             return inbox.recv_timeout(pause).ok();
@@ -351,7 +416,8 @@ impl Supervisor {
         }
     }
 
-    fn failed(&mut self, error: &anyhow::Error) {
+    /// Keeps an error for the member's report, and writes it to the journal unless it repeats the previous one.
+    fn note_error(&mut self, error: &anyhow::Error) {
         let text = format!("{error:#}");
         if self.error.as_ref().is_none_or(|(known, _)| *known != text) {
             self.journal.note(&text);
@@ -363,48 +429,19 @@ impl Supervisor {
         let now = self.now();
         match event {
             Event::Wake | Event::Order(Order::Status) => return,
-            Event::Order(order @ (Order::Promote | Order::Demote)) => {
-                let role =
-                    if matches!(order, Order::Promote) { Role::Primary } else { Role::Standby };
-                self.journal.note(&format!("the cluster assigned the role {role:?}"));
-                self.member.set_role(now, role);
-                self.role_hash = None;
-                self.monitor.lock().order_delivered();
-            }
+            Event::Order(Order::Promote) => self.assign_role(now, Role::Primary),
+            Event::Order(Order::Demote) => self.assign_role(now, Role::Standby),
             Event::Order(Order::Configure(environment)) => {
                 match config_of(&context_of(environment)) {
                     Ok(config) => self.configure(config),
-                    Err(error) => self.failed(&error),
+                    Err(error) => self.note_error(&error),
                 }
             }
             Event::Order(Order::Stop) => self.is_stopping = true,
-            Event::Written(result) => {
-                result.iter().for_each(|()| self.journal.note("record written"));
-                if let Err(error) = &result {
-                    self.journal.note(&format!("cannot write the record: {error:#}"));
-                }
-                self.cluster.forget();
-                self.member.write_ended(now, result.is_ok());
-                if result.is_err_and(|error| super::cluster::is_lack_of_quorum(&error)) {
-                    self.member.write_lacked_quorum(now);
-                }
-            }
+            Event::RecordWritten(result) => self.record_written(now, result),
             Event::JobEnded(result) => {
                 let Some((job, _)) = self.job.take() else { return };
-                let result = result.map_err(|error| format!("{error:#}"));
-                self.journal.note(&format!(
-                    "{job:?} finished: {}",
-                    result.as_ref().map_or_else(|e| e.as_str(), |()| "done")
-                ));
-                if job.replaces_data() {
-                    self.end = self.end.filter(|_| result.is_err());
-                    self.reopen_data().unwrap_or_else(|error| self.failed(&error));
-                }
-                self.member.job_ended(
-                    now,
-                    &job,
-                    result.map_err(|reason| jobs::classify(&job, reason)),
-                );
+                self.job_ended(now, &job, result);
             }
             Event::ServerEnded(reason) => self.server_ended(reason),
             Event::PoolersPaused => self.member.poolers_paused(now),
@@ -412,7 +449,47 @@ impl Supervisor {
         self.changed_at = Instant::now();
     }
 
-    /// New data may be of another major version, and has its own login rules.
+    fn assign_role(&mut self, now: Duration, role: Role) {
+        self.journal.note(&format!("the cluster assigned the role {role:?}"));
+        self.member.set_role(now, role);
+        self.role_hash = None;
+        self.monitor.lock().order_delivered();
+    }
+
+    fn record_written(&mut self, now: Duration, result: anyhow::Result<()>) {
+        match &result {
+            Ok(()) => self.journal.note("record written"),
+            Err(error) => self.journal.note(&format!("cannot write the record: {error:#}")),
+        }
+
+        // Invalidate the cache, so that the next step sees the write.
+        self.cluster.forget();
+        self.member.write_ended(now, result.is_ok());
+        if result.is_err_and(|error| cluster::is_lack_of_quorum(&error)) {
+            self.member.write_lacked_quorum(now);
+        }
+    }
+
+    fn job_ended(&mut self, now: Duration, job: &Job, result: anyhow::Result<()>) {
+        let result = result.map_err(|error| format!("{error:#}"));
+        let outcome = match &result {
+            Ok(()) => "done",
+            Err(reason) => reason,
+        };
+        self.journal.note(&format!("{job:?} finished: {outcome}"));
+
+        if job.replaces_data() {
+            if result.is_ok() {
+                // The known end of the WAL belonged to the data that has been replaced.
+                self.wal_end = None;
+            }
+            self.reopen_data().unwrap_or_else(|error| self.note_error(&error));
+        }
+        self.member.job_ended(now, job, result.map_err(|reason| jobs::classify(job, reason)));
+    }
+
+    /// Reads the data directory again after a job. New data may be of another major version, and has its own login
+    /// rules.
     fn reopen_data(&mut self) -> anyhow::Result<()> {
         self.directory.reopen()?;
         self.installation = Installation::find(&self.config)?;
@@ -420,6 +497,7 @@ impl Supervisor {
         Ok(())
     }
 
+    /// Passes an operator's pending request, if any, to the member.
     fn take_request(&mut self) -> anyhow::Result<()> {
         let Some(request) = self.cluster.take_request()? else { return Ok(()) };
         self.journal.note(&format!("operator request: {}", request.name()));
@@ -443,7 +521,7 @@ impl Supervisor {
         self.upstream = None;
         self.watchdog.watch(None);
         self.self_test = SelfTest::default();
-        self.directory.reopen().unwrap_or_else(|error| self.failed(&error));
+        self.directory.reopen().unwrap_or_else(|error| self.note_error(&error));
 
         // A server may crash or be killed while it shuts down. Its next start is then a crash recovery.
         if was_asked
@@ -459,7 +537,7 @@ impl Supervisor {
             self.member.server_rejected_data();
         }
         if let Err(error) = settings::retire_rejected_certificate(&self.config, &reason) {
-            self.failed(&error);
+            self.note_error(&error);
         }
         let is_port_taken = diagnosis::is_port_taken(&reason);
         self.member.server_ended(self.now(), reason);
@@ -468,24 +546,13 @@ impl Supervisor {
         }
     }
 
-    /// Returns the time until the next step.
+    /// Observes the cluster and the server, lets the member decide, executes its action, and publishes its report.
+    /// Returns the pause until the next step.
     fn step(&mut self) -> anyhow::Result<Duration> {
-        let record = self.cluster.record.clone();
-        let shared = self.cluster.read().inspect_err(|error| self.failed(error)).ok();
-        if record != self.cluster.record {
-            self.changed_at = Instant::now();
-        }
-        if shared.is_some() {
-            self.member.set_hands_off(self.now(), self.cluster.is_hands_off);
-            self.member.set_distant(self.cluster.distant_from(&self.node));
-            self.member.set_abandoned(self.cluster.abandoned.clone());
-            self.follow_added_nodes();
-            self.take_request().unwrap_or_else(|error| self.failed(&error));
-            self.close_creation_order();
-        }
+        let shared = self.read_cluster();
 
         let local = self.observe();
-        self.prompt_replies(&local.server).unwrap_or_else(|error| self.failed(&error));
+        self.prompt_replies(&local.server).unwrap_or_else(|error| self.note_error(&error));
         let decision = self.member.step(self.now(), &local, shared.as_ref());
         self.progress.update(self.member.progress());
         let Decision { action, mut report, score, health, is_steady, probes } = decision;
@@ -494,61 +561,107 @@ impl Supervisor {
         }
         self.complete(&mut report);
         self.step_duties(&local, shared.as_ref(), &mut report);
-        if (report.state, &report.problem) != (self.last.state, &self.last.problem) {
+        self.remember_report(&report);
+        self.monitor.lock().decided(&health);
+
+        let has_acted = action.is_some();
+        // The error of a failed action is returned only after the report has been published.
+        let action_result = match action {
+            Some(action) => self.carry_out(action, shared.as_ref()),
+            None => Ok(()),
+        };
+
+        // The upkeep precedes the publication, because standbys connect as soon as they learn of a new primary.
+        self.upkeep(&local, shared.as_ref(), report.state)
+            .unwrap_or_else(|error| self.note_error(&error));
+
+        let mut is_published = false;
+        if let Some(shared) = &shared {
+            let is_missing = !shared.reports.contains_key(&self.node);
+            match self.cluster.publish(&report, score, is_missing) {
+                Ok(_) => is_published = true,
+                Err(error) => self.note_error(&error),
+            }
+        }
+        let publication = if is_published {
+            Publication::Done
+        } else if let Some((reason, _)) = &self.error {
+            Publication::Failed(reason.clone())
+        } else {
+            Publication::Pending
+        };
+        self.monitor.lock().step_ended(&health, publication);
+        action_result?;
+
+        if local.is_replaced && matches!(report.state, State::Primary | State::Streaming) {
+            self.directory.accept_files()?;
+        }
+        Ok(if has_acted { PAUSE_AFTER_ACTION } else { self.idle_pause(report.state, is_steady) })
+    }
+
+    /// Reads the state that the members share, and passes the cluster's settings and requests to the member. Returns
+    /// `None` if the cluster cannot be read.
+    fn read_cluster(&mut self) -> Option<Shared> {
+        let previous_record = self.cluster.record.clone();
+        let shared = self.cluster.read();
+        if let Err(error) = &shared {
+            self.note_error(error);
+        }
+        if self.cluster.record != previous_record {
+            self.changed_at = Instant::now();
+        }
+        let shared = shared.ok()?;
+
+        self.member.set_hands_off(self.now(), self.cluster.is_hands_off);
+        self.member.set_distant(self.cluster.distant_from(&self.node));
+        self.member.set_abandoned(self.cluster.abandoned.clone());
+        self.follow_added_nodes();
+        self.take_request().unwrap_or_else(|error| self.note_error(&error));
+        self.close_creation_order();
+        Some(shared)
+    }
+
+    /// Keeps the report of this step, and writes to the journal if the state or the problem has changed.
+    fn remember_report(&mut self, report: &Report) {
+        if report.state != self.last_report.state || report.problem != self.last_report.problem {
             let problem =
                 report.problem.as_ref().map(|text| format!(": {text}")).unwrap_or_default();
             self.journal.note(&format!("{}{problem}", report.state.name()));
             self.changed_at = Instant::now();
         }
-        self.last = report.clone();
-        self.monitor.lock().decided(&health);
-
-        let has_acted = action.is_some();
-        let done = action.map_or(Ok(()), |action| self.carry_out(action, shared.as_ref()));
-        // Standbys connect as soon as they learn of a new primary.
-        self.upkeep(&local, shared.as_ref(), report.state)
-            .unwrap_or_else(|error| self.failed(&error));
-        let is_published = shared.as_ref().is_some_and(|shared| {
-            let is_missing = !shared.reports.contains_key(&self.node);
-            self.cluster
-                .publish(&report, score, is_missing)
-                .inspect_err(|error| self.failed(error))
-                .is_ok()
-        });
-        let publication = match &self.error {
-            _ if is_published => Publication::Done,
-            Some((reason, _)) => Publication::Failed(reason.clone()),
-            None => Publication::Pending,
-        };
-        self.monitor.lock().step_ended(&health, publication);
-        done?;
-
-        if local.is_replaced && matches!(report.state, State::Primary | State::Streaming) {
-            self.directory.accept_files()?;
-        }
-        if has_acted {
-            return Ok(PAUSES[0] / 10);
-        }
-        let is_calm = self.changed_at.elapsed() >= BUSY_TIME;
-        let pause = PAUSES[usize::from(is_steady) + usize::from(is_calm)];
-        Ok(if report.state == State::Primary { pause.min(PRIMARY_PAUSE) } else { pause })
+        self.last_report = report.clone();
     }
 
+    /// The pause after a step without an action.
+    fn idle_pause(&self, state: State, is_steady: bool) -> Duration {
+        let is_quiet = self.changed_at.elapsed() >= BUSY_TIME;
+        let pause = match (is_steady, is_quiet) {
+            (true, true) => LONG_PAUSE,
+            (true, false) | (false, true) => MEDIUM_PAUSE,
+            (false, false) => SHORT_PAUSE,
+        };
+        if state == State::Primary { pause.min(PRIMARY_PAUSE) } else { pause }
+    }
+
+    /// Collects the member's input about this node: its data directory, its server and its job.
     fn observe(&mut self) -> Local {
         let job = self.job.as_ref().map(|(job, _)| job.clone());
         let data = match &job {
             Some(job) if job.replaces_data() => Data::Unusable,
             // Data that cannot be read must not be replaced.
             _ => self.directory.observe(&self.installation).unwrap_or_else(|error| {
-                self.failed(&error);
+                self.note_error(&error);
                 Data::Foreign
             }),
         };
+
         let is_replaced = job.is_none() && self.directory.marker.is_replaced();
-        // The server may be stopped because of this before it is ever seen as a primary.
+        // Tainted data has WAL from a promotion that no member performed. Tell the operator here: the member may stop
+        // the server for that reason before `ask_server` has ever seen it as a primary.
         if matches!(&data, Data::Present(files) if files.is_tainted) && !is_replaced {
             self.notice(PROMOTED_BY_HAND);
         }
+
         let server = match &self.postmaster {
             None => Server::Down,
             Some(postmaster) if postmaster.is_stopping() => Server::Stopping(postmaster.role),
@@ -557,8 +670,10 @@ impl Supervisor {
                 self.ask_server().unwrap_or(starting)
             }
         };
-        self.end = server.log().map(|log| log.position).or(self.end);
-        let (upstream, stored) = (self.upstream.clone(), self.directory.stored());
+
+        self.wal_end = server.log().map(|log| log.position).or(self.wal_end);
+        let upstream = self.upstream.clone();
+        let stored = self.directory.stored();
         self.watch_stream(&server);
         let symptoms = self.symptoms(&data, &server);
         Local {
@@ -575,12 +690,16 @@ impl Supervisor {
         }
     }
 
+    /// Queries the running server for its state. Returns `None` if it does not respond yet.
     fn ask_server(&mut self) -> Option<Server> {
         // Keep the connection open, in case clients use up all connection slots.
-        let sql = self.sql.take().filter(|sql| !sql.is_closed());
-        let sql = sql.or_else(|| {
-            self.is_ready().then(|| Connection::open(&self.config, QUERY_TIME).ok())?
-        })?;
+        let open_session = self.sql.take().filter(|sql| !sql.is_closed());
+        let sql = match open_session {
+            Some(sql) => sql,
+            None if self.is_ready() => Connection::open(&self.config, QUERY_TIME).ok()?,
+            None => return None,
+        };
+
         let known = Known {
             installation: &self.installation,
             data: &self.config.place.data,
@@ -592,30 +711,39 @@ impl Supervisor {
         let observed = self.observer.observe(&sql, &known);
         self.sql = Some(sql);
 
-        // Without its own session, the member would notice no other stall.
+        // A signal may have stopped the backend of this session. The member needs the session to notice any other
+        // stall.
         if let Err(error) = &observed
             && matches!(error.downcast_ref(), Some(super::sql::Error::TimedOut))
         {
             self.observer.resume_session();
         }
 
-        let server = observed.ok();
-        let role = server.as_ref()?.role()?;
-        self.postmaster.iter_mut().for_each(|postmaster| postmaster.role = role);
+        let server = observed.ok()?;
+        let role = server.role()?;
+        if let Some(postmaster) = &mut self.postmaster {
+            postmaster.role = role;
+        }
         if role == Role::Primary && !self.replication.is_primary {
             self.notice(PROMOTED_BY_HAND);
         }
-        let consistent =
-            self.directory.update(|marker| (marker.is_copied, marker.is_rewound) = (false, false));
-        consistent.unwrap_or_else(|error| self.failed(&error));
-        server
+
+        // A server that answers queries has reached a consistent state after its copy or rewind.
+        let updated = self.directory.update(|marker| {
+            marker.is_copied = false;
+            marker.is_rewound = false;
+        });
+        updated.unwrap_or_else(|error| self.note_error(&error));
+        Some(server)
     }
 
-    /// A refused connection would cost a process and a line in the server's log.
+    /// Whether the server accepts connections. This is checked first, because each refused connection would cost a
+    /// process and a line in the server's log.
     fn is_ready(&self) -> bool {
         super::processes::is_ready(&self.config.place.data)
     }
 
+    /// Shows a notice in the member's report. A notice that keeps being repeated is written to the journal only once.
     fn notice(&mut self, text: &str) {
         if self.notice.as_ref().is_none_or(|(last, at)| last != text || at.elapsed() >= CHECK_EVERY)
         {

@@ -65,7 +65,7 @@ impl Supervisor {
 
     fn reload(&mut self) {
         self.locate_logins();
-        self.write_settings(true).unwrap_or_else(|error| self.failed(&error));
+        self.write_settings(true).unwrap_or_else(|error| self.note_error(&error));
         self.reloaded_at = Instant::now();
     }
 
@@ -108,7 +108,7 @@ impl Supervisor {
         let Some(refusal) = Refusal::after_change(was_reachable, login) else { return };
 
         self.settings_refusal = Some(refusal);
-        settings::accept(former).unwrap_or_else(|error| self.failed(&error));
+        settings::accept(former).unwrap_or_else(|error| self.note_error(&error));
         self.reload();
     }
 
@@ -120,7 +120,7 @@ impl Supervisor {
     }
 
     pub(super) fn own_login(&self) -> Command {
-        peers::login(&self.config, &self.installation, &self.last.details)
+        peers::login(&self.config, &self.installation, &self.last_report.details)
     }
 
     pub(super) fn retry_settings(&mut self) {
@@ -147,7 +147,7 @@ impl Supervisor {
             return trial.check_syntax();
         }
         trial.run()?;
-        trial.check_address(&self.last.details.host)?;
+        trial.check_address(&self.last_report.details.host)?;
         trial::check_sessions(config)
     }
 

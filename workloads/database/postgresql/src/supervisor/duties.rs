@@ -36,7 +36,7 @@ impl Supervisor {
 
     /// Records what was archived during the stop of the instance, and lets another member adopt that.
     pub(super) fn hand_over_ledger(&mut self) -> anyhow::Result<()> {
-        let mut report = self.last.clone();
+        let mut report = self.last_report.clone();
         if report.archive == Progress::default() {
             return Ok(());
         }
@@ -77,7 +77,7 @@ impl Supervisor {
 
         let upstream = local.upstream.as_deref();
         if let Err(error) = self.passwords.update(now, &self.config, report.state, upstream) {
-            self.failed(&error);
+            self.note_error(&error);
         }
     }
 }

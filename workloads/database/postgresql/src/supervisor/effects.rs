@@ -35,7 +35,9 @@ impl Supervisor {
                 let (id, events) = (self.config.place.id.clone(), self.events.clone());
                 let old = self.cluster.record.as_ref().map(|(_, text)| text.clone());
                 std::thread::spawn(move || {
-                    events.send(Event::Written(cluster::swap(&id, old.as_deref(), &record))).is_ok()
+                    events
+                        .send(Event::RecordWritten(cluster::swap(&id, old.as_deref(), &record)))
+                        .is_ok()
                 });
             }
             Action::Store(record) => {
@@ -177,7 +179,7 @@ impl Supervisor {
         settings::clean_auto_file(&self.config.place.data)?;
         settings::inherit_restore_command(&self.config)?;
         self.comparison = Comparison::default();
-        crate::mounts::remember(&self.config.place).unwrap_or_else(|error| self.failed(&error));
+        crate::mounts::remember(&self.config.place).unwrap_or_else(|error| self.note_error(&error));
         setup::integrate(&self.config, self.installation.version, &self.journal);
         self.write_settings(false)?;
         let events = self.events.clone();
@@ -203,7 +205,7 @@ impl Supervisor {
         self.directory.update(|marker| (marker.is_primary, marker.is_tainted) = (true, false))?;
         let wal = self.directory.wal()?;
         wal.complete_first_segment()?;
-        wal.skip_to(self.end.unwrap_or_default().timeline, timeline)?;
+        wal.skip_to(self.wal_end.unwrap_or_default().timeline, timeline)?;
         self.replication.is_primary = true;
         let sql = self.sql.as_ref().context("the server is not responding")?;
         sql.query("select pg_promote(false)", QUERY_TIME).context("cannot promote the server")?;
@@ -228,7 +230,7 @@ impl Supervisor {
             node: self.node.clone(),
             source,
             diverges_at: self.comparison.lineage().diverges_at(),
-            end: self.end,
+            end: self.wal_end,
             restore_command: self.restore_command.clone(),
             signals: Arc::default(),
         };

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use database_replication::login::Refusal;
 use database_replication::{Details, Report, State};
 
-use super::{PAUSES, Supervisor, UPKEEP_EVERY};
+use super::{MEDIUM_PAUSE, Supervisor, UPKEEP_EVERY};
 use crate::room;
 use crate::server::Postmaster;
 
@@ -64,10 +64,10 @@ impl Supervisor {
         }
 
         // Tools treat the settings as applied, so the server must have had time to process them.
-        let is_checked = self.checked_at.is_some_and(|at| at >= self.reloaded_at + PAUSES[1]);
+        let is_checked = self.checked_at.is_some_and(|at| at >= self.reloaded_at + MEDIUM_PAUSE);
         if postmaster.is_some() && !is_checked {
-            details.settings.clone_from(&self.last.details.settings);
-            let earlier = self.last.details.hba_digest.clone();
+            details.settings.clone_from(&self.last_report.details.settings);
+            let earlier = self.last_report.details.hba_digest.clone();
             details.hba_digest = Some(earlier.unwrap_or_default());
         }
         details

@@ -66,7 +66,7 @@ impl Supervisor {
 
         // A stream may come from a standby of the other site, so a quiet one is examined too.
         let follows = self.config.outside.is_some();
-        let is_quiet = |log: &Log| is_detached || self.last.position == Some(log.position);
+        let is_quiet = |log: &Log| is_detached || self.last_report.position == Some(log.position);
         match server {
             Server::Standby { log, .. }
                 if follows && log.received <= log.position.offset && is_quiet(log) =>

@@ -5,7 +5,7 @@ use std::time::Instant;
 use anyhow::Context as _;
 use database_replication::{Local, Shared, State};
 
-use super::{CHECK_EVERY, PAUSES, Supervisor, UPKEEP_EVERY};
+use super::{CHECK_EVERY, MEDIUM_PAUSE, Supervisor, UPKEEP_EVERY};
 use crate::directory::Control;
 use crate::layout::Layout;
 use crate::self_test::SelfTest;
@@ -20,7 +20,7 @@ impl Supervisor {
     ) -> anyhow::Result<()> {
         let needs_role = state == State::Primary && self.role_hash.is_none();
         let is_recent = self.reloaded_at.elapsed() < UPKEEP_EVERY;
-        let every = if is_recent { PAUSES[1] } else { UPKEEP_EVERY };
+        let every = if is_recent { MEDIUM_PAUSE } else { UPKEEP_EVERY };
         if !needs_role && self.upkeep_at.is_some_and(|at| at.elapsed() < every) {
             return Ok(());
         }
