@@ -8,12 +8,12 @@
 
 mod actions;
 mod bans;
+mod blockers;
 mod causes;
 mod change;
 mod constraints;
 mod fact;
 mod failures;
-mod hindrances;
 mod nodes;
 mod parts;
 mod promotion;
@@ -41,9 +41,9 @@ use crate::base::{ActionFlags, NodeIx, RscIx, Variant};
 use crate::ordering::Ordered;
 use crate::plan::Plan;
 use crate::status::PlanFlags;
+pub(crate) use blockers::commands_to_manage;
 pub use change::Change;
 pub use fact::Origin;
-pub(crate) use hindrances::commands_to_manage;
 pub use text::action_lines;
 
 /// The answer to "why is it (not) there?".
@@ -205,7 +205,7 @@ pub fn obstacles<'a>(
     let of = |id: &'a str| {
         let rsc = plan.find_rsc(id)?;
         let mut causes = Causes::new(&plan, &[rsc]);
-        causes.hindrances(rsc);
+        causes.blockers(rsc);
         if Subject::of(&plan, rsc).promoted().is_empty() {
             causes.unpromoted(rsc, None, Whose::Own);
         }
@@ -241,7 +241,7 @@ pub fn verdict(plan: &Plan, resource: &str) -> Option<String> {
     let verdict = Subject::of(plan, rsc).verdict();
 
     let mut causes = Causes::new(plan, &[rsc]);
-    causes.hindrances(rsc);
+    causes.blockers(rsc);
     let causes = sentences(plan, &causes.into_facts());
     Some(match causes.is_empty() {
         true => verdict,

@@ -6,7 +6,7 @@ mod cases;
 mod cause;
 mod clocks;
 mod losses;
-mod onset;
+mod outage_start;
 mod remaining;
 mod report;
 mod services;
@@ -288,7 +288,7 @@ pub(crate) fn of(events: &[Event], view: &Overview) -> Vec<Incident> {
     for case in &mut cases {
         // A connection serves no clients. The remote node's resources do.
         case.interruptions.retain(|one| !services.is_connection(&one.resource));
-        onset::estimate(case, &services);
+        outage_start::estimate(case, &services);
     }
     total_outages::add_total_outages(&services, &mut cases);
 

@@ -127,6 +127,19 @@ fn keep_secret(cluster: &mut Cluster, name: &str, value: Option<Secret>) -> anyh
     cluster.ask(Request::KeepSecret(Change { place, value })).map(drop)
 }
 
+/// Like `run`, for a procedure on the volume `name`, which must exist.
+fn run_on_existing(
+    cluster: &mut Cluster,
+    name: &str,
+    work: Work,
+    policy: DisruptionPolicy,
+    on_step: ProgressFn<'_>,
+) -> anyhow::Result<String> {
+    cluster.ensure_live()?;
+    find(&cluster.cib()?, name)?;
+    run(cluster, work, policy, on_step)
+}
+
 /// Grows a volume. This and the following functions return a description of the result.
 ///
 /// # Errors
@@ -137,14 +150,8 @@ pub fn resize(
     bytes: u64,
     on_step: ProgressFn<'_>,
 ) -> anyhow::Result<String> {
-    cluster.ensure_live()?;
-    find(&cluster.cib()?, name)?;
-    run(
-        cluster,
-        Work::new(Resize::new(name, bytes, random::number()?)),
-        DisruptionPolicy::NOW,
-        on_step,
-    )
+    let work = Work::new(Resize::new(name, bytes, random::number()?));
+    run_on_existing(cluster, name, work, DisruptionPolicy::NOW, on_step)
 }
 
 /// Replaces the copy on `old_node`, and waits for the sync.
@@ -190,9 +197,7 @@ pub fn delete(
     policy: DisruptionPolicy,
     on_step: ProgressFn<'_>,
 ) -> anyhow::Result<String> {
-    cluster.ensure_live()?;
-    find(&cluster.cib()?, name)?;
-    let result = run(cluster, Work::new(Delete::new(name)), policy, on_step)?;
+    let result = run_on_existing(cluster, name, Work::new(Delete::new(name)), policy, on_step)?;
     keep_secret(cluster, name, None)?;
     Ok(result)
 }
@@ -207,14 +212,8 @@ pub fn promote(
     accepts_loss: bool,
     on_step: ProgressFn<'_>,
 ) -> anyhow::Result<String> {
-    cluster.ensure_live()?;
-    find(&cluster.cib()?, name)?;
-    run(
-        cluster,
-        Work::new(Promote::new(name, accepts_loss, random::number()?)),
-        DisruptionPolicy::NOW,
-        on_step,
-    )
+    let work = Work::new(Promote::new(name, accepts_loss, random::number()?));
+    run_on_existing(cluster, name, work, DisruptionPolicy::NOW, on_step)
 }
 
 /// Takes a deleted volume back.

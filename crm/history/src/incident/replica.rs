@@ -214,12 +214,12 @@ impl Replica {
         }
 
         // A node that has just joined does not know which nodes the others have lost.
-        let witnesses = match kind {
+        let candidates = match kind {
             Kind::Members { .. } => &self.view.transitional,
             _ => &self.view.members,
         };
         let author =
-            witnesses.iter().find(|node| !self.unsound.contains(*node)).or(witnesses.first());
+            candidates.iter().find(|node| !self.unsound.contains(*node)).or(candidates.first());
         if author.is_none_or(|author| *author == self.local) {
             self.record(at_ms, kind);
         }

@@ -8,7 +8,7 @@ use super::change::Change;
 use super::fact::{Fact, Lead, Origin};
 use super::parts::{configured, leaf, left_behind};
 use super::subject::{promotable, promoted_on, runs_on};
-use super::{hindrances, nodes, places, primitives, promotion, waits};
+use super::{blockers, nodes, places, primitives, promotion, waits};
 use crate::base::{NodeIx, RscIx};
 use crate::ordering::Ordered;
 
@@ -32,8 +32,8 @@ pub(super) struct Causes<'a> {
     found: Vec<Fact>,
     known: BTreeSet<Fact>,
     followed: BTreeSet<Lead>,
-    /// For each primitive that has been examined, whether it has a hindrance.
-    is_hindered: BTreeMap<RscIx, bool>,
+    /// For each primitive that has been examined, whether it has a blocker.
+    is_blocked: BTreeMap<RscIx, bool>,
     depth: usize,
 }
 
@@ -48,8 +48,8 @@ impl<'a> Causes<'a> {
                     .extend([Lead::Absent(rsc, node), Lead::Absent(leaf(plan, rsc, node), node)]);
             }
         }
-        let (known, is_hindered) = (BTreeSet::new(), BTreeMap::new());
-        Causes { plan, found: Vec::new(), known, followed, is_hindered, depth: 0 }
+        let (known, is_blocked) = (BTreeSet::new(), BTreeMap::new());
+        Causes { plan, found: Vec::new(), known, followed, is_blocked, depth: 0 }
     }
 
     pub(super) fn into_facts(self) -> Vec<Fact> {
@@ -95,7 +95,7 @@ impl<'a> Causes<'a> {
                 let plan = self.plan;
                 let parts = plan[action].rsc.map(|rsc| primitives(plan, rsc)).unwrap_or_default();
                 for part in parts {
-                    self.add(hindrances::management(plan, part));
+                    self.add(blockers::management(plan, part));
                     let own = plan.first_action(part, plan[action].task.uncompleted(), None);
                     self.add(own.map(|own| waits::on_absent_node(plan, own)).unwrap_or_default());
                 }
@@ -105,8 +105,8 @@ impl<'a> Causes<'a> {
         self.depth -= 1;
     }
 
-    /// Adds the hindrances of all parts of a resource. Returns whether there is any.
-    pub(super) fn hindrances(&mut self, rsc: RscIx) -> bool {
+    /// Adds the blockers of all parts of a resource. Returns whether there is any.
+    pub(super) fn blockers(&mut self, rsc: RscIx) -> bool {
         let mut parts = primitives(self.plan, rsc);
         if parts.is_empty() {
             parts.push(rsc);
@@ -114,12 +114,12 @@ impl<'a> Causes<'a> {
 
         let mut is_any_hindered = false;
         for part in parts {
-            if !self.is_hindered.contains_key(&part) {
-                let facts = hindrances::of(self.plan, part);
-                self.is_hindered.insert(part, facts.iter().any(Fact::is_cause));
+            if !self.is_blocked.contains_key(&part) {
+                let facts = blockers::of(self.plan, part);
+                self.is_blocked.insert(part, facts.iter().any(Fact::is_cause));
                 self.add(facts);
             }
-            is_any_hindered |= self.is_hindered[&part];
+            is_any_hindered |= self.is_blocked[&part];
         }
         is_any_hindered
     }
@@ -129,7 +129,7 @@ impl<'a> Causes<'a> {
         let is_single = plan.is_primitive(rsc) || plan.is_group(rsc);
 
         // A resource that is still active can be unable to start again.
-        self.hindrances(rsc);
+        self.blockers(rsc);
 
         // Other nodes do not matter for a resource that has one.
         let mut nodes = places(plan, rsc);
@@ -157,14 +157,14 @@ impl<'a> Causes<'a> {
                 continue;
             }
             let leaf = leaf(plan, rsc, node);
-            let is_hindered = self.hindrances(leaf);
+            let is_blocked = self.blockers(leaf);
             // The scores of a disabled resource are beside the point.
             if nodes::is_disabled(plan, leaf) {
                 continue;
             }
 
             let mut against = nodes::against(plan, rsc, node);
-            if !is_hindered && !against.iter().any(Fact::is_cause) {
+            if !is_blocked && !against.iter().any(Fact::is_cause) {
                 against.push(Fact::unknown().on(node));
             }
 
@@ -209,9 +209,9 @@ impl<'a> Causes<'a> {
             if !promoted_on(plan, instance).is_empty() {
                 continue;
             }
-            let is_hindered = self.hindrances(instance);
+            let is_blocked = self.blockers(instance);
             let against = promotion::against(plan, instance);
-            if !is_hindered && !against.iter().any(Fact::is_cause) {
+            if !is_blocked && !against.iter().any(Fact::is_cause) {
                 facts.push(Fact { node: places(plan, instance).pop(), ..Fact::unknown() });
             }
             facts.extend(against);

@@ -92,7 +92,7 @@ impl Findings {
         let all_nodes = || plan.node_order.iter().rev().copied();
         let mut causes = Causes::new(plan, &subject.parts);
         for &rsc in &subject.parts {
-            causes.hindrances(rsc);
+            causes.blockers(rsc);
         }
 
         let mut questions = Vec::new();

@@ -62,10 +62,10 @@ pub(crate) fn positions<'a>(
 }
 
 /// The furthest position that `node` has had on the record's timeline, according to the other members.
-pub(crate) fn witnessed(record: &Record, reports: &Reports, node: &str) -> Option<Position> {
+pub(crate) fn seen_by_others(record: &Record, reports: &Reports, node: &str) -> Option<Position> {
     let mut known = Vec::new();
-    for (witness, report) in reports {
-        if witness == node || !report.has_data_of(record) {
+    for (reporter, report) in reports {
+        if reporter == node || !report.has_data_of(record) {
             continue;
         }
         known.extend(report.seen.get(node).copied());
@@ -90,7 +90,7 @@ pub(crate) fn vouches(record: &Record, reports: &Reports, node: &str) -> bool {
     reports.get(node).is_some_and(|report| {
         !has_forgotten(record, report)
             && report.position.is_some()
-            && report.position >= witnessed(record, reports, node)
+            && report.position >= seen_by_others(record, reports, node)
     })
 }
 
@@ -127,7 +127,7 @@ pub fn winner<'a>(
         }
     }
 
-    // The witnesses cover the commits of the latest timeline, and the floor those of earlier ones.
+    // The intact members cover the commits of the latest timeline, and the floor those of earlier ones.
     if turnout.is_sufficient(record)
         && let Some((position, node)) = counted.into_iter().max()
         && position >= record.floor
@@ -141,10 +141,10 @@ pub fn winner<'a>(
 #[derive(Default)]
 struct Turnout {
     /// Their positions count, and cover all that they have acknowledged.
-    witnesses: Vec<String>,
+    intact: Vec<String>,
     /// They say that they have lost data, so waiting for them does not help.
     forgetful: Vec<String>,
-    /// They may still become witnesses.
+    /// They may still turn out to be intact.
     missing: Vec<String>,
 }
 
@@ -154,7 +154,7 @@ impl Turnout {
         for node in record.primary_and_voters() {
             let is_counted = counted.iter().any(|(_, name)| name == node);
             if is_counted && vouches(record, reports, node) {
-                turnout.witnesses.push(node.clone());
+                turnout.intact.push(node.clone());
             } else if reports.get(node).is_some_and(|report| has_forgotten(record, report)) {
                 turnout.forgetful.push(node.clone());
             } else {
@@ -164,18 +164,18 @@ impl Turnout {
         turnout
     }
 
-    /// Whether some witness has each commit of the latest timeline that must not be lost.
+    /// Whether some intact member has each commit of the latest timeline that must not be lost.
     fn is_sufficient(&self, record: &Record) -> bool {
-        if self.witnesses.contains(&record.primary) {
+        if self.intact.contains(&record.primary) {
             return true;
         }
-        if record.is_async && !self.witnesses.is_empty() {
+        if record.is_async && !self.intact.is_empty() {
             return true;
         }
 
-        // R + W > N. All witnesses are voters here.
+        // R + W > N. All intact members are voters here.
         let copies = record.quorum.copies as usize;
-        copies > 0 && self.witnesses.len() + copies > record.quorum.voters.len()
+        copies > 0 && self.intact.len() + copies > record.quorum.voters.len()
     }
 
     /// What an election without a winner waits for.

@@ -153,7 +153,7 @@ impl Member {
         }
 
         let mut earlier = vec![self.progress.reached];
-        earlier.extend(election::witnessed(record, reports, &self.name));
+        earlier.extend(election::seen_by_others(record, reports, &self.name));
 
         // This member wrote all of that timeline, so it once had the log up to its successor's fork.
         if let Some(timeline) = self.progress.led

@@ -273,8 +273,8 @@ impl Member {
         for (node, report) in &mut expected {
             let is_replaying = report.position.is_some() && !report.is_final_for(record);
             if report.state == State::Starting || is_replaying {
-                let witnessed = election::witnessed(record, reports, node);
-                report.position = report.position.max(witnessed).max(Some(record.floor));
+                let seen = election::seen_by_others(record, reports, node);
+                report.position = report.position.max(seen).max(Some(record.floor));
             }
         }
 

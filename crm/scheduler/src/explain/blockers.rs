@@ -11,7 +11,7 @@ use super::{bans, constraints, failures, waits};
 use crate::base::{Reason, RscFlags, RscIx, task};
 use crate::ordering::Ordered;
 
-/// The hindrances of a primitive, or of a resource without any.
+/// The blockers of a primitive, or of a resource without any.
 pub(super) fn of(plan: &Ordered, rsc: RscIx) -> Vec<Fact> {
     let mut facts = options(plan, rsc);
     facts.extend(definition(plan, rsc));
