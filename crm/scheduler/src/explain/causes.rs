@@ -112,16 +112,16 @@ impl<'a> Causes<'a> {
             parts.push(rsc);
         }
 
-        let mut is_any_hindered = false;
+        let mut is_any_blocked = false;
         for part in parts {
             if !self.is_blocked.contains_key(&part) {
                 let facts = blockers::of(self.plan, part);
                 self.is_blocked.insert(part, facts.iter().any(Fact::is_cause));
                 self.add(facts);
             }
-            is_any_hindered |= self.is_blocked[&part];
+            is_any_blocked |= self.is_blocked[&part];
         }
-        is_any_hindered
+        is_any_blocked
     }
 
     fn stopped(&mut self, rsc: RscIx) {
