@@ -68,21 +68,27 @@ pub fn schedule_model(model: Arc<Model>, now: Time, flags: PlanFlags, transition
 const PASSES_MAX: usize = 8;
 
 /// As [`schedule`], for a CIB that has already been interpreted.
+///
+/// Two faults show only in a finished plan: needless restarts (see `ordering/futile.rs`), and live migrations that
+/// cannot complete. The plan is then computed again without them.
 pub fn schedule_present(present: overview::Present, transition_id: u32) -> Plan {
     let overview::Present { status, now, flags } = present;
     let model = status.model.clone();
-    let (mut futile, mut stuck) = (Futile::default(), Vec::new());
+
+    let mut futile = Futile::default();
+    let mut stuck_migrations = Vec::new();
     let mut plan = Plan::new(order(status, futile.clone()), transition_id);
+
     for pass in 1..=PASSES_MAX {
         let found = plan.ordered().find_futile();
         // Needless restarts are removed first, because they can block a migration.
         if found.is_subset(&futile) {
-            let mut more = plan.ordered().stuck_migrations(&plan.transition);
-            more.retain(|rsc| !stuck.contains(rsc));
-            if more.is_empty() {
+            let mut newly_stuck = plan.ordered().stuck_migrations(&plan.transition);
+            newly_stuck.retain(|rsc| !stuck_migrations.contains(rsc));
+            if newly_stuck.is_empty() {
                 break;
             }
-            stuck.extend(more);
+            stuck_migrations.extend(newly_stuck);
             // A restart instead of a migration can make a futile action effective.
             futile.clear();
         } else {
@@ -96,8 +102,9 @@ pub fn schedule_present(present: overview::Present, transition_id: u32) -> Plan 
             ));
             break;
         }
+
         let mut status = Status::new(model.clone(), now, flags);
-        status.abandon_migrations(&stuck);
+        status.abandon_migrations(&stuck_migrations);
         plan = Plan::new(order(status, futile.clone()), transition_id);
     }
 
@@ -105,6 +112,7 @@ pub fn schedule_present(present: overview::Present, transition_id: u32) -> Plan 
     plan
 }
 
+/// Runs the phases from `Constrained` to `Ordered`.
 fn order(status: Status, futile: Futile) -> Ordered {
     let constrained = Constrained::new(status);
     let assigned = Assigned::new(constrained);

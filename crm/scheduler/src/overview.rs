@@ -76,6 +76,7 @@ pub struct NodeView {
     pub was_fenced: bool,
     /// Whether the node is shutting down.
     pub shutdown: bool,
+    /// Whether the node has joined, and has not announced a shutdown since. Its loss then requires a fence.
     pub expected_up: bool,
     /// Negative for red, zero for yellow, positive for green.
     pub health: i32,
@@ -198,7 +199,7 @@ pub struct RscHistoryView {
     pub fail_count: i32,
     /// Time of the last failure in seconds since the epoch; 0 if never.
     pub last_failure: i64,
-    /// Position in the model: indices of the node state and of the entry in it.
+    /// Position in the model: the index of the node state, and that of the entry in its history.
     at: (usize, usize),
 }
 
@@ -242,7 +243,8 @@ pub struct ColocationView {
 }
 
 impl Overview {
-    /// Whether this is the connection to a remote node that is known to be down. Nothing waits for its attempts.
+    /// Whether this is the connection to a remote node that is known to be down. The cluster keeps trying to
+    /// connect, but no other action waits for that.
     pub fn reconnects_in_background(&self, resource: &str) -> bool {
         let is_down =
             |node: &NodeView| node.sort == NodeSort::Remote && node.was_fenced && !node.online;
@@ -261,20 +263,27 @@ impl Overview {
         &entries[entry].ops
     }
 
+    /// Fills in the fields that [`view`] leaves empty.
     fn add_constraints(&mut self, constrained: &Constrained) {
-        let place = |node: NodeIx| constrained.node_order.iter().position(|n| *n == node);
+        let position = |node: NodeIx| position_of(node, &constrained.node_order);
+
         // Newest first, as usual in status displays.
         for location in constrained.locations.iter().rev() {
             for (node, score) in location.nodes.iter().rev().filter(|(_, score)| *score < 0) {
-                let Some(node) = place(*node) else { continue };
-                let rsc = location.rsc.0 as usize;
-                let (id, role) = (location.id.clone(), location.role);
-                self.bans.push(BanView { id, rsc, node, score: *score, role });
+                let Some(node) = position(*node) else { continue };
+                self.bans.push(BanView {
+                    id: location.id.clone(),
+                    rsc: location.rsc.0 as usize,
+                    node,
+                    score: *score,
+                    role: location.role,
+                });
             }
         }
+
         let locations = constrained.locations.iter().map(|l| LocationView {
             id: l.id.clone(),
-            nodes: l.nodes.iter().filter_map(|(n, score)| Some((place(*n)?, *score))).collect(),
+            nodes: l.nodes.iter().filter_map(|(n, score)| Some((position(*n)?, *score))).collect(),
             role: l.role,
         });
         let colocations = constrained.colocs.iter().map(|c| ColocationView {
@@ -288,6 +297,7 @@ impl Overview {
         });
         self.locations = locations.collect();
         self.colocations = colocations.collect();
+
         for (rsc, view) in self.resources.iter_mut().enumerate() {
             let own = constrained.constraints_of(RscIx(rsc as u32));
             view.locations.clone_from(&own.locations);
@@ -332,42 +342,55 @@ impl Present {
 /// The problems that agents report for resources that keep running: resource, node and description.
 pub fn reported_problems(view: &Overview) -> impl Iterator<Item = (&str, &str, &str)> {
     view.nodes.iter().filter(|node| node.online).flat_map(|node| {
-        let attrs = node.attrs.iter().filter(|(_, text)| !text.is_empty());
-        attrs.filter_map(|(name, text)| {
-            Some((name.strip_prefix(cib_model::PROBLEM_PREFIX)?, &*node.name, &**text))
+        let reports = node.attrs.iter().filter(|(_, text)| !text.is_empty());
+        reports.filter_map(|(name, text)| {
+            let resource = name.strip_prefix(cib_model::PROBLEM_PREFIX)?;
+            Some((resource, &*node.name, &**text))
         })
     })
 }
 
 /// Whether a running clone lacks a promoted instance that it should have, with no operation in flight.
 pub fn lacks_promoted(view: &Overview, rsc: &RscView) -> bool {
-    fn is_busy(view: &Overview, rsc: &RscView) -> bool {
-        rsc.pending.is_some()
-            || rsc.children.iter().any(|part| is_busy(view, &view.resources[*part]))
-    }
-    let says = |names: &[&str], values: &[&str]| {
+    let has_meta = |names: &[&str], values: &[&str]| {
         rsc.meta.iter().any(|(name, value)| names.contains(&&**name) && values.contains(&&**value))
     };
-    let is_wanted = rsc.managed
+    let should_be_promoted = rsc.managed
         && !rsc.disabled
-        && !says(&["target-role"], &["Unpromoted", "Slave"])
-        && !says(&["promoted-max", "master-max"], &["0"]);
-    let is_clone = rsc.promotable && rsc.parent.is_none() && !rsc.children.is_empty();
-    is_clone && rsc.partly_active && rsc.state != Role::Promoted && is_wanted && !is_busy(view, rsc)
+        && !has_meta(&["target-role"], &["Unpromoted", "Slave"])
+        && !has_meta(&["promoted-max", "master-max"], &["0"]);
+
+    let is_promotable_clone = rsc.promotable && rsc.parent.is_none() && !rsc.children.is_empty();
+    let runs_unpromoted = rsc.partly_active && rsc.state != Role::Promoted;
+    is_promotable_clone && runs_unpromoted && should_be_promoted && !has_pending(view, rsc)
 }
 
+/// Whether the resource or any of its parts has an operation in flight.
+fn has_pending(view: &Overview, rsc: &RscView) -> bool {
+    rsc.pending.is_some()
+        || rsc.children.iter().any(|part| has_pending(view, &view.resources[*part]))
+}
+
+/// The index of a node in [`Overview::nodes`]. `order` has the nodes sorted by name.
+fn position_of(node: NodeIx, order: &[NodeIx]) -> Option<usize> {
+    order.iter().position(|other| *other == node)
+}
+
+/// The overview without constraints.
 fn view(status: &mut Status) -> Overview {
     let order: Vec<NodeIx> = status.node_order.clone();
-    let place = |node: NodeIx| order.iter().position(|n| *n == node);
+    let position = |node: NodeIx| position_of(node, &order);
+
     let history = history(status, &order);
-    let nodes = order.iter().map(|n| node_view(status, *n, &place)).collect();
+    let nodes = order.iter().map(|n| node_view(status, *n, &position)).collect();
     let count = status.rscs.len();
     let resources = (0..count).map(|r| rsc_view(status, RscIx(r as u32), &order)).collect();
     let failed = status
         .failed
         .iter()
-        .filter_map(|f| Some(OpView { node: place(f.node)?, op: status.op(f.op).clone() }))
+        .filter_map(|f| Some(OpView { node: position(f.node)?, op: status.op(f.op).clone() }))
         .collect();
+
     Overview {
         model: status.model.clone(),
         locations: Vec::new(),
@@ -375,7 +398,7 @@ fn view(status: &mut Status) -> Overview {
         nodes,
         resources,
         top: status.top.iter().map(|r| r.0 as usize).collect(),
-        dc: status.dc.and_then(place),
+        dc: status.dc.and_then(position),
         instances: status.counts.instances,
         disabled: status.counts.disabled,
         blocked: status.counts.blocked,
@@ -397,7 +420,11 @@ pub fn parameters(model: Arc<Model>, now: Time, rsc: &str, node: Option<&str>) -
     params.iter().map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-fn node_view(status: &mut Status, ix: NodeIx, place: &dyn Fn(NodeIx) -> Option<usize>) -> NodeView {
+fn node_view(
+    status: &mut Status,
+    ix: NodeIx,
+    position: &dyn Fn(NodeIx) -> Option<usize>,
+) -> NodeView {
     let sort = if status.is_guest(ix) {
         NodeSort::Guest
     } else if status.is_remote_kind(ix) {
@@ -405,19 +432,12 @@ fn node_view(status: &mut Status, ix: NodeIx, place: &dyn Fn(NodeIx) -> Option<u
     } else {
         NodeSort::Cluster
     };
+
     let launcher = status.node_launcher(ix);
-    let host = launcher.and_then(|l| status.current_node(l)).and_then(place);
+    let host = launcher.and_then(|l| status.current_node(l)).and_then(position);
     let running = status[ix].running.clone();
-    let mut expected = Vec::new();
-    for rsc in &running {
-        if matches!(status[*rsc].def.agent.as_deref(), Some("ping" | "pingd")) {
-            let params = status.params(*rsc, Some(ix));
-            let name = params.get("name").unwrap_or("pingd").into();
-            let hosts = params.get("host_list").map_or(0, |h| h.split(' ').count()) as i32;
-            let each = params.get("multiplier").and_then(|m| m.trim().parse().ok()).unwrap_or(1);
-            expected.push((name, hosts.saturating_mul(each)));
-        }
-    }
+    let expected = expected_ping_values(status, ix, &running);
+
     let node = &status[ix];
     NodeView {
         id: node.id.clone(),
@@ -441,6 +461,23 @@ fn node_view(status: &mut Status, ix: NodeIx, place: &dyn Fn(NodeIx) -> Option<u
     }
 }
 
+/// The attribute of each ping resource on a node, with the value that it has if all hosts answer.
+fn expected_ping_values(status: &mut Status, node: NodeIx, running: &[RscIx]) -> Vec<(Str, i32)> {
+    let mut expected = Vec::new();
+    for rsc in running {
+        if !matches!(status[*rsc].def.agent.as_deref(), Some("ping" | "pingd")) {
+            continue;
+        }
+
+        let params = status.params(*rsc, Some(node));
+        let name = params.get("name").unwrap_or("pingd").into();
+        let hosts = params.get("host_list").map_or(0, |list| list.split(' ').count()) as i32;
+        let multiplier = params.get("multiplier").and_then(|text| text.trim().parse().ok());
+        expected.push((name, hosts.saturating_mul(multiplier.unwrap_or(1))));
+    }
+    expected
+}
+
 impl Status {
     /// Less than 0 for a red node, 0 for a yellow one, else 1.
     fn node_health(&self, node: NodeIx) -> i32 {
@@ -448,6 +485,7 @@ impl Status {
         if eq_ci(strategy, "none") {
             return 1;
         }
+
         let health = self.config.health;
         let mut worst = 1;
         for (_, value) in self[node].attrs.iter().filter(|(n, _)| n.starts_with("#health")) {
@@ -456,6 +494,7 @@ impl Status {
                 worst = 0;
                 continue;
             }
+
             let Some(score) = parse_score_with(value, health) else { continue };
             if eq_ci(value, "red") || score <= health.red {
                 return -1;
@@ -469,37 +508,45 @@ impl Status {
 }
 
 fn rsc_view(status: &Status, ix: RscIx, order: &[NodeIx]) -> RscView {
-    let place = |node: NodeIx| order.iter().position(|n| *n == node);
+    let position = |node: NodeIx| position_of(node, order);
     let rsc = &status[ix];
-    let at = |r: RscIx| r.0 as usize;
+    let index = |rsc: RscIx| rsc.0 as usize;
+
     // With hundreds of nodes, looking up each node's position would dominate the cost.
-    let places = |is_wanted: &dyn Fn(NodeIx) -> bool| -> Vec<usize> {
-        (0..order.len()).filter(|place| is_wanted(order[*place])).collect()
+    let positions_where = |is_wanted: &dyn Fn(NodeIx) -> bool| -> Vec<usize> {
+        (0..order.len()).filter(|position| is_wanted(order[*position])).collect()
     };
-    let mut allowed = places(&|node| rsc.allowed.get(node).is_some());
+    let mut allowed = positions_where(&|node| rsc.allowed.get(node).is_some());
     if allowed.is_empty() {
-        allowed = places(&|node| rsc.is_known_on(node));
+        allowed = positions_where(&|node| rsc.is_known_on(node));
     }
-    let probe_on =
-        |(place, node): (usize, &NodeIx)| Some((place, status.failed_probe(ix, Some(*node))?));
-    let probe_anywhere = status.failed_probe(ix, None);
+
     // Failed probes are rare, and there may be millions of resource-node pairs.
-    let looked_at = if probe_anywhere.is_some() { order } else { &[] };
-    let probes = looked_at.iter().enumerate().filter_map(probe_on).collect();
-    let replica = |r: &Replica| ReplicaView {
-        offset: r.offset,
-        address: r.ipaddr.clone(),
-        ip: r.ip.map(at),
-        child: r.child.map(at),
-        container: at(r.container),
-        remote: r.remote.map(at),
+    let probe_anywhere = status.failed_probe(ix, None);
+    let mut probes = Vec::new();
+    if probe_anywhere.is_some() {
+        for (position, node) in order.iter().enumerate() {
+            if let Some(exit_status) = status.failed_probe(ix, Some(*node)) {
+                probes.push((position, exit_status));
+            }
+        }
+    }
+
+    let replica = |replica: &Replica| ReplicaView {
+        offset: replica.offset,
+        address: replica.ipaddr.clone(),
+        ip: replica.ip.map(index),
+        child: replica.child.map(index),
+        container: index(replica.container),
+        remote: replica.remote.map(index),
     };
+
     RscView {
         id: rsc.id.clone(),
         shown_id: status.printable_id(ix).clone(),
         def: rsc.def.clone(),
-        parent: rsc.parent.map(at),
-        children: rsc.children.iter().copied().map(at).collect(),
+        parent: rsc.parent.map(index),
+        children: rsc.children.iter().copied().map(index).collect(),
         meta: rsc.meta.iter().map(|(n, v)| (n.clone(), v.clone())).collect(),
         removed: rsc.is(RscFlags::REMOVED),
         blocked: rsc.is(RscFlags::BLOCKED),
@@ -514,13 +561,13 @@ fn rsc_view(status: &Status, ix: RscIx, order: &[NodeIx]) -> RscView {
         partly_active: status.is_active(ix, false),
         role: rsc.orig_role,
         state: status.state(ix, true),
-        nodes: rsc.active.iter().copied().filter_map(place).collect(),
-        location: status.location(ix, Where::Current).and_then(place),
-        current: status.current_node(ix).or(rsc.pending_node).and_then(place),
+        nodes: rsc.active.iter().copied().filter_map(position).collect(),
+        location: status.location(ix, Where::Current).and_then(position),
+        current: status.current_node(ix).or(rsc.pending_node).and_then(position),
         clone_max: rsc.clone.max,
         pending: rsc.pending_action.map(|a| status.names.text(a).clone()),
         pending_since: rsc.pending_since,
-        locked_to: rsc.lock_node.and_then(place),
+        locked_to: rsc.lock_node.and_then(position),
         ban_after: rsc.ban_after_failures,
         allowed,
         probe_anywhere,
@@ -533,17 +580,19 @@ fn rsc_view(status: &Status, ix: RscIx, order: &[NodeIx]) -> RscView {
     }
 }
 
+/// The recorded operations and fail counts of each online node.
 fn history(status: &Status, order: &[NodeIx]) -> Vec<NodeHistoryView> {
-    let mut out = Vec::new();
-    for (at, state) in status.model.node_states.iter().enumerate() {
+    let mut histories = Vec::new();
+    for (state_index, state) in status.model.node_states.iter().enumerate() {
         let found = status.find_node_any(state.id.as_deref(), state.name.as_deref());
         let (Some(node), Some(history)) = (found, &state.history) else { continue };
-        let Some(place) = order.iter().position(|n| *n == node) else { continue };
+        let Some(position) = position_of(node, order) else { continue };
         if !status[node].online {
             continue;
         }
+
         let mut resources = Vec::new();
-        for (entry_at, entry) in history.iter().enumerate() {
+        for (entry_index, entry) in history.iter().enumerate() {
             let Some(id) = &entry.id() else { continue };
             let Some(rsc) = status.find_rsc(id) else { continue };
             let (fail_count, last_failure) = status.recorded_failures(node, rsc);
@@ -553,10 +602,10 @@ fn history(status: &Status, order: &[NodeIx]) -> Vec<NodeHistoryView> {
                 rsc: rsc.0 as usize,
                 fail_count,
                 last_failure,
-                at: (at, entry_at),
+                at: (state_index, entry_index),
             });
         }
-        out.push(NodeHistoryView { node: place, resources });
+        histories.push(NodeHistoryView { node: position, resources });
     }
-    out
+    histories
 }

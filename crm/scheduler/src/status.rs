@@ -1,4 +1,7 @@
-//! The current state of the cluster: nodes, resources, and where these are active.
+//! The first phase of planning: reads the current state of the cluster from a CIB.
+//!
+//! [`Status`] has the nodes, the resources, and where these are active. As in Pacemaker, to *unpack* a part of the CIB
+//! means to read it into these tables.
 
 mod actions;
 mod bundle;
@@ -39,19 +42,18 @@ pub(crate) use history::{Agent, active_range, agent_of, sorted_ops};
 pub(crate) use locations::{Places, Where};
 pub(crate) use native_container::is_service;
 
-/// Data that only this phase can modify. Later phases can read it, and affect it in three ways: by requesting
-/// fencing ([`Status::fence_node`]), by reporting where a remote connection was assigned, and by creating or
-/// changing actions, which is counted.
-pub(crate) struct Known<T>(T);
+/// Data that only this phase can modify; later phases can only read it. They change it through methods of [`Status`]:
+/// to request fencing, to record where a remote connection was assigned, and to create or change actions.
+pub(crate) struct ReadOnly<T>(T);
 
-impl<T> Known<T> {
+impl<T> ReadOnly<T> {
     /// Private, so only the modules of this phase can use it.
     fn edit(&mut self) -> &mut T {
         &mut self.0
     }
 }
 
-impl<T> std::ops::Deref for Known<T> {
+impl<T> std::ops::Deref for ReadOnly<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -132,11 +134,11 @@ pub(crate) struct Counts {
 /// those that this state requires, whatever the constraints are.
 pub(crate) struct Status {
     pub(crate) model: Arc<Model>,
-    pub(crate) config: Known<Config>,
+    pub(crate) config: ReadOnly<Config>,
     pub(crate) names: Names,
-    pub(crate) nodes: Known<Vec<Node>>,
+    pub(crate) nodes: ReadOnly<Vec<Node>>,
     /// Nodes, sorted by name.
-    pub(crate) node_order: Known<Vec<NodeIx>>,
+    pub(crate) node_order: ReadOnly<Vec<NodeIx>>,
     /// The first node in that order with each name, in lower case.
     by_node_name: FxHashMap<String, NodeIx>,
     pub(crate) rscs: Vec<Rsc>,
@@ -145,30 +147,32 @@ pub(crate) struct Status {
     by_id: FxHashMap<Str, RscIx>,
     /// Anonymous instances by their ids in nodes' histories.
     by_history_id: FxHashMap<Str, Vec<RscIx>>,
-    pub(crate) actions: Known<Vec<Action>>,
+    pub(crate) actions: ReadOnly<Vec<Action>>,
     /// A compact copy of each action's name and interval. Unlike the actions, it fits into the CPU cache, and
     /// lets searches reject most actions quickly.
     action_keys: Vec<(Sym, u32)>,
     /// Incremented whenever an action is added or may have changed.
     pub(crate) action_changes: u64,
     singletons: FxHashMap<Sym, ActionIx>,
-    /// Created on first use: few plans need it.
+    /// An index of the recorded operations. It is created on first use, because few plans need it.
     by_history: OnceLock<HistoryIndex>,
     /// Expired operations, whose parameters count as changed.
     expired_ops: FxHashSet<OpRef>,
-    /// For each entry in the history of a node state, the resource, if its id and agent are still the same.
-    /// A change of the configuration can only matter there if the resource is active on the node.
+    /// By the index of a node state, and then by the entry in its history: the resource, if its id and agent are still
+    /// those of the entry. The search for changed configurations skips such an entry unless the resource is active there.
     pub(crate) settled: FxHashMap<u32, Vec<Option<RscIx>>>,
-    pub(crate) failed: Known<Vec<FailedOp>>,
+    pub(crate) failed: ReadOnly<Vec<FailedOp>>,
     pub(crate) param_checks: Vec<ParamCheck>,
+    /// Containers of bundles that must stop because the resource inside has failed.
     stop_needed: Vec<RscIx>,
     /// The ids of top-level resources that are about to be deleted.
     deleting: Vec<Str>,
-    pub(crate) dc: Known<Option<NodeIx>>,
+    pub(crate) dc: ReadOnly<Option<NodeIx>>,
+    /// When the plan becomes outdated even without an event, in seconds since the epoch.
     pub(crate) recheck_by: Option<i64>,
     pub(crate) notes: Vec<crate::Note>,
     pub(crate) problems: Vec<Problem>,
-    pub(crate) counts: Known<Counts>,
+    pub(crate) counts: ReadOnly<Counts>,
 }
 
 impl Status {
@@ -176,38 +180,40 @@ impl Status {
     pub(crate) fn new(model: Arc<Model>, now: Time, flags: PlanFlags) -> Status {
         let config = read_config(&model, now, flags);
         let mut status = Status {
-            config: Known(config),
+            config: ReadOnly(config),
             names: Names::default(),
-            nodes: Known(Vec::new()),
-            node_order: Known(Vec::new()),
+            nodes: ReadOnly(Vec::new()),
+            node_order: ReadOnly(Vec::new()),
             by_node_name: FxHashMap::default(),
             rscs: Vec::new(),
             top: Vec::new(),
             by_id: FxHashMap::default(),
             by_history_id: FxHashMap::default(),
-            actions: Known(Vec::new()),
+            actions: ReadOnly(Vec::new()),
             action_keys: Vec::new(),
             action_changes: 0,
             singletons: FxHashMap::default(),
             by_history: OnceLock::new(),
             expired_ops: FxHashSet::default(),
             settled: FxHashMap::default(),
-            failed: Known(Vec::new()),
+            failed: ReadOnly(Vec::new()),
             param_checks: Vec::new(),
             stop_needed: Vec::new(),
             deleting: Vec::new(),
-            dc: Known(None),
+            dc: ReadOnly(None),
             recheck_by: None,
             notes: Vec::new(),
             problems: Vec::new(),
-            counts: Known(Counts::default()),
+            counts: ReadOnly(Counts::default()),
             model,
         };
+
         let model = status.model.clone();
         for note in &model.notes {
             let text = note.text.clone();
             status.problems.push(Problem { error: note.error, topic: Topic::Configuration, text });
         }
+
         let policy = model.options.no_quorum_policy();
         if policy == NoQuorumPolicy::Fence && !status.config.fencing_enabled {
             status.error("Resetting no-quorum-policy to 'stop' because fencing is disabled".into());
@@ -215,6 +221,7 @@ impl Status {
         if let Some(at) = model.next_change {
             status.recheck_at(at);
         }
+
         status.unpack_nodes();
         status.unpack_deletions();
         status.unpack_resources();
@@ -235,14 +242,17 @@ impl Status {
         self.problems.push(Problem { error: true, topic: Topic::Configuration, text });
     }
 
+    /// Warns about an event in the cluster, such as a failed operation.
     pub(crate) fn warn_of_state(&mut self, text: String) {
         self.problems.push(Problem { error: false, topic: Topic::State, text });
     }
 
+    /// Like `warn_of_state`, for an event that prevents a recovery.
     pub(crate) fn error_of_state(&mut self, text: String) {
         self.problems.push(Problem { error: true, topic: Topic::State, text });
     }
 
+    /// The time of the plan, in seconds since the epoch.
     pub(crate) fn now(&self) -> i64 {
         self.config.now.seconds
     }

@@ -33,7 +33,7 @@ impl Graph<'_> {
         }
         let probed = self.pseudo_action("probes_complete");
         self[probed].set(ActionFlags::ALWAYS_IN_GRAPH);
-        self.graph_action(probed, shared);
+        self.add_action(probed, shared);
         let synapses = &mut self.transition.synapses;
         synapses.last_mut().expect("the pseudo-action has been added").inputs = probes;
         waiting.into_iter().for_each(|at| synapses[at].inputs.push(number(probed)));

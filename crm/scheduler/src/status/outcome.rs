@@ -1,6 +1,10 @@
-//! Interprets a single recorded operation.
+//! Interprets a single recorded operation: what it says about the resource's role, and which recovery it requires.
+//!
+//! `history.rs` passes the operations of one resource on one node, oldest first. Two values carry over from one to
+//! the next: `last_failure`, and `on_fail`, the most severe recovery that is still needed. A later success can reset
+//! `on_fail` to `Ignore`, which means that nothing is left to recover.
 
-use cib_model::{ExecStatus, INFINITY, Role, Time, ctime_text, exit_status_text};
+use cib_model::{ExecStatus, INFINITY, Role, Time, ctime_text, exit, exit_status_text};
 
 use super::{FailedOp, OpRef, Status};
 use crate::base::{NodeIx, OnFail, Reason, RscFlags, RscIx};
@@ -9,7 +13,7 @@ use crate::base::{NodeIx, OnFail, Reason, RscFlags, RscIx};
 const TASKS: [&str; 8] =
     ["monitor", "start", "stop", "promote", "demote", "migrate_to", "migrate_from", "asyncmon"];
 
-/// A recorded operation being interpreted. Its result may be changed on the way.
+/// A recorded operation being interpreted. [`Status::classify_result`] may change its result.
 #[derive(Clone, Debug)]
 pub(crate) struct History {
     pub(crate) rsc: RscIx,
@@ -17,8 +21,11 @@ pub(crate) struct History {
     pub(crate) op: OpRef,
     pub(crate) task: &'static str,
     pub(crate) interval_ms: u32,
+    /// The exit status that the plan expected; negative if it expected none.
     pub(crate) expected: i32,
+    /// The agent's exit status.
     pub(crate) rc: i32,
+    /// Whether the agent could be run and, once classified, whether its result is a failure.
     pub(crate) status: ExecStatus,
     is_probe: bool,
     /// Whether this is a failed probe that means "not running"; see
@@ -29,6 +36,7 @@ pub(crate) struct History {
 }
 
 impl Status {
+    /// Applies one recorded operation to the state of its resource.
     pub(super) fn unpack_op(
         &mut self,
         rsc: RscIx,
@@ -39,15 +47,17 @@ impl Status {
     ) {
         let Some(mut history) = self.read_op(rsc, node, op) else { return };
         let expired = self.check_expiry(&history);
-        let original = history.rc;
-        self.remap(&mut history, on_fail, expired);
-        if expired && self.process_expired(&history, original) {
+        let original_rc = history.rc;
+        self.classify_result(&mut history, on_fail, expired);
+
+        if expired && self.process_expired(&history, original_rc) {
             return;
         }
         if history.masked {
             self.mask_probe_failure(&history, *last_failure, on_fail);
             return;
         }
+
         match history.status {
             ExecStatus::Pending => {
                 self.process_pending(&history, *last_failure);
@@ -68,14 +78,20 @@ impl Status {
                 return;
             }
             ExecStatus::NotConnected => {
-                let connection = self[node].remote.filter(|_| self.is_remote_kind(node));
-                if let Some(connection) = connection.filter(|r| self[*r].is(RscFlags::MANAGED)) {
+                // The connection to the remote node is broken, even if it has not reported that yet.
+                if self.is_remote_kind(node)
+                    && let Some(connection) = self[node].remote
+                    && self[connection].is(RscFlags::MANAGED)
+                {
                     self[connection].set(RscFlags::FAILED | RscFlags::STOP_IF_FAILED);
                 }
             }
             _ => {}
         }
+
+        // The operation has failed.
         let (strategy, role) = self.failure_handling(&history);
+        // A failed stop inside a container counts as a success, because the restart of the container ends the resource.
         let container_stop = strategy == OnFail::RestartContainer && history.task == "stop";
         if strategy == OnFail::Ignore || container_stop {
             self.update_state(&history, history.expected, *last_failure, on_fail);
@@ -86,8 +102,16 @@ impl Status {
             }
             return;
         }
+
         self.process_failure(&history, strategy, role, last_failure, on_fail);
+        self.ban_after_lasting_error(&history);
+    }
+
+    /// A hard error bans the resource from the node, and a fatal one from all nodes.
+    fn ban_after_lasting_error(&mut self, history: &History) {
+        let History { rsc, node, op, .. } = *history;
         let banned = self.banned_with(rsc);
+
         if history.status == ExecStatus::ErrorHard {
             let why = self.op(op).exit_reason().filter(|r| !r.is_empty());
             let text = format!(
@@ -98,7 +122,7 @@ impl Status {
                 why.map(|w| format!(": {w}")).unwrap_or_default(),
                 self.op(op).id().unwrap_or_default()
             );
-            if history.rc != 5 {
+            if history.rc != exit::NOT_INSTALLED {
                 self.error_of_state(text);
             }
             self.resource_location(banned, Some(node), -INFINITY, Reason::HardError);
@@ -118,11 +142,13 @@ impl Status {
         if self[rsc].is(RscFlags::UNIQUE) { rsc } else { self.outermost(rsc) }
     }
 
+    /// `None` for an operation that does not affect the resource's state, or whose record is invalid.
     fn read_op(&mut self, rsc: RscIx, node: NodeIx, at: OpRef) -> Option<History> {
         let op = self.op(at);
         let last_failure = op.is_last_failure()?;
         let name = op.operation()?;
         let task = TASKS.into_iter().find(|task| *task == name)?;
+
         let status = op
             .status
             .and_then(ExecStatus::from_code)
@@ -137,6 +163,7 @@ impl Status {
             self.error(text);
             return None;
         };
+
         Some(History {
             rsc,
             node,
@@ -152,227 +179,273 @@ impl Status {
         })
     }
 
-    /// Interprets a result, given what was expected.
-    fn remap(&mut self, h: &mut History, on_fail: &mut OnFail, expired: bool) {
-        let original = h.rc;
-        h.rc = match h.rc {
-            190 => 0,
-            191 => 8,
+    /// Decides from the exit status, and from what was expected, whether an operation has failed and how badly.
+    fn classify_result(&mut self, history: &mut History, on_fail: &mut OnFail, expired: bool) {
+        // A degraded service works, so the result is shown as a failure, but counts as a success.
+        let original_rc = history.rc;
+        history.rc = match history.rc {
+            exit::DEGRADED => exit::OK,
+            exit::DEGRADED_PROMOTED => exit::PROMOTED,
             other => other,
         };
-        if h.rc != original && !expired {
-            let n = &self[h.node];
-            if !n.shutdown || n.online {
-                self.record_failed(h);
+        if history.rc != original_rc && !expired {
+            let node = &self[history.node];
+            if !node.shutdown || node.online {
+                self.record_failed(history);
             }
         }
-        if h.masked && (h.status != ExecStatus::Done || h.rc != 7) {
-            h.status = ExecStatus::Done;
-            h.rc = 7;
+
+        if history.masked {
+            history.status = ExecStatus::Done;
+            history.rc = exit::NOT_RUNNING;
         }
-        match h.status {
-            ExecStatus::Done | ExecStatus::Error => {}
+
+        match history.status {
+            ExecStatus::Done | ExecStatus::Error => {
+                self.classify_exit_status(history, on_fail, expired)
+            }
             ExecStatus::NoFenceDevice | ExecStatus::NoSecrets => {
-                h.status = ExecStatus::ErrorHard;
-                return;
+                history.status = ExecStatus::ErrorHard
             }
-            _ => return,
+            // The agent has not returned a result.
+            _ => {}
         }
-        h.status = if h.expected >= 0 && h.rc == h.expected {
-            ExecStatus::Done
-        } else {
-            ExecStatus::Error
-        };
-        match h.rc {
-            0 => {
-                if h.is_probe && h.expected == 7 {
-                    h.status = ExecStatus::Done;
+    }
+
+    /// Sets the status of an operation whose agent has returned. The exit status can also reveal the resource's role.
+    fn classify_exit_status(&mut self, history: &mut History, on_fail: &mut OnFail, expired: bool) {
+        let rsc = history.rsc;
+        let is_expected = history.rc == history.expected;
+        history.status =
+            if history.expected >= 0 && is_expected { ExecStatus::Done } else { ExecStatus::Error };
+
+        // A probe only asks for the state, so no working state is a failure of it.
+        match history.rc {
+            exit::OK => {
+                if history.is_probe && history.expected == exit::NOT_RUNNING {
+                    history.status = ExecStatus::Done;
                 }
             }
-            7 => {
-                if h.is_probe || h.expected == h.rc || !self[h.rsc].is(RscFlags::MANAGED) {
-                    h.status = ExecStatus::Done;
-                    self[h.rsc].orig_role = Role::Stopped;
+            exit::NOT_RUNNING => {
+                if history.is_probe || is_expected || !self[rsc].is(RscFlags::MANAGED) {
+                    history.status = ExecStatus::Done;
+                    self[rsc].orig_role = Role::Stopped;
                     *on_fail = OnFail::Ignore;
-                    self.set_next_role(h.rsc, Role::Unknown);
+                    self.set_next_role(rsc, Role::Unknown);
                 }
             }
-            8 => {
-                if h.is_probe && h.rc != h.expected {
-                    h.status = ExecStatus::Done;
+            exit::PROMOTED => {
+                if history.is_probe && !is_expected {
+                    history.status = ExecStatus::Done;
                 }
-                if !expired || h.rc == h.expected {
-                    self[h.rsc].orig_role = Role::Promoted;
+                if !expired || is_expected {
+                    self[rsc].orig_role = Role::Promoted;
                 }
             }
-            9 => {
+            exit::FAILED_PROMOTED => {
                 if !expired {
-                    self[h.rsc].orig_role = Role::Promoted;
+                    self[rsc].orig_role = Role::Promoted;
                 }
-                h.status = ExecStatus::Error;
+                history.status = ExecStatus::Error;
             }
-            6 if self.is_on_trial(h.rsc, h.node) => h.status = ExecStatus::ErrorHard,
-            6 => h.status = ExecStatus::ErrorFatal,
-            3 if h.interval_ms > 0 => h.status = ExecStatus::NotSupported,
-            2..=5 => {
+            // During a rolling update, only this node has the new definition, so the others go on.
+            exit::NOT_CONFIGURED if self.is_on_trial(rsc, history.node) => {
+                history.status = ExecStatus::ErrorHard;
+            }
+            exit::NOT_CONFIGURED => history.status = ExecStatus::ErrorFatal,
+            exit::UNIMPLEMENTED if history.interval_ms > 0 => {
+                history.status = ExecStatus::NotSupported
+            }
+            exit::INVALID_PARAM
+            | exit::UNIMPLEMENTED
+            | exit::INSUFFICIENT_PRIVILEGES
+            | exit::NOT_INSTALLED => {
                 if !expired {
-                    self.block_if_unrecoverable(h);
+                    self.block_if_unrecoverable(history);
                 }
-                h.status = ExecStatus::ErrorHard;
+                history.status = ExecStatus::ErrorHard;
             }
-            _ => {
-                if h.status == ExecStatus::Done {
-                    h.status = ExecStatus::Error;
-                }
-            }
+            _ => history.status = ExecStatus::Error,
         }
     }
 
     /// Blocks a resource whose stop failed on a node that cannot be fenced.
-    fn block_if_unrecoverable(&mut self, h: &History) {
-        if h.task != "stop" || self.can_fence(h.node) {
+    fn block_if_unrecoverable(&mut self, history: &History) {
+        if history.task != "stop" || self.can_fence(history.node) {
             return;
         }
         let text = format!(
             "No further recovery can be attempted for {} because {} on {} failed ({})",
-            self[h.rsc].id,
-            h.task,
-            self[h.node].name,
-            exit_status_text(h.rc)
+            self[history.rsc].id,
+            history.task,
+            self[history.node].name,
+            exit_status_text(history.rc)
         );
         self.error_of_state(text);
-        self[h.rsc].clear(RscFlags::MANAGED);
-        self[h.rsc].set(RscFlags::BLOCKED);
+        self[history.rsc].clear(RscFlags::MANAGED);
+        self[history.rsc].set(RscFlags::BLOCKED);
     }
 
-    /// Whether an expired result needs no further processing.
-    fn process_expired(&mut self, h: &History, original: i32) -> bool {
-        if h.masked && original != h.expected {
-            if self[h.rsc].orig_role <= Role::Stopped {
-                self[h.rsc].orig_role = Role::Unknown;
+    /// Handles a result whose `failure-timeout` has passed. Returns whether it needs no further processing.
+    fn process_expired(&mut self, history: &History, original_rc: i32) -> bool {
+        if history.masked && original_rc != history.expected {
+            if self[history.rsc].orig_role <= Role::Stopped {
+                self[history.rsc].orig_role = Role::Unknown;
             }
             return true;
         }
-        if h.rc == h.expected {
+        if history.rc == history.expected {
             return false;
         }
-        if h.interval_ms == 0 {
+        if history.interval_ms == 0 {
             return true;
         }
-        let n = &self[h.node];
-        if n.online && !n.unclean {
+
+        let node = &self[history.node];
+        if node.online && !node.unclean {
             // Executors only report changed results, so the operation has to be rescheduled for the
             // same failure to be reported again.
-            self.expired_ops.insert(h.op);
+            self.expired_ops.insert(history.op);
             return true;
         }
         false
     }
 
+    /// Treats a probe that cannot run on the node as "not running", and bans the resource from there.
     fn mask_probe_failure(
         &mut self,
-        h: &History,
+        history: &History,
         last_failure: Option<OpRef>,
         on_fail: &mut OnFail,
     ) {
-        let ban = self.banned_with(h.rsc);
-        self.update_state(h, h.expected, last_failure, on_fail);
-        self.record_failed(h);
-        self.resource_location(ban, Some(h.node), -INFINITY, Reason::FailedProbe);
+        let ban = self.banned_with(history.rsc);
+        self.update_state(history, history.expected, last_failure, on_fail);
+        self.record_failed(history);
+        self.resource_location(ban, Some(history.node), -INFINITY, Reason::FailedProbe);
     }
 
     /// Records a failed operation, once per node and key.
-    fn record_failed(&mut self, h: &History) {
-        if !self[h.node].online {
+    fn record_failed(&mut self, history: &History) {
+        if !self[history.node].online {
             return;
         }
-        let key = self.op(h.op).key();
-        let known = self.failed.iter().any(|f| f.node == h.node && self.op(f.op).key() == key);
+        let key = self.op(history.op).key();
+        let known =
+            self.failed.iter().any(|f| f.node == history.node && self.op(f.op).key() == key);
         if !known {
-            self.failed.edit().push(FailedOp { op: h.op, node: h.node, rsc: h.rsc });
+            self.failed.edit().push(FailedOp {
+                op: history.op,
+                node: history.node,
+                rsc: history.rsc,
+            });
         }
     }
 
     /// The configured reaction to a failure of the operation, and the role after it.
-    fn failure_handling(&mut self, h: &History) -> (OnFail, Role) {
-        let config = self.action_config(h.rsc, h.task, h.interval_ms, true);
-        let meta = self.action_meta(h.rsc, Some(h.node), h.task, h.interval_ms, config);
+    fn failure_handling(&mut self, history: &History) -> (OnFail, Role) {
+        let config = self.action_config(history.rsc, history.task, history.interval_ms, true);
+        let meta = self.action_meta(
+            history.rsc,
+            Some(history.node),
+            history.task,
+            history.interval_ms,
+            config,
+        );
         let value = meta.get("on-fail").map(str::to_owned);
-        let on_fail = match self.parse_on_fail(h.rsc, h.task, h.interval_ms, value.as_deref()) {
-            // The controller has found that fencing does not help.
+        let on_fail = match self.parse_on_fail(
+            history.rsc,
+            history.task,
+            history.interval_ms,
+            value.as_deref(),
+        ) {
+            // Fencing has not helped against the same failure on another node, so the controller withholds it.
             OnFail::Fence | OnFail::ResetRemote | OnFail::RestartContainer
-                if self.op(h.op).is_fence_held() =>
+                if self.op(history.op).is_fence_held() =>
             {
                 OnFail::Block
             }
             on_fail => on_fail,
         };
-        (on_fail, self.role_after_failure(h.rsc, h.task, on_fail))
+        (on_fail, self.role_after_failure(history.rsc, history.task, on_fail))
     }
 
+    /// Reports a failed operation, and derives the resource's state from it. `strategy` is the operation's `on-fail`,
+    /// and `fail_role` the role that the resource should have afterwards.
     fn process_failure(
         &mut self,
-        h: &History,
+        history: &History,
         strategy: OnFail,
         fail_role: Role,
         last_failure: &mut Option<OpRef>,
         on_fail: &mut OnFail,
     ) {
-        *last_failure = Some(h.op);
-        if self.config.symmetric || h.rc != 5 {
-            let op = self.op(h.op);
-            let zone = self.config.now;
-            let local = |seconds| Time { seconds, ..zone };
+        *last_failure = Some(history.op);
+
+        // In an opt-in cluster, an agent is expected to be missing on some nodes.
+        if self.config.symmetric || history.rc != exit::NOT_INSTALLED {
+            let op = self.op(history.op);
+            let now = self.config.now;
+            let local = |seconds| Time { seconds, ..now };
             let when = op.last_rc_change().map(local).map_or("unknown time".into(), ctime_text);
             let reason = op.exit_reason().filter(|r| !r.is_empty());
             let text = format!(
                 "Unexpected result ({}{}{}) was recorded for {} of {} on {} at {when}",
-                exit_status_text(h.rc),
+                exit_status_text(history.rc),
                 if reason.is_some() { ": " } else { "" },
                 reason.unwrap_or(""),
-                if h.is_probe { "probe" } else { h.task },
-                self[h.rsc].id,
-                self[h.node].name,
+                if history.is_probe { "probe" } else { history.task },
+                self[history.rsc].id,
+                self[history.node].name,
             );
             self.warn_of_state(text);
-            self.record_failed(h);
+            self.record_failed(history);
         }
+
         if *on_fail < strategy {
             *on_fail = strategy;
         }
-        match h.task {
+
+        match history.task {
             "stop" => {
-                self.resource_location(h.rsc, Some(h.node), -INFINITY, Reason::FailedStop);
+                self.resource_location(
+                    history.rsc,
+                    Some(history.node),
+                    -INFINITY,
+                    Reason::FailedStop,
+                );
             }
-            "migrate_to" => self.failed_migrate_to(h),
-            "migrate_from" => self.failed_migrate_from(h),
-            "promote" => self[h.rsc].orig_role = Role::Promoted,
+            "migrate_to" => self.failed_migrate_to(history),
+            "migrate_from" => self.failed_migrate_from(history),
+            "promote" => self[history.rsc].orig_role = Role::Promoted,
             "demote" => {
                 if strategy == OnFail::Block {
-                    self[h.rsc].orig_role = Role::Promoted;
-                    self.keep_stopped(h.rsc, &Reason::StoppedByFailure);
-                } else if h.rc == 7 {
-                    self[h.rsc].orig_role = Role::Stopped;
+                    self[history.rsc].orig_role = Role::Promoted;
+                    self.keep_stopped(history.rsc, &Reason::StoppedByFailure);
+                } else if history.rc == exit::NOT_RUNNING {
+                    self[history.rsc].orig_role = Role::Stopped;
                 } else {
-                    self[h.rsc].orig_role = Role::Unpromoted;
+                    self[history.rsc].orig_role = Role::Unpromoted;
                 }
             }
             _ => {}
         }
-        if h.is_probe && h.rc == 5 {
-            self[h.rsc].orig_role = Role::Stopped;
-        } else if self[h.rsc].orig_role < Role::Started {
-            self.set_active(h.rsc);
+
+        // After a failure the resource must be assumed to be active, unless it is not even installed.
+        if history.is_probe && history.rc == exit::NOT_INSTALLED {
+            self[history.rsc].orig_role = Role::Stopped;
+        } else if self[history.rsc].orig_role < Role::Started {
+            self.set_active(history.rsc);
         }
-        if fail_role != Role::Started && self[h.rsc].next_role < fail_role {
-            self.set_next_role(h.rsc, fail_role);
-            self.note_veto(h.rsc, &Reason::StoppedByFailure);
+
+        if fail_role != Role::Started && self[history.rsc].next_role < fail_role {
+            self.set_next_role(history.rsc, fail_role);
+            self.note_veto(history.rsc, &Reason::StoppedByFailure);
         }
-        if fail_role == Role::Stopped && self.is_on_trial(h.rsc, h.node) {
-            let banned = self.banned_with(h.rsc);
-            self.resource_location(banned, Some(h.node), -INFINITY, Reason::HardError);
+        if fail_role == Role::Stopped && self.is_on_trial(history.rsc, history.node) {
+            let banned = self.banned_with(history.rsc);
+            self.resource_location(banned, Some(history.node), -INFINITY, Reason::HardError);
         } else if fail_role == Role::Stopped {
-            self.ban_everywhere(h);
+            self.ban_everywhere(history);
         }
     }
 
@@ -381,95 +454,105 @@ impl Status {
         self[rsc].orig_role = if promotable { Role::Unpromoted } else { Role::Started };
     }
 
+    /// Applies an operation that has succeeded, or that counts as if it had returned `rc`.
     fn update_state(
         &mut self,
-        h: &History,
+        history: &History,
         rc: i32,
         last_failure: Option<OpRef>,
         on_fail: &mut OnFail,
     ) {
         let mut clear_past_failure = false;
-        let r = h.rsc;
-        if rc == 5 || h.masked {
-            self[r].orig_role = Role::Stopped;
-        } else if rc == 7 {
+        let rsc = history.rsc;
+        if rc == exit::NOT_INSTALLED || history.masked {
+            self[rsc].orig_role = Role::Stopped;
+        } else if rc == exit::NOT_RUNNING {
             clear_past_failure = true;
         } else {
-            match h.task {
+            match history.task {
                 "monitor" => {
-                    let key = self.op(h.op).key();
+                    let key = self.op(history.op).key();
                     clear_past_failure = last_failure.is_some_and(|f| self.op(f).key() == key);
-                    if self[r].orig_role < Role::Started {
-                        self.set_active(r);
+                    if self[rsc].orig_role < Role::Started {
+                        self.set_active(rsc);
                     }
                 }
                 "start" | "migrate_from" => {
-                    self[r].orig_role = Role::Started;
+                    self[rsc].orig_role = Role::Started;
                     clear_past_failure = true;
                 }
                 "stop" => {
-                    self[r].orig_role = Role::Stopped;
+                    self[rsc].orig_role = Role::Stopped;
                     clear_past_failure = true;
                 }
                 "promote" => {
-                    self[r].orig_role = Role::Promoted;
+                    self[rsc].orig_role = Role::Promoted;
                     clear_past_failure = true;
                 }
                 "demote" => {
                     clear_past_failure = *on_fail == OnFail::Demote;
-                    self[r].orig_role = Role::Unpromoted;
+                    self[rsc].orig_role = Role::Unpromoted;
                 }
-                "migrate_to" => self.succeeded_migrate_to(h),
-                _ if self[r].orig_role < Role::Started => self.set_active(r),
+                "migrate_to" => self.succeeded_migrate_to(history),
+                _ if self[rsc].orig_role < Role::Started => self.set_active(rsc),
                 _ => {}
             }
         }
+
         if !clear_past_failure {
             return;
         }
+
+        // The success ends the recovery, except for reactions that last until the failure is cleaned up.
         match *on_fail {
             OnFail::Stop | OnFail::Ban | OnFail::Standby | OnFail::Fence => {}
-            OnFail::ResetRemote if self[r].remote_reconnect_ms > 0 => {}
+            OnFail::ResetRemote if self[rsc].remote_reconnect_ms > 0 => {}
             _ => {
                 *on_fail = OnFail::Ignore;
-                self.set_next_role(r, Role::Unknown);
+                self.set_next_role(rsc, Role::Unknown);
             }
         }
     }
 
-    fn process_pending(&mut self, h: &History, last_failure: Option<OpRef>) {
-        if self.failure_is_newer(h, last_failure) {
+    /// Applies an operation that is still in flight. A start or promotion is assumed to succeed.
+    fn process_pending(&mut self, history: &History, last_failure: Option<OpRef>) {
+        if self.failure_is_newer(history, last_failure) {
             return;
         }
-        match h.task {
+
+        match history.task {
             "start" => {
-                self[h.rsc].set(RscFlags::START_PENDING);
-                self.set_active(h.rsc);
+                self[history.rsc].set(RscFlags::START_PENDING);
+                self.set_active(history.rsc);
             }
-            "promote" => self[h.rsc].orig_role = Role::Promoted,
-            "stop" => self[h.rsc].pending_stops.push(h.node),
-            "migrate_to" if self[h.node].unclean => {
-                let target = self.op(h.op).migrate_target();
+            "promote" => self[history.rsc].orig_role = Role::Promoted,
+            "stop" => self[history.rsc].pending_stops.push(history.node),
+            "migrate_to" if self[history.node].unclean => {
+                let target = self.op(history.op).migrate_target();
                 if let Some(target) = target.and_then(|t| self.find_node(t)) {
-                    self.stop_action(h.rsc, Some(target), false);
+                    self.stop_action(history.rsc, Some(target), false);
                 }
             }
             _ => {}
         }
-        if self[h.rsc].pending_action.is_none() && !(h.interval_ms == 0 && h.task == "monitor") {
-            let (name, since) = (self.names.intern(h.task), self.op(h.op).last_rc_change());
-            self[h.rsc].pending_action = Some(name);
-            self[h.rsc].pending_node = Some(h.node);
-            self[h.rsc].pending_since = since;
+
+        let is_probe = history.interval_ms == 0 && history.task == "monitor";
+        if self[history.rsc].pending_action.is_none() && !is_probe {
+            let name = self.names.intern(history.task);
+            let since = self.op(history.op).last_rc_change();
+            self[history.rsc].pending_action = Some(name);
+            self[history.rsc].pending_node = Some(history.node);
+            self[history.rsc].pending_since = since;
         }
     }
 
-    fn failure_is_newer(&self, h: &History, last_failure: Option<OpRef>) -> bool {
+    /// Whether the operation that is recorded as pending has failed meanwhile.
+    fn failure_is_newer(&self, history: &History, last_failure: Option<OpRef>) -> bool {
         let Some(failure) = last_failure.map(|f| self.op(f)) else { return false };
-        if failure.operation() != Some(h.task) || failure.interval_ms != h.interval_ms {
+        if failure.operation() != Some(history.task) || failure.interval_ms != history.interval_ms {
             return false;
         }
-        match (self.op(h.op).last_rc_change(), failure.last_rc_change()) {
+        match (self.op(history.op).last_rc_change(), failure.last_rc_change()) {
             (Some(this), Some(failed)) => failed >= this,
             _ => false,
         }
@@ -483,14 +566,16 @@ impl Status {
             Some(inner) if self.is_clone(top) => &inner.id,
             _ => &self[rsc].id,
         };
-        self.failed.iter().map(|f| self.op(f.op)).find_map(|op| {
+
+        self.failed.iter().map(|failed| self.op(failed.op)).find_map(|op| {
             if !op.is_masked_probe_failure() {
                 return None;
             }
-            let on = op.on_node()?;
-            let there = node.is_none_or(|n| self[n].name.eq_ignore_ascii_case(on));
-            let (named, _, _) = cib_model::parse_op_key(op.key()?)?;
-            (there && named == &**id).then_some(op.rc.unwrap_or(0))
+            let probed_node = op.on_node()?;
+            let is_on_node =
+                node.is_none_or(|node| self[node].name.eq_ignore_ascii_case(probed_node));
+            let (probed_id, _, _) = cib_model::parse_op_key(op.key()?)?;
+            (is_on_node && probed_id == &**id).then_some(op.rc.unwrap_or(0))
         })
     }
 

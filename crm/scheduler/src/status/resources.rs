@@ -1,4 +1,6 @@
 //! Creates resources from their definitions: meta-attributes, flags, members and instances.
+//!
+//! An invalid definition is reported as a problem and left out, so that it does not affect other resources.
 
 use std::sync::Arc;
 
@@ -27,10 +29,11 @@ impl Status {
     pub(super) fn unpack_resources(&mut self) {
         let model = self.model.clone();
         self.rscs.reserve(count(&model.resources));
+
         for def in &model.resources {
-            let before = self.problems.len();
+            let problems_before = self.problems.len();
             let rsc = self.unpack_resource(def.clone(), None, None);
-            if rsc.is_none() && self.problems.len() > before {
+            if rsc.is_none() && self.problems.len() > problems_before {
                 let kind = match def.kind {
                     cib_model::ResourceKind::Primitive => "primitive",
                     cib_model::ResourceKind::Group => "group",
@@ -47,15 +50,21 @@ impl Status {
                 self.top.push(rsc);
             }
         }
-        // Preallocate: growing the vector costs as much as filling it.
+
+        // A plan has about five actions for each resource, and growing the vector costs as much as filling it.
         self.actions.edit().reserve(self.rscs.len() * 5);
+
+        // These links may point to resources that are defined later.
         for rsc in self.top.clone() {
             self.unpack_launcher(rsc);
             self.link_remote_node(rsc);
         }
+
+        // Highest priority first.
         let mut top = std::mem::take(&mut self.top);
         merge_sort(&mut top, &mut |a, b| (self[b].priority - self[a].priority).signum());
         self.top = top;
+
         if self.config.fencing_enabled && !self.config.have_fencing {
             let text = "Resource start-up disabled since no fencing resources have been defined. Either \
                         configure some or disable fencing with the fencing-enabled option. NOTE: Clusters \
@@ -76,6 +85,7 @@ impl Status {
             }
             return;
         }
+
         let Some(id) = self[rsc].meta.get_str("container").cloned() else { return };
         if id == self[rsc].id {
             return;
@@ -124,6 +134,7 @@ impl Status {
         self.set_meta_flags(rsc);
         self.set_requirements(rsc);
         self.by_id.entry(id).or_insert(rsc);
+
         let unpacked = match def.kind {
             Variant::Primitive => self.unpack_primitive(rsc),
             Variant::Group => self.unpack_group(rsc, instance),
@@ -137,17 +148,22 @@ impl Status {
             }
             return None;
         }
+
+        // The connection of a guest node is allowed everywhere even in an opt-in cluster: it follows its machine.
         let guest = self[rsc].is(RscFlags::REMOTE_CONNECTION) && self[rsc].meta.has("container");
         if self.config.symmetric {
             self.allow_everywhere(rsc);
         } else if guest {
             self.resource_location(rsc, None, 0, Reason::RemoteConnectionDefault);
         }
+
         let mut needs = Attrs::new();
         let input = RuleInput { now: Some(self.config.now), ..RuleInput::default() };
-        let mut next = None;
-        def.utilization.unpack(&input, &mut needs, &mut next);
-        next.into_iter().for_each(|at| self.recheck_at(at));
+        let mut next_change = None;
+        def.utilization.unpack(&input, &mut needs, &mut next_change);
+        if let Some(at) = next_change {
+            self.recheck_at(at);
+        }
         // A bundle has already moved its member's utilization to the container.
         if self[rsc].utilization.is_empty() {
             self[rsc].utilization = capacity(&needs);
@@ -155,6 +171,8 @@ impl Status {
         Some(rsc)
     }
 
+    /// The meta-attributes of a resource. The first value that is found wins, so the sources are read from the most
+    /// specific one: the element's own attributes, its sets, those of its parents, and the defaults.
     fn unpack_meta(&mut self, rsc: RscIx, instance: Option<&str>) -> Attrs {
         let model = self.model.clone();
         let def = self[rsc].def.clone();
@@ -167,88 +185,113 @@ impl Status {
                 meta.set_default(name, value);
             }
         }
+
         let input = RuleInput {
             now: Some(self.config.now),
             agent: (def.class.as_deref(), def.provider.as_deref(), def.agent.as_deref()),
             ..RuleInput::default()
         };
-        let mut next = None;
-        def.meta.unpack(&input, &mut meta, &mut next);
+        // When a rule with a date will next change one of the values.
+        let mut next_change = None;
+        def.meta.unpack(&input, &mut meta, &mut next_change);
+
         let mut inherited = Attrs::new();
-        let mut parent = self[rsc].parent;
-        while let Some(p) = parent {
-            self[p].def.meta.unpack(&input, &mut inherited, &mut next);
-            parent = self[p].parent;
+        let mut next_ancestor = self[rsc].parent;
+        while let Some(ancestor) = next_ancestor {
+            self[ancestor].def.meta.unpack(&input, &mut inherited, &mut next_change);
+            next_ancestor = self[ancestor].parent;
         }
-        inherited.iter().for_each(|(n, v)| meta.set_default(n, v));
-        model.rsc_defaults.unpack(&input, &mut meta, &mut next);
-        if let Some(p) = self[rsc].parent {
-            self[p].meta.iter().for_each(|(n, v)| meta.set_default(n, v));
+        for (name, value) in inherited.iter() {
+            meta.set_default(name, value);
         }
+
+        model.rsc_defaults.unpack(&input, &mut meta, &mut next_change);
+
+        // The parent also has values that were derived for it, such as a clone's default stickiness.
+        if let Some(parent) = self[rsc].parent {
+            for (name, value) in self[parent].meta.iter() {
+                meta.set_default(name, value);
+            }
+        }
+
         if self.is_being_deleted(rsc) {
             meta.set("target-role", "Stopped");
         }
-        next.into_iter().for_each(|at| self.recheck_at(at));
+        if let Some(at) = next_change {
+            self.recheck_at(at);
+        }
         meta
     }
 
+    /// Derives a resource's flags and numbers from its meta-attributes.
     fn set_meta_flags(&mut self, rsc: RscIx) {
-        let (maintenance, default_managed) = {
-            let all = self.config.in_maintenance;
-            (all, !all)
-        };
-        let top = self.outermost(rsc);
-        let in_clone = self[top].variant == Variant::Clone;
-        let r = &mut self[rsc];
-        let meta = std::mem::take(&mut r.meta);
-        let yes = |name: &str| is_true(meta.get(name));
-        let remote = r.def.is_remote_connection();
-        let mut set = |on: bool, flag: RscFlags| r.flags.set(flag, on);
-        set(meta.get("critical").is_none_or(|v| is_true(Some(v))), RscFlags::CRITICAL);
-        set(yes("notify"), RscFlags::NOTIFY);
-        set(remote, RscFlags::REMOTE_CONNECTION);
-        let own_node = remote && !meta.has("container");
-        let migrate = meta.get("allow-migrate").map_or(own_node, |v| is_true(Some(v)));
-        set(migrate, RscFlags::MIGRATABLE);
-        let managed = match meta.get("is-managed") {
-            Some(v) if !eq_ci(v, "default") => is_true(Some(v)),
-            _ => default_managed,
-        };
-        set(managed && !yes("maintenance") && !maintenance, RscFlags::MANAGED);
-        set(yes("maintenance") || maintenance, RscFlags::MAINTENANCE);
-        let unique = match meta.get("globally-unique") {
+        let is_cluster_in_maintenance = self.config.in_maintenance;
+        let in_clone = self[self.outermost(rsc)].variant == Variant::Clone;
+        let resource = &mut self[rsc];
+        let meta = std::mem::take(&mut resource.meta);
+        let is_set = |name: &str| is_true(meta.get(name));
+
+        let is_connection = resource.def.is_remote_connection();
+        resource.flags.set(RscFlags::CRITICAL, !meta.has("critical") || is_set("critical"));
+        resource.flags.set(RscFlags::NOTIFY, is_set("notify"));
+        resource.flags.set(RscFlags::REMOTE_CONNECTION, is_connection);
+
+        // The connection to a remote node migrates by default, so that the node's resources keep running.
+        let migrates_by_default = is_connection && !meta.has("container");
+        let migrates =
+            if meta.has("allow-migrate") { is_set("allow-migrate") } else { migrates_by_default };
+        resource.flags.set(RscFlags::MIGRATABLE, migrates);
+
+        let in_maintenance = is_set("maintenance") || is_cluster_in_maintenance;
+        let is_managed = meta
+            .get("is-managed")
+            .is_none_or(|value| eq_ci(value, "default") || is_true(Some(value)));
+        resource.flags.set(RscFlags::MANAGED, is_managed && !in_maintenance);
+        resource.flags.set(RscFlags::MAINTENANCE, in_maintenance);
+
+        // Several instances on one node must be distinguishable.
+        let is_unique = match meta.get("globally-unique") {
             _ if !in_clone => true,
-            Some(v) => is_true(Some(v)),
-            None => meta.get("clone-node-max").is_some_and(|v| scan_min_int(Some(v), 0) > 1),
+            Some(value) => is_true(Some(value)),
+            None => {
+                meta.get("clone-node-max").is_some_and(|value| scan_min_int(Some(value), 0) > 1)
+            }
         };
-        set(unique, RscFlags::UNIQUE);
-        set(in_clone && yes("promotable"), RscFlags::PROMOTABLE);
+        resource.flags.set(RscFlags::UNIQUE, is_unique);
+        resource.flags.set(RscFlags::PROMOTABLE, in_clone && is_set("promotable"));
+
         let score = |name: &str| meta.get(name).and_then(parse_score);
-        r.priority = score("priority").unwrap_or(0);
-        r.stickiness = score("resource-stickiness").unwrap_or(0);
-        r.ban_after_failures = score("migration-threshold").filter(|n| *n >= 0).unwrap_or(INFINITY);
-        r.multiply_active =
+        resource.priority = score("priority").unwrap_or(0);
+        resource.stickiness = score("resource-stickiness").unwrap_or(0);
+        resource.ban_after_failures =
+            score("migration-threshold").filter(|n| *n >= 0).unwrap_or(INFINITY);
+        resource.multiply_active =
             match meta.get("multiple-active").map(str::to_ascii_lowercase).as_deref() {
                 Some("stop_only") => MultiplyActive::Stop,
                 Some("block") => MultiplyActive::Block,
                 Some("stop_unexpected") => MultiplyActive::Unexpected,
                 _ => MultiplyActive::Restart,
             };
-        r.failure_expiration_ms = parse_interval_ms(meta.get("failure-timeout"));
-        r.meta = meta;
+        resource.failure_expiration_ms = parse_interval_ms(meta.get("failure-timeout"));
+        resource.meta = meta;
     }
 
+    /// Determines what a resource needs before it may start, and the role that it should reach.
     fn set_requirements(&mut self, rsc: RscIx) {
         if self[rsc].def.class.as_deref().is_some_and(|c| eq_ci(c, "stonith")) {
             self.config.edit().have_fencing = true;
             self[rsc].set(RscFlags::FENCE_DEVICE);
         }
-        let requires = self[rsc].meta.get("requires").map(str::to_ascii_lowercase);
-        let connects = self[rsc].is(RscFlags::REMOTE_CONNECTION);
-        // The former connection host may still start something on the remote node.
-        let fencing = (connects && self.config.production_mode && self.config.fencing_enabled)
-            .then(|| "fencing".to_owned());
-        self.unpack_requires(rsc, fencing.or(requires).as_deref());
+
+        // A connection moves only after its lost host is fenced, which could still start something on the remote node.
+        let mut requires = self[rsc].meta.get("requires").map(str::to_ascii_lowercase);
+        let is_connection = self[rsc].is(RscFlags::REMOTE_CONNECTION);
+        if is_connection && self.config.production_mode && self.config.fencing_enabled {
+            requires = Some("fencing".to_owned());
+        }
+        self.unpack_requires(rsc, requires.as_deref());
+
+        // The next attempt to connect is made when the failure of the last one expires.
         if self[rsc].is(RscFlags::REMOTE_CONNECTION) && !self[rsc].meta.has("container") {
             let interval = self.params(rsc, None).get("reconnect_interval").map(Str::from);
             if let Some(interval) = interval {
@@ -257,11 +300,13 @@ impl Status {
                 self[rsc].failure_expiration_ms = ms;
             }
         }
+
         if let Some(role) = self.target_role(rsc) {
             self[rsc].next_role = role;
         }
     }
 
+    /// Applies the meta-attribute `requires`. A missing or unknown value is replaced by the default for this cluster.
     fn unpack_requires(&mut self, rsc: RscIx, value: Option<&str>) {
         let fencing = self.config.fencing_enabled;
         let device = self[rsc].is(RscFlags::FENCE_DEVICE);
@@ -317,7 +362,8 @@ impl Status {
         let role = Role::parse(value)?;
         if role > Role::Started && !self.is_promotable(rsc) {
             if self.is_bundle(rsc) {
-                return None; // this is about the resource inside
+                // The role applies to the resource inside the bundle.
+                return None;
             }
             let text = format!(
                 "Ignoring 'target-role' for {} because '{value}' only makes sense for promotable \
@@ -330,10 +376,12 @@ impl Status {
         (role <= Role::Unpromoted).then_some(role)
     }
 
+    /// Checks a primitive against the capabilities of its agent's class. Like the functions for the other kinds, it
+    /// returns whether the resource is valid.
     fn unpack_primitive(&mut self, rsc: RscIx) -> bool {
         let top = self.outermost(rsc);
-        let can = capabilities(self[rsc].def.class.as_deref());
-        if !can.unique && self[rsc].is(RscFlags::UNIQUE) && self.is_clone(top) {
+        let class_supports = capabilities(self[rsc].def.class.as_deref());
+        if !class_supports.unique && self[rsc].is(RscFlags::UNIQUE) && self.is_clone(top) {
             let text = format!(
                 "Ignoring globally-unique for {} because {} resources can only be anonymous clones",
                 self[top].id,
@@ -347,7 +395,8 @@ impl Status {
             self.clear_unique(top);
             self.clear_unique(rsc);
         }
-        if !can.promotable && self[top].is(RscFlags::PROMOTABLE) {
+
+        if !class_supports.promotable && self[top].is(RscFlags::PROMOTABLE) {
             let text = format!(
                 "Resource {} is of type {} and therefore cannot be used as a promotable clone \
                  resource",
@@ -369,10 +418,10 @@ impl Status {
     }
 
     fn unpack_group(&mut self, rsc: RscIx, instance: Option<&str>) -> bool {
-        let no = |v: Option<&str>| v.and_then(cib_model::parse_bool) == Some(false);
-        let (ordered, colocated) =
-            (!no(self[rsc].meta.get("ordered")), !no(self[rsc].meta.get("collocated")));
-        (self[rsc].group_ordered, self[rsc].group_colocated) = (ordered, colocated);
+        let is_off = |value: Option<&str>| value.and_then(cib_model::parse_bool) == Some(false);
+        self[rsc].group_ordered = !is_off(self[rsc].meta.get("ordered"));
+        self[rsc].group_colocated = !is_off(self[rsc].meta.get("collocated"));
+
         for def in &self[rsc].def.clone().children {
             if let Some(member) = self.unpack_resource(def.clone(), Some(rsc), instance) {
                 self[rsc].children.push(member);
@@ -383,28 +432,36 @@ impl Status {
 
     fn unpack_clone(&mut self, rsc: RscIx) -> bool {
         let nodes = self.node_order.len() as i32;
-        let r = &mut self[rsc];
-        let number = |meta: &Attrs, name: &str, former: &str, default: i32| {
-            let value = meta.get(name).or_else(|| meta.get(former).filter(|_| !former.is_empty()));
-            value.map_or(default, |v| scan_min_int(Some(v), 0))
+        let resource = &mut self[rsc];
+        let number = |value: Option<&str>, default: i32| match value {
+            Some(_) => scan_min_int(value, 0),
+            None => default,
         };
-        if r.is(RscFlags::PROMOTABLE) {
-            r.clone.promoted_max = number(&r.meta, "promoted-max", "master-max", 1);
-            r.clone.promoted_node_max = number(&r.meta, "promoted-node-max", "master-node-max", 1);
+        if resource.is(RscFlags::PROMOTABLE) {
+            // The names with "master" are from earlier versions of Pacemaker.
+            let meta = &resource.meta;
+            resource.clone.promoted_max =
+                number(meta.get("promoted-max").or(meta.get("master-max")), 1);
+            resource.clone.promoted_node_max =
+                number(meta.get("promoted-node-max").or(meta.get("master-node-max")), 1);
         }
-        r.clone.node_max = number(&r.meta, "clone-node-max", "", 1);
-        r.clone.max = number(&r.meta, "clone-max", "", nodes.max(1));
-        r.clone.ordered = is_true(r.meta.get("ordered"));
-        let is_clipped = !r.is(RscFlags::UNIQUE) && r.clone.node_max > 1;
-        if is_clipped {
-            r.clone.node_max = 1;
+        resource.clone.node_max = number(resource.meta.get("clone-node-max"), 1);
+        resource.clone.max = number(resource.meta.get("clone-max"), nodes.max(1));
+        resource.clone.ordered = is_true(resource.meta.get("ordered"));
+
+        let has_excess_per_node = !resource.is(RscFlags::UNIQUE) && resource.clone.node_max > 1;
+        if has_excess_per_node {
+            resource.clone.node_max = 1;
         }
-        if !r.meta.has("resource-stickiness") {
-            r.meta.set("resource-stickiness", "1");
+
+        // The instances inherit these values. Stickiness keeps them from changing places for no reason.
+        if !resource.meta.has("resource-stickiness") {
+            resource.meta.set("resource-stickiness", "1");
         }
-        let unique = if r.is(RscFlags::UNIQUE) { "true" } else { "false" };
-        r.meta.set("globally-unique", unique);
-        if is_clipped {
+        let unique = if resource.is(RscFlags::UNIQUE) { "true" } else { "false" };
+        resource.meta.set("globally-unique", unique);
+
+        if has_excess_per_node {
             let text = format!(
                 "Ignoring clone-node-max of {} because a node runs only one instance of a clone that \
                  is not globally unique",
@@ -412,6 +469,7 @@ impl Status {
             );
             self.error(text);
         }
+
         let limit = instance_limit(self.node_order.len(), self[rsc].clone.node_max);
         if self[rsc].clone.max > limit {
             let text = format!(
@@ -421,9 +479,9 @@ impl Status {
             self.error(text);
             self[rsc].clone.max = limit;
         }
-        let r = &self[rsc];
+
         // A clone without instances still gets one, so that it can be displayed.
-        let instances = r.clone.max.max(1);
+        let instances = self[rsc].clone.max.max(1);
         for _ in 0..instances {
             if self[rsc].clone.total >= self[rsc].clone.max.max(1) {
                 break;
@@ -449,11 +507,14 @@ impl Status {
         Some(child)
     }
 
+    /// Adds the primitives in a resource to the totals that status displays show.
     pub(super) fn count_instances(&mut self, rsc: RscIx) {
         if self.is_bundle(rsc) {
             for replica in self[rsc].bundle.replicas.clone() {
                 let parts = [replica.ip, replica.child, Some(replica.container), replica.remote];
-                parts.into_iter().flatten().for_each(|p| self.count_instances(p));
+                for part in parts.into_iter().flatten() {
+                    self.count_instances(part);
+                }
             }
         } else if !self[rsc].children.is_empty() {
             for child in self[rsc].children.clone() {
