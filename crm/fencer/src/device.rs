@@ -17,7 +17,7 @@ use crate::agent::{SYSTEM_UUID, built_in_for_bmc, is_bmc_agent};
 /// Maximum number of attempts of one action on one node.
 const TRIES_MAX: u32 = 100;
 
-/// Keeps sums of delays far from overflowing.
+/// The limit for an agent's own delays and timeouts, which keeps their sums far from overflowing.
 const AGENT_SECONDS_MAX: f64 = 86_400.0;
 
 /// Passive agents: they succeed once the node reports that it is writing a crash dump.
@@ -100,17 +100,25 @@ impl Configuration {
     /// node take precedence over all others, of which only the first matching target applies. Elements with
     /// the same target and index form one level, and all of their devices must succeed.
     pub fn levels_for(&self, target: &str) -> Option<Vec<Level>> {
-        let meant = || self.levels.iter().filter(|level| self.meant(level, target));
-        let is_name = |level: &Level| matches!(level.target, Target::Name(_));
-        let first = meant().find(|level| is_name(level)).or_else(|| meant().next())?;
+        let matching = || self.levels.iter().filter(|level| self.matches_target(level, target));
+        let is_by_name = |level: &Level| matches!(level.target, Target::Name(_));
+        let chosen = matching().find(|level| is_by_name(level)).or_else(|| matching().next())?;
+
         let mut levels: BTreeMap<u32, Level> = BTreeMap::new();
-        for level in meant().filter(|l| l.target == first.target || is_name(l) && is_name(first)) {
-            let whole = levels
+        for level in matching() {
+            // Names may differ in case, and still mean the same node.
+            let has_same_target =
+                level.target == chosen.target || (is_by_name(level) && is_by_name(chosen));
+            if !has_same_target {
+                continue;
+            }
+
+            let merged = levels
                 .entry(level.index)
                 .or_insert_with(|| Level { devices: Vec::new(), ..level.clone() });
             for device in &level.devices {
-                if !whole.devices.contains(device) {
-                    whole.devices.push(device.clone());
+                if !merged.devices.contains(device) {
+                    merged.devices.push(device.clone());
                 }
             }
         }
@@ -124,7 +132,8 @@ impl Configuration {
         target: &str,
         agents: &Agents,
     ) -> Option<(Vec<Level>, Vec<String>)> {
-        let (mut usable, mut flaws) = (Vec::new(), Vec::new());
+        let mut usable = Vec::new();
+        let mut flaws = Vec::new();
         for level in self.levels_for(target)? {
             match self.flaw_of(&level).or_else(|| self.flaw_for(&level, target, agents)) {
                 Some(flaw) => flaws.push(flaw),
@@ -134,6 +143,7 @@ impl Configuration {
         Some((usable, flaws))
     }
 
+    /// Returns the reason if a level has a device that does not cover `target`.
     fn flaw_for(&self, level: &Level, target: &str, agents: &Agents) -> Option<String> {
         let excludes =
             |device: &&Device| device.covers(target, agents.get(&device.agent)) == Some(false);
@@ -174,7 +184,7 @@ impl Configuration {
         ))
     }
 
-    fn meant(&self, level: &Level, target: &str) -> bool {
+    fn matches_target(&self, level: &Level, target: &str) -> bool {
         match &level.target {
             Target::Name(name) => name.eq_ignore_ascii_case(target),
             Target::Pattern(pattern) => pattern.matches(target),
@@ -194,8 +204,11 @@ impl Device {
     /// `action=off` to keep nodes off; other values are ignored because they could be mistaken for successful
     /// fencing.
     fn renamed(&self, action: &str) -> Option<&str> {
-        let stays_off = self.param("action").filter(|word| (action, *word) == ("reboot", "off"));
-        self.param(&format!("pcmk_{action}_action")).or(stays_off)
+        if let Some(replacement) = self.param(&format!("pcmk_{action}_action")) {
+            return Some(replacement);
+        }
+        let stays_off = action == "reboot" && self.param("action") == Some("off");
+        stays_off.then_some("off")
     }
 
     /// The pairs of `pcmk_host_map`: node name and the device's name for that node.
@@ -216,7 +229,7 @@ impl Device {
         hosts
     }
 
-    /// The explicitly configured host check.
+    /// The host check that is configured, or implied by a list or map of hosts.
     fn configured_check(&self) -> Option<HostCheck> {
         match self.param("pcmk_host_check") {
             Some("none") => Some(HostCheck::None),
@@ -232,11 +245,11 @@ impl Device {
 
     /// The effective host check. The default depends on the actions that the agent supports.
     pub fn host_check(&self, agent: Option<&FenceAgent>) -> HostCheck {
-        let default = || match agent.is_none_or(|agent| agent.has("list")) {
-            true => HostCheck::DynamicList,
-            false => HostCheck::without_list(agent),
-        };
-        self.configured_check().unwrap_or_else(default)
+        match self.configured_check() {
+            Some(check) => check,
+            None if agent.is_none_or(|agent| agent.has("list")) => HostCheck::DynamicList,
+            None => HostCheck::without_list(agent),
+        }
     }
 
     /// The fallback host check after `list` has failed; `None` if `list` is required.
@@ -268,6 +281,7 @@ impl Device {
         pairs.find(|(node, _)| node.eq_ignore_ascii_case(target)).map(|(_, port)| port)
     }
 
+    /// The device's name for a node, such as an outlet or a virtual machine.
     fn port(&self, target: &str) -> String {
         self.mapped(target).unwrap_or_else(|| target.to_owned())
     }
@@ -280,8 +294,8 @@ impl Device {
     /// Whether only the target itself can run this action. Without agent metadata, this is assumed for
     /// unfencing.
     pub(crate) fn works_on_target_only(&self, action: &str, agent: Option<&FenceAgent>) -> bool {
-        let unknown = self.unfences && action == FenceAction::On.name();
-        agent.map_or(unknown, |agent| agent.works_on_target_only(action))
+        let is_unfencing = self.unfences && action == FenceAction::On.name();
+        agent.map_or(is_unfencing, |agent| agent.works_on_target_only(action))
     }
 
     /// See [`listens_for_dumps`].
@@ -291,9 +305,13 @@ impl Device {
 
     /// The action to run for `action`: `off` replaces `reboot` if the agent cannot reboot.
     pub(crate) fn possible(&self, action: FenceAction, agent: Option<&FenceAgent>) -> FenceAction {
-        let lacks = agent.is_some_and(|agent| !agent.has("reboot"));
-        let replaced = self.renamed("reboot").is_some();
-        if action == FenceAction::Reboot && lacks && !replaced { FenceAction::Off } else { action }
+        let lacks_reboot = agent.is_some_and(|agent| !agent.has("reboot"));
+        let is_replaced = self.renamed("reboot").is_some();
+        if action == FenceAction::Reboot && lacks_reboot && !is_replaced {
+            FenceAction::Off
+        } else {
+            action
+        }
     }
 
     /// Returns the reason if the device does not power the node back on during a reboot.
@@ -301,8 +319,8 @@ impl Device {
         if self.renamed("reboot") == Some("off") {
             return Some("the device is configured to stay off");
         }
-        let lacks = agent.is_some_and(|agent| !agent.has("on"));
-        lacks.then_some("the agent doesn't support 'on'")
+        let lacks_on = agent.is_some_and(|agent| !agent.has("on"));
+        lacks_on.then_some("the agent doesn't support 'on'")
     }
 
     /// Whether the agent is the built-in one for IPMI or Redfish. A stock agent of the same name replaces it.
@@ -310,8 +328,8 @@ impl Device {
         built_in_for_bmc(&self.agent).is_some() && agent.is_some_and(|agent| agent.has(SYSTEM_UUID))
     }
 
-    /// Whether this is a BMC with any other agent. Those send no power-off if the BMC reads "off", and leave
-    /// their session open if they are killed.
+    /// Whether this is a BMC with any other agent. Such agents send no power-off if the BMC reads "off", and
+    /// leave their session open if they are killed.
     pub(crate) fn has_stock_bmc_agent(&self, agent: Option<&FenceAgent>) -> bool {
         is_bmc_agent(&self.agent) && !self.has_built_in_bmc_agent(agent)
     }

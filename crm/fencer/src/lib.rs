@@ -92,8 +92,9 @@ const HISTORY_MAX: usize = 500;
 pub struct Fencer {
     local: String,
     incarnation: Incarnation,
-    /// See [`Fencer::with_left`].
+    /// The first of this host's earlier daemons whose resources may still be running.
     left_by: Option<Incarnation>,
+    /// The wall clock at the origin of `Instant`, in milliseconds since the epoch.
     wall_ms: u64,
     rng: Rng,
     config: Configuration,
@@ -111,6 +112,7 @@ pub struct Fencer {
     shared: BTreeSet<OperationId>,
     /// Position of each pending operation in request order.
     order: BTreeMap<OperationId, u64>,
+    /// The last position in `order`.
     begun: u64,
     /// Operations owned by this node.
     owned: BTreeMap<OperationId, Operation>,
@@ -122,7 +124,7 @@ pub struct Fencer {
     listed: BTreeMap<String, Vec<String>>,
     /// Devices that report a missing node as off, as (node, device).
     off: BTreeSet<(String, String)>,
-    /// By rival.
+    /// The missing nodes that may be trying to fence this one in a fence race, by name; see [`race`].
     rivalries: BTreeMap<String, race::Rivalry>,
     /// Nodes that have to be unfenced again; see [`lockout`].
     locked_out: BTreeSet<String>,
@@ -137,18 +139,24 @@ pub struct Fencer {
     /// members merged, and not after history entries were deleted, because an operation listed as pending may
     /// have ended by then.
     accepts_pending: bool,
+    /// The periodic checks of the devices.
     verifier: Verifier,
+    /// Which devices' readings of "off" are believed.
     trust: Trust,
+    /// The power commands that devices have refused.
     commands: refused_commands::Commands,
+    /// The state of fencing by shared disks.
     storage: storage::Storage,
     effects: VecDeque<Effect>,
 }
 
+/// The purpose of an agent's run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum RunFor {
     /// An attempt of an operation owned by any member; `what` is for the log.
     Attempt { id: OperationId, attempt: u64, what: String },
-    /// The wait for a watchdog beside the attempts of an operation that this node owns.
+    /// The wait until the target's watchdog has reset it. It runs in parallel with the attempts of an operation that
+    /// this node owns.
     Watchdog(OperationId),
     /// A query whether a device can fence a node.
     Query(Query),
@@ -158,7 +166,7 @@ enum RunFor {
     Metadata(String),
     /// A query whether a missing node is off.
     Power { target: String, device: String, asked_at: Instant },
-    /// A query whether a rival's device answers, perhaps in place of an attempt.
+    /// A query whether the device of a rival in a fence race answers. With `attempt`, its result is also that attempt's.
     Contact {
         target: String,
         device: String,
@@ -395,7 +403,7 @@ impl Fencer {
         self.plan_checks(now);
         self.announce_uuid();
 
-        // One of the transitional members informs those that joined.
+        // Of the members that were also in the previous view, the first sends the history to those that joined.
         let has_new_members = !members.is_subset(&before);
         let first_transitional = before.intersection(&members).next();
         if has_new_members && first_transitional == Some(&self.local) {
@@ -409,7 +417,7 @@ impl Fencer {
         self.stop_watching(|(target, _)| names.contains(target));
         self.uuids.retain(|node, _| *node == self.local || !names.contains(node));
 
-        // They may have forgotten what they coordinated or ran.
+        // These members may have forgotten the operations that they coordinated, and the agents that they ran.
         self.abandon(now, |owner| names.contains(owner));
         for operation in self.owned.values_mut() {
             operation.members_restarted(names);
@@ -430,8 +438,9 @@ impl Fencer {
         }
     }
 
+    /// Broadcasts the history and the pending operations.
     fn sync_new_members(&mut self) {
-        // The new members could not tell that an operation is outdated, and would trust its result.
+        // Outdated operations are left out: the new members could not tell them from others, and would trust their results.
         let current = self.pending.values().filter(|record| !self.outdated.contains(&record.id));
         let mut current: Vec<&Record> = current.collect();
         current.sort_by_key(|record| self.order.get(&record.id));
@@ -573,8 +582,8 @@ impl Fencer {
 
     /// Merges operations that began before this node joined.
     fn learn(&mut self, records: Vec<Record>) {
-        // An earlier message may have listed an operation as pending whose end this node missed. It would
-        // block all later operations on its target. The target's state since then is unknown.
+        // This node may have missed the end of an operation that it knows as pending, which would then block all later
+        // operations on its target. The operation counts as outdated, because the target may have returned since.
         for record in records.iter().filter(|record| record.state != State::Pending) {
             if self.pending.contains_key(&record.id) && !self.owned.contains_key(&record.id) {
                 self.outdated.insert(record.id.clone());
@@ -623,6 +632,7 @@ impl Fencer {
         has_left_resources && record.is_fencing() && record.state == State::Done
     }
 
+    /// Handles a request once the ring has delivered it. Every member records the operation, and its owner drives it.
     fn begin(&mut self, now: Instant, record: Record, order: operation::Order) {
         // The target returned while the request was in flight.
         if order.if_missing && self.members.contains(&record.target) {
@@ -704,6 +714,7 @@ impl Fencer {
         }
     }
 
+    /// Runs an attempt for which an operation's owner has chosen this node.
     fn run(
         &mut self,
         now: Instant,
@@ -733,6 +744,7 @@ impl Fencer {
         self.admit(now, attempt);
     }
 
+    /// Passes the result of an attempt on this node to the operation's owner.
     fn attempt_ended(&mut self, id: OperationId, attempt: u64, error: Option<AgentFailure>) {
         self.note_command(&id, attempt, error.as_ref());
         if let Some(operation) = self.owned.get_mut(&id) {
@@ -771,6 +783,7 @@ impl Fencer {
         run
     }
 
+    /// Handles the result of an agent's run, according to its purpose.
     fn finished(&mut self, now: Instant, run: RunId, result: Result<String, AgentFailure>) {
         match self.running.remove(&run) {
             Some(RunFor::Power { target, device, asked_at }) => {
