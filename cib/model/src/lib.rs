@@ -1,4 +1,4 @@
-//! The typed view of a CIB.
+//! The typed view of a CIB, the XML document that holds the cluster's configuration and status.
 //!
 //! [`Model::from_doc`] turns the tree into plain data: options, nodes, resource definitions, constraints,
 //! rules and the recorded status. It never fails: problems in a CIB become [`Note`]s, because a cluster must
@@ -8,6 +8,9 @@
 //!
 //! Parameters, meta-attributes and node attributes remain strings in [`Attrs`], since agents define them.
 //! Everything the cluster itself interprets is an enum or a number.
+//!
+//! Where to start: [`ResourceDef`] and [`Constraint`] for what should run where, [`Fencing`] for the fence devices,
+//! [`Options`] for the cluster options, and [`NodeState`] and [`HistoryOp`] for the recorded status.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,7 @@
 //! Cluster options and their defaults. Other CIB settings are in `settings`.
+//!
+//! [`OPTIONS`] defines each option with an [`OptionDef`]: its default, its valid values and its description.
+//! [`Options`] holds the values that a CIB sets. Reading an option never fails: an invalid value gives the default.
 
 use std::time::Duration;
 
@@ -117,8 +120,11 @@ impl OptionDef {
     /// Whether this value is equivalent to leaving the option unset.
     pub fn is_default(&self, value: &str) -> bool {
         let Some(default) = self.default else { return value.is_empty() };
+        if !self.check.accepts(value) {
+            return false;
+        }
+
         match self.check {
-            _ if !self.check.accepts(value) => false,
             Check::Bool => parse_bool(value) == parse_bool(default),
             Check::Duration | Check::PlainDuration => {
                 parse_interval_ms(Some(value)) == parse_interval_ms(Some(default))
@@ -129,8 +135,11 @@ impl OptionDef {
 
     /// How a valid value is interpreted, if that differs from what was written.
     pub(crate) fn misreading(&self, value: &str) -> Option<String> {
+        if !self.check.accepts(value) {
+            return None;
+        }
+
         match self.check {
-            _ if !self.check.accepts(value) => None,
             Check::Duration => misread_duration(value),
             Check::Timeout if !value.trim_start().starts_with('-') => misread_duration(value),
             Check::Delays if value.contains(':') => {
@@ -151,6 +160,7 @@ impl OptionDef {
         if is_default || self.check.accepts(value) {
             return None;
         }
+
         Some(match self.check {
             Check::Any => return None,
             Check::Delays => "a duration, or pairs such as node1:5s;node2:0s".to_owned(),
@@ -168,6 +178,8 @@ impl OptionDef {
         })
     }
 
+    // The tables are built with the following methods.
+
     pub(crate) const fn about(self, part: Part, about: &'static str) -> OptionDef {
         OptionDef { part, about, ..self }
     }
@@ -180,15 +192,18 @@ impl OptionDef {
         OptionDef { advanced: true, ..self }
     }
 
+    /// Marks a setting that is accepted but has no effect, with the reason to show to users.
     pub(crate) const fn idle(self, why: &'static str) -> OptionDef {
         OptionDef { idle: Some(why), ..self }
     }
 }
 
+/// A setting with a default and a check of its value.
 pub(crate) const fn option(name: &'static str, default: &'static str, check: Check) -> OptionDef {
     OptionDef { default: Some(default), check, ..plain(name) }
 }
 
+/// Like [`option`], for a setting that is also accepted under its `former` name.
 pub(crate) const fn renamed(
     name: &'static str,
     former: &'static str,
@@ -198,6 +213,7 @@ pub(crate) const fn renamed(
     OptionDef { former: Some(former), default: Some(default), check, ..plain(name) }
 }
 
+/// A setting that takes any text and has no default.
 pub(crate) const fn plain(name: &'static str) -> OptionDef {
     OptionDef {
         name,
@@ -211,10 +227,12 @@ pub(crate) const fn plain(name: &'static str) -> OptionDef {
     }
 }
 
-const QUORUM: Check = Check::OneOf(&["stop", "freeze", "ignore", "demote", "fence", "suicide"]);
-const HEALTH: Check =
+const NO_QUORUM_POLICIES: Check =
+    Check::OneOf(&["stop", "freeze", "ignore", "demote", "fence", "suicide"]);
+const HEALTH_STRATEGIES: Check =
     Check::OneOf(&["none", "migrate-on-red", "only-green", "progressive", "custom"]);
-const PLACEMENT: Check = Check::OneOf(&["default", "utilization", "minimal", "balanced"]);
+const PLACEMENT_STRATEGIES: Check =
+    Check::OneOf(&["default", "utilization", "minimal", "balanced"]);
 
 /// All cluster options.
 pub const OPTIONS: &[OptionDef] = &[
@@ -270,7 +288,7 @@ pub const OPTIONS: &[OptionDef] = &[
         Part::Controller,
         "Interval at which each node checks that it could take over resources, 0 to disable",
     ),
-    option("no-quorum-policy", "stop", QUORUM)
+    option("no-quorum-policy", "stop", NO_QUORUM_POLICIES)
         .about(Part::Scheduler, "Policy for resources in a partition without quorum"),
     option("shutdown-lock", "false", Check::Bool)
         .about(Part::Scheduler, "Whether to lock resources to a node that is shut down"),
@@ -368,7 +386,7 @@ pub const OPTIONS: &[OptionDef] = &[
         .about(Part::Scheduler, "Number of scheduler inputs with warnings to keep, -1 for all"),
     option("pe-input-series-max", "4000", Check::Integer)
         .about(Part::Scheduler, "Number of other scheduler inputs to keep, -1 for all"),
-    option("node-health-strategy", "none", HEALTH)
+    option("node-health-strategy", "none", HEALTH_STRATEGIES)
         .about(Part::Scheduler, "Strategy for reacting to node health attributes"),
     option("node-health-base", "0", Check::Integer)
         .about(Part::Scheduler, "Base health score of every node"),
@@ -378,7 +396,7 @@ pub const OPTIONS: &[OptionDef] = &[
         .about(Part::Scheduler, "Score for the health value \"yellow\""),
     option("node-health-red", "-INFINITY", Check::Integer)
         .about(Part::Scheduler, "Score for the health value \"red\""),
-    option("placement-strategy", "default", PLACEMENT)
+    option("placement-strategy", "default", PLACEMENT_STRATEGIES)
         .about(Part::Scheduler, "Strategy for assigning resources to nodes"),
 ];
 
@@ -455,14 +473,18 @@ impl Options {
     /// The effective value: the configured one if valid, otherwise the default.
     pub fn get(&self, name: &str) -> Option<&str> {
         let Some(def) = OPTIONS.iter().find(|o| o.name == name) else { return self.set.get(name) };
-        let set = self.set.get(def.name).or_else(|| self.set.get(def.former?));
-        set.filter(|v| def.check.accepts(v)).or(def.default)
+        self.configured(def).filter(|value| def.check.accepts(value)).or(def.default)
+    }
+
+    /// The unvalidated value of an option, under its current name or else its legacy one.
+    fn configured(&self, def: &OptionDef) -> Option<&str> {
+        self.set.get(def.name).or_else(|| self.set.get(def.former?))
     }
 
     /// Options whose set value is not valid, with that value.
     pub fn invalid(&self) -> impl Iterator<Item = (&'static str, &str)> {
         OPTIONS.iter().filter_map(|def| {
-            let value = self.set.get(def.name).or_else(|| self.set.get(def.former?))?;
+            let value = self.configured(def)?;
             (!def.check.accepts(value)).then_some((def.name, value))
         })
     }
@@ -498,12 +520,14 @@ impl Options {
         self.device("fencing-watchdog-device")
     }
 
-    /// `fencing-sbd-disks`, and `fencing-sbd-watchdog` as in [`Options::watchdog_device`].
+    /// The list in `fencing-sbd-disks`, and the watchdog to arm for those disks (`fencing-sbd-watchdog`, in the form
+    /// of [`Options::watchdog_device`]). `None` if no disks are set.
     pub fn sbd(&self) -> Option<(&str, Option<&str>)> {
         let disks = self.raw("fencing-sbd-disks").filter(|list| !list.trim().is_empty())?;
         Some((disks, self.device("fencing-sbd-watchdog")))
     }
 
+    /// The value of an option that names a watchdog: `auto` or a path, or `None` for `none`.
     fn device(&self, option: &str) -> Option<&str> {
         let device = self.get(option).filter(|text| !eq_ci(text, "none"))?;
         Some(if eq_ci(device, "auto") { "auto" } else { device })
@@ -553,32 +577,41 @@ impl Options {
 /// Whether a patchset leaves all [`OPTIONS`] unchanged; `cib` is the patched CIB. This holds for other names
 /// in `crm_config` and for other sections, unless the CIB may contain rules or references.
 pub fn preserves_options(patch: Node<'_>, cib: Node<'_>) -> bool {
-    let refers = cib.doc().names().any(|name| name == "id-ref");
-    !refers && !has_rules(cib) && patch.children_named("change").all(is_of_no_option)
+    let has_references = cib.doc().names().any(|name| name == "id-ref");
+    !has_references
+        && !has_rules(cib)
+        && patch.children_named("change").all(is_unrelated_to_options)
 }
 
-/// Whether a change concerns another section, or a name that is not in [`OPTIONS`].
-fn is_of_no_option(change: Node<'_>) -> bool {
-    let (path, operation) = (change.attr("path").unwrap_or_default(), change.attr("operation"));
+/// Whether a change certainly concerns another section, or a name that is not in [`OPTIONS`].
+fn is_unrelated_to_options(change: Node<'_>) -> bool {
+    let path = change.attr("path").unwrap_or_default();
+    let operation = change.attr("operation");
+
     if path == "/cib" {
         // Only attributes of the root are modified there.
         return operation == Some("modify");
     }
+
     let Some(section) = path.strip_prefix("/cib/configuration/") else {
         return path.starts_with("/cib/status");
     };
     if !section.starts_with("crm_config") {
         return true;
     }
-    let is_of_value = |list: Node<'_>| list.children().all(|a| a.attr("name") == Some("value"));
+
+    // Within `crm_config`, only a created pair or a changed value shows which name is affected.
+    let changes_only_value =
+        |list: Node<'_>| list.children().all(|attr| attr.attr("name") == Some("value"));
     let pair = match operation {
         Some("create") => change.children().next(),
         // If the name itself changed, the old one may have been an option.
-        Some("modify") if change.child("change-list").is_some_and(is_of_value) => {
+        Some("modify") if change.child("change-list").is_some_and(changes_only_value) => {
             change.child("change-result").and_then(|result| result.children().next())
         }
         _ => None,
     };
+
     let name = pair.filter(|pair| pair.name() == "nvpair").and_then(|pair| pair.attr("name"));
     let is_option =
         |name: &str| OPTIONS.iter().any(|def| def.name == name || def.former == Some(name));

@@ -3,6 +3,10 @@
 //! No setting may be silently ignored. Unused settings are marked here with the reason, and
 //! [`without_effect`] finds them in a configuration. `crm/settings/tests/in_force.rs` checks that all others
 //! are read.
+//!
+//! The first half of this file has one table for each kind of setting; `.idle(reason)` marks an entry that has no
+//! effect. The second half walks the XML, works out from each pair's ancestors which table applies ([`Place`]), and
+//! reports the pairs that are idle, unknown or invalid.
 
 use std::collections::BTreeMap;
 
@@ -290,7 +294,7 @@ pub const IDLE_ATTRIBUTES: &[(&str, &str)] = &[
 ];
 
 /// Options that tools write as markers and that need no reader.
-const MARKS: [&str; 1] = ["last-lrm-refresh"];
+const MARKER_OPTIONS: [&str; 1] = ["last-lrm-refresh"];
 
 /// The kind of a name-value pair, determined by its ancestors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -318,11 +322,11 @@ struct Place<'a> {
 /// Why a setting is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ignored {
-    /// Nothing reads it, or not as it is written.
+    /// Nothing reads the setting, or its value is interpreted differently from how it is written.
     Idle,
     /// The setting of this name has an invalid value.
     InvalidValue(&'static str),
-    /// It is a resource of a kind that is not supported.
+    /// The element is a resource of a kind that is not supported.
     Unsupported,
 }
 
@@ -331,7 +335,7 @@ type IgnoredSettings = BTreeMap<String, Ignored>;
 
 /// As [`without_effect`] for a whole CIB, with the cause of each message.
 pub fn ignored_settings(cib: Node<'_>) -> BTreeMap<String, Ignored> {
-    find_idle(cib, None)
+    find_ignored(cib, None)
 }
 
 /// The id of the `nvpair` that each message of [`ignored_settings`] is about, if it is about one.
@@ -342,24 +346,26 @@ pub fn ignored_pairs(cib: Node<'_>) -> BTreeMap<String, String> {
 /// Lists the ignored settings and unsupported resources in a CIB, CIB fragment or patchset, with reasons.
 /// `section` is the section that a fragment belongs to.
 pub fn without_effect(element: Node<'_>, section: Option<&str>) -> Vec<String> {
-    find_idle(element, section).into_keys().collect()
+    find_ignored(element, section).into_keys().collect()
 }
 
 /// The subset of [`without_effect`] that is caused by invalid values.
 pub fn invalid_values(cib: Node<'_>) -> Vec<String> {
-    let found =
-        find_idle(cib, None).into_iter().filter(|(_, why)| matches!(why, Ignored::InvalidValue(_)));
+    let found = find_ignored(cib, None)
+        .into_iter()
+        .filter(|(_, why)| matches!(why, Ignored::InvalidValue(_)));
     found.map(|(text, _)| text).collect()
 }
 
-/// Both by the text of the message.
+/// The findings of a search. Both maps are keyed by the text of the message.
 #[derive(Default)]
 struct Found {
     causes: IgnoredSettings,
+    /// The id of the `nvpair` that the message is about.
     pairs: BTreeMap<String, String>,
 }
 
-fn find_idle(element: Node<'_>, section: Option<&str>) -> IgnoredSettings {
+fn find_ignored(element: Node<'_>, section: Option<&str>) -> IgnoredSettings {
     search_from(element, section).causes
 }
 
@@ -394,90 +400,131 @@ impl<'a> Place<'a> {
         }
     }
 
+    /// Adds the ignored settings in `element` and its descendants to `found`.
     fn search(self, element: Node<'a>, found: &mut Found) {
         match element.name() {
             "status" => return,
-            "cib" => self.attributes(element, CIB, "the CIB", &mut found.causes),
-            "op" => {
-                self.attributes(element, OPERATION, &self.whose("operations"), &mut found.causes)
-            }
+            "cib" => self.check_attributes(element, CIB, "the CIB", &mut found.causes),
+            "op" => self.check_attributes(
+                element,
+                OPERATION,
+                &self.describe("operations"),
+                &mut found.causes,
+            ),
             "nvpair" => {
-                if let Some((text, why)) = self.pair(element) {
-                    found.pairs.extend(element.attr("id").map(|id| (text.clone(), id.to_owned())));
+                if let Some((text, why)) = self.check_pair(element) {
+                    if let Some(id) = element.attr("id") {
+                        found.pairs.insert(text.clone(), id.to_owned());
+                    }
                     found.causes.insert(text, why);
                 }
             }
             _ => {}
         }
+
         for (name, why) in IDLE_ATTRIBUTES {
             if element.attr(name).is_some() {
                 let holder = element.attr("id").unwrap_or(element.name());
-                found
-                    .causes
-                    .insert(format!("{name} in {holder} has no effect: {why}"), Ignored::Idle);
+                let text = format!("{name} in {holder} has no effect: {why}");
+                found.causes.insert(text, Ignored::Idle);
             }
         }
-        found.causes.extend(unsupported::reason(element).map(|text| (text, Ignored::Unsupported)));
-        // In a patchset, the path locates the changed element.
-        let path = element.attr("path").filter(|_| element.name() == "change").unwrap_or_default();
-        let names = path.split('/').filter_map(|step| step.split('[').next());
-        let inside = names.fold(self, |place, name| place.enter(name, None));
+        if let Some(text) = unsupported::reason(element) {
+            found.causes.insert(text, Ignored::Unsupported);
+        }
+
+        // In a patchset, the path of a change stands for the ancestors of the changed element.
+        let mut inside = self;
+        if element.name() == "change"
+            && let Some(path) = element.attr("path")
+        {
+            for name in path.split('/').filter_map(|step| step.split('[').next()) {
+                inside = inside.enter(name, None);
+            }
+        }
+
         let inside = inside.enter(element.name(), Some(element));
-        element.children().for_each(|child| inside.search(child, found));
+        for child in element.children() {
+            inside.search(child, found);
+        }
     }
 
-    fn attributes(
+    /// Checks the XML attributes of `element` that `table` defines. `whose` names the element in messages.
+    fn check_attributes(
         self,
         element: Node<'a>,
         table: &[OptionDef],
         whose: &str,
         found: &mut IgnoredSettings,
     ) {
-        let known = |(name, value)| Some((find(table, name)?, name, value));
-        for (def, name, value) in element.attrs().filter_map(known) {
-            found.extend(idle(def, name, value, whose));
+        for (name, value) in element.attrs() {
+            if let Some(def) = find(table, name)
+                && let Some((text, why)) = check_setting(def, name, value, whose)
+            {
+                found.insert(text, why);
+            }
         }
     }
 
-    fn pair(self, pair: Node<'a>) -> Option<(String, Ignored)> {
-        let (name, value) = (pair.attr("name")?, pair.attr("value")?);
+    /// The message and its cause, if an `nvpair` in this place is ignored.
+    fn check_pair(self, pair: Node<'a>) -> Option<(String, Ignored)> {
+        let name = pair.attr("name")?;
+        let value = pair.attr("value")?;
         let (tables, whose, kind): (&[&[OptionDef]], _, _) = match self.kind {
             Kind::Free => return None,
             Kind::Option => (&[OPTIONS], "the cluster options".to_owned(), "option"),
-            Kind::Meta => (&[META, CLONE_META], self.whose("meta-attributes"), "meta-attribute"),
-            Kind::Operation => (&[OPERATION], self.whose("operations"), "attribute"),
-            Kind::FenceDevice => (&[FENCE_DEVICE], self.whose("parameters"), "parameter"),
+            Kind::Meta => (&[META, CLONE_META], self.describe("meta-attributes"), "meta-attribute"),
+            Kind::Operation => (&[OPERATION], self.describe("operations"), "attribute"),
+            Kind::FenceDevice => (&[FENCE_DEVICE], self.describe("parameters"), "parameter"),
             Kind::Alert => (&[ALERT_META], "an alert".to_owned(), "meta-attribute"),
         };
+
         if self.kind == Kind::FenceDevice && is_for_cluster(name) && depends_on_node(pair) {
             let why = "only parameters of the agent can differ from node to node";
-            return Some((sentence(&format!("the rule for {name}"), &whose, why), Ignored::Idle));
+            return Some((
+                no_effect_message(&format!("the rule for {name}"), &whose, why),
+                Ignored::Idle,
+            ));
         }
         if self.kind == Kind::FenceDevice && name == "action" && !matches!(value, "reboot" | "off")
         {
             let why = "use pcmk_reboot_action and pcmk_off_action";
-            return Some((sentence(&format!("{name}={value}"), &whose, why), Ignored::Idle));
+            return Some((
+                no_effect_message(&format!("{name}={value}"), &whose, why),
+                Ignored::Idle,
+            ));
         }
+
         if let Some(def) = tables.iter().find_map(|table| find(table, name)) {
-            // Such a resource is reported as a whole instead.
-            let named = name == "remote-node" && self.resource.is_some();
-            return idle(def, name, value, &whose).filter(|_| !named);
+            // A resource with `remote-node` is reported as a whole instead.
+            if name == "remote-node" && self.resource.is_some() {
+                return None;
+            }
+            return check_setting(def, name, value, &whose);
         }
-        let free = match self.kind {
+
+        // No table has the name. That is an error only where the cluster defines all names.
+        let may_be_unknown = match self.kind {
             // Other sets belong to agents, which store their own values in them.
             Kind::Option => {
                 let id = pair.attr("id").unwrap_or_default();
-                let is_upgraded = is_former_default(name) && is_before_3(pair.doc().root());
-                !id.starts_with("cib-bootstrap-options") || MARKS.contains(&name) || is_upgraded
+                let is_upgraded = is_former_default(name) && has_schema_before_3(pair.doc().root());
+                !id.starts_with("cib-bootstrap-options")
+                    || MARKER_OPTIONS.contains(&name)
+                    || is_upgraded
             }
             Kind::FenceDevice => !name.starts_with("pcmk_"),
             _ => false,
         };
+        if may_be_unknown {
+            return None;
+        }
         let why = format!("there is no such {kind}");
-        (!free).then(|| (sentence(name, &whose, &why), Ignored::Idle))
+        Some((no_effect_message(name, &whose, &why), Ignored::Idle))
     }
 
-    fn whose(self, what: &str) -> String {
+    /// Names this place in a message, as in "the operations of db".
+    fn describe(self, what: &str) -> String {
         match self.resource {
             Some(id) => format!("the {what} of {id}"),
             None => format!("the {what}"),
@@ -486,7 +533,7 @@ impl<'a> Place<'a> {
 }
 
 /// Whether this is a CIB with a schema before 3.0.
-fn is_before_3(cib: Node<'_>) -> bool {
+fn has_schema_before_3(cib: Node<'_>) -> bool {
     cib.attr("validate-with").and_then(Schema::named).is_some_and(|schema| schema.major() < 3)
 }
 
@@ -500,9 +547,17 @@ fn find<'a>(table: &'a [OptionDef], name: &str) -> Option<&'a OptionDef> {
     table.iter().find(|def| def.name == name || def.former == Some(name))
 }
 
-/// Why a setting is ignored. A value equal to the default is not reported.
-fn idle(def: &OptionDef, name: &str, value: &str, whose: &str) -> Option<(String, Ignored)> {
-    if let Some(how) = def.misreading(value).filter(|_| def.idle.is_none()) {
+/// The message and its cause, if a known setting is ignored or misread. A value equal to the default is reported only
+/// if it is misread.
+fn check_setting(
+    def: &OptionDef,
+    name: &str,
+    value: &str,
+    whose: &str,
+) -> Option<(String, Ignored)> {
+    if def.idle.is_none()
+        && let Some(how) = def.misreading(value)
+    {
         return Some((format!("{name}={value} in {whose} {how}"), Ignored::Idle));
     }
     if def.is_default(value) {
@@ -510,14 +565,17 @@ fn idle(def: &OptionDef, name: &str, value: &str, whose: &str) -> Option<(String
     }
     if let Some(why) = def.idle {
         // The value is left out, as it may be a secret.
-        return Some((sentence(name, whose, why), Ignored::Idle));
+        return Some((no_effect_message(name, whose, why), Ignored::Idle));
     }
     let wanted = def.objection(value)?;
     let why = format!("it must be {wanted}");
-    Some((sentence(&format!("{name}={value}"), whose, &why), Ignored::InvalidValue(def.name)))
+    Some((
+        no_effect_message(&format!("{name}={value}"), whose, &why),
+        Ignored::InvalidValue(def.name),
+    ))
 }
 
-fn sentence(what: &str, whose: &str, why: &str) -> String {
+fn no_effect_message(what: &str, whose: &str, why: &str) -> String {
     format!("{what} in {whose} has no effect: {why}")
 }
 
