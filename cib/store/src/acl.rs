@@ -5,6 +5,10 @@
 //! marks on the same element. Root, the cluster user and the cluster itself are unrestricted, as is every
 //! user unless `enable-acl` is true, and an administrator: a user who may write the whole CIB, and so could
 //! disable the rules.
+//!
+//! [`Rules`] are one user's permissions, and [`Marks`] are their effect on one element. A query gets a
+//! [`readable_copy`] of the CIB, and a change is checked by a [`Guard`]. [`decisions`] only explains the outcome to a
+//! user, and enforces nothing.
 
 mod changes;
 mod view;
@@ -28,7 +32,7 @@ const PRIVILEGED: [&str; 2] = ["root", "hacluster"];
 /// The expressions that select the root element in every CIB.
 const ROOT_PATHS: [&str; 5] = ["/cib", "//cib", "/", "/*", "//*"];
 
-/// How much of the CIB the rules leave to a user.
+/// How much of the CIB a user may access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
     /// Something may be hidden.
@@ -55,10 +59,11 @@ pub struct Rules(Vec<Permission>);
 struct Permission {
     mode: Mode,
     xpath: String,
+    /// The permission selects its elements by id; see [`Marks::create`].
     is_by_reference: bool,
 }
 
-/// The marks of one element.
+/// The permissions that select one element directly, without those inherited from its ancestors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Marks {
     pub read: bool,
@@ -117,26 +122,21 @@ impl Rules {
         let mut rules = Rules::default();
         let acls = doc.root().child("configuration").and_then(|c| c.child("acls"));
         let Some(acls) = acls else { return rules };
+
         for holder in acls.children() {
             let name = holder.attr("name").or(holder.attr("id")).unwrap_or_default();
-            let meant = match holder.name() {
+            let applies = match holder.name() {
                 "acl_target" => name == who.user,
-                "acl_group" => who.groups.iter().any(|g| g == name),
+                "acl_group" => who.groups.iter().any(|group| group == name),
                 _ => false,
             };
-            if !meant {
+            if !applies {
                 continue;
             }
+
             for part in holder.children() {
                 match part.name() {
-                    "role" => {
-                        let role = acls
-                            .children_named("acl_role")
-                            .find(|r| r.attr("id").is_some() && r.attr("id") == part.attr("id"));
-                        if let Some(role) = role {
-                            role.children_named("acl_permission").for_each(|p| rules.add(p));
-                        }
-                    }
+                    "role" => rules.add_role(acls, part),
                     "acl_permission" => rules.add(part),
                     _ => {}
                 }
@@ -145,6 +145,20 @@ impl Rules {
         rules
     }
 
+    /// Adds the permissions of the `acl_role` that a `role` element refers to.
+    fn add_role(&mut self, acls: Node<'_>, reference: Node<'_>) {
+        let Some(id) = reference.attr("id") else { return };
+        let Some(role) = acls.children_named("acl_role").find(|role| role.attr("id") == Some(id))
+        else {
+            return;
+        };
+
+        for permission in role.children_named("acl_permission") {
+            self.add(permission);
+        }
+    }
+
+    /// Adds an `acl_permission`, with its selector as an XPath expression. An incomplete one is skipped.
     fn add(&mut self, permission: Node<'_>) {
         let mode = match permission.attr("kind") {
             Some("read") => Mode::Read,
@@ -152,9 +166,11 @@ impl Rules {
             Some("deny") => Mode::Deny,
             _ => return,
         };
+
         let attr = |name| permission.attr(name);
-        let (tag, reference, attribute) =
-            (attr("object-type"), attr("reference"), attr("attribute"));
+        let tag = attr("object-type");
+        let reference = attr("reference");
+        let attribute = attr("attribute");
         let xpath = match attr("xpath") {
             Some(xpath) => xpath.to_string(),
             None if tag.is_none() && reference.is_none() => return,
@@ -178,7 +194,7 @@ impl Rules {
         self.0.is_empty()
     }
 
-    fn grant_writing(&self) -> bool {
+    fn allow_any_write(&self) -> bool {
         self.0.iter().any(|permission| permission.mode == Mode::Write)
     }
 
@@ -202,7 +218,9 @@ impl Rules {
         for Permission { mode, xpath, is_by_reference } in &self.0 {
             let Ok(matches) = Rules::matches(doc, xpath) else {
                 if *mode == Mode::Deny {
-                    marks.iter_mut().for_each(|mark| mark.deny = true);
+                    for mark in &mut marks {
+                        mark.deny = true;
+                    }
                 }
                 continue;
             };
@@ -218,17 +236,11 @@ impl Rules {
                 }
             }
         }
-        // An unconfirmed change may contain values that are denied elsewhere, and the cluster rolls it back
-        // without checking ACLs. The same applies to a rolling update or another procedure in progress.
-        let update = cib_model::update::holder(doc.root());
-        let update = update.filter(|_| cib_model::update::is_in_progress(doc.root()));
-        let blocks =
-            cib_model::section(doc.root(), "crm_config").into_iter().flat_map(Node::children);
-        let procedures = blocks
-            .filter(|block| block.attr("id").is_some_and(|id| id.starts_with(PROCEDURE_PREFIX)));
-        let records = unconfirmed::holder(doc).into_iter().chain(update).chain(procedures);
-        for node in records.flat_map(Node::descendants) {
-            marks[node.id().index()].deny = true;
+
+        for record in administrator_records(doc) {
+            for node in record.descendants() {
+                marks[node.id().index()].deny = true;
+            }
         }
         marks
     }
@@ -238,12 +250,17 @@ impl Rules {
         let mut copy = doc.clone();
         // Within a readable element, only what is denied is removed.
         for denied in doc.root().descendants().filter(|n| marks[n.id().index()].deny) {
-            purge(&mut copy, denied.id(), marks);
+            remove_unreadable(&mut copy, denied.id(), marks);
         }
         let root = copy.root_id();
-        if purge(&mut copy, root, marks) { Ok(copy) } else { Err(self.nothing_readable(doc)) }
+        if remove_unreadable(&mut copy, root, marks) {
+            Ok(copy)
+        } else {
+            Err(self.nothing_readable(doc))
+        }
     }
 
+    /// The error for a user who may read nothing. It names the cause if that is an invalid denial.
     fn nothing_readable(&self, doc: &Doc) -> StoreError {
         let mut denials = self.0.iter().filter(|permission| permission.mode == Mode::Deny);
         match denials.find_map(|denial| Rules::matches(doc, &denial.xpath).err()) {
@@ -257,6 +274,25 @@ impl Rules {
             ),
         }
     }
+}
+
+/// The elements that are denied to every restricted user, whatever the permissions say.
+///
+/// An unconfirmed change may contain values that are denied elsewhere, and the cluster rolls it back without checking
+/// ACLs. The same applies to a rolling update or another procedure in progress.
+fn administrator_records(doc: &Doc) -> Vec<Node<'_>> {
+    let mut records = Vec::new();
+    records.extend(unconfirmed::holder(doc));
+    if cib_model::update::is_in_progress(doc.root()) {
+        records.extend(cib_model::update::holder(doc.root()));
+    }
+
+    if let Some(options) = cib_model::section(doc.root(), "crm_config") {
+        let is_procedure =
+            |block: &Node<'_>| block.attr("id").is_some_and(|id| id.starts_with(PROCEDURE_PREFIX));
+        records.extend(options.children().filter(is_procedure));
+    }
+    records
 }
 
 /// The part of `doc` that `who` may read; `None` if all of it.
@@ -273,29 +309,32 @@ pub fn readable_copy(doc: &Doc, who: &Requester) -> Result<Option<Doc>, StoreErr
 
 /// Removes what is not readable from `id` and below; returns whether anything is left. An element
 /// that is kept only for readable descendants loses all attributes except its id.
-fn purge(doc: &mut Doc, id: NodeId, marks: &[Marks]) -> bool {
+fn remove_unreadable(doc: &mut Doc, id: NodeId, marks: &[Marks]) -> bool {
     if marks.get(id.index()).is_some_and(|m| m.readable()) {
         return true;
     }
+
     let names: Vec<String> =
         doc.node(id).attrs().map(|a| a.0.to_string()).filter(|n| n != "id").collect();
     for name in names {
         doc.remove_attr(id, &name);
     }
+
     let children: Vec<NodeId> = doc.node(id).all_children().map(|c| c.id()).collect();
-    let mut left = false;
+    let mut keeps_child = false;
     for child in children {
         // Comments and text belong to the element.
         if doc.node(child).is_element() {
-            left |= purge(doc, child, marks);
+            keeps_child |= remove_unreadable(doc, child, marks);
         } else {
             doc.detach(child);
         }
     }
-    if !left {
+
+    if !keeps_child {
         doc.detach(id);
     }
-    left
+    keeps_child
 }
 
 /// The access that a user has to an element.
@@ -309,14 +348,15 @@ pub enum Access {
 /// The access that `who` has to each node of `doc`, by its index, whether or not access control is
 /// enabled.
 pub fn access(doc: &Doc, who: &Requester) -> Vec<Access> {
-    access_by(doc, &Rules::of(doc, who).marks(doc))
+    inherit_access(doc, &Rules::of(doc, who).marks(doc))
 }
 
-fn access_by(doc: &Doc, marks: &[Marks]) -> Vec<Access> {
+/// Applies inheritance: a node without marks has its parent's access.
+fn inherit_access(doc: &Doc, marks: &[Marks]) -> Vec<Access> {
     let mut out = vec![Access::Denied; doc.arena_len()];
     for node in doc.root().descendants() {
         let mark = marks[node.id().index()];
-        let above = node.parent().map_or(Access::Denied, |p| out[p.id().index()]);
+        let inherited = node.parent().map_or(Access::Denied, |parent| out[parent.id().index()]);
         out[node.id().index()] = if mark.deny {
             Access::Denied
         } else if mark.write {
@@ -324,7 +364,7 @@ fn access_by(doc: &Doc, marks: &[Marks]) -> Vec<Access> {
         } else if mark.read {
             Access::Read
         } else {
-            above
+            inherited
         };
     }
     out
@@ -350,8 +390,10 @@ pub fn may_write_state(
     if !required(who) || !enabled(doc) {
         return true;
     }
+
     let Some(status) = doc.root().child("status") else { return false };
     let marks = Rules::of(doc, who).marks(doc);
+
     let states = status.children_named("node_state");
     let states = states.filter(|state| node.is_none_or(|name| state.attr("uname") == Some(name)));
     let parts = states.filter_map(|state| match part {
@@ -361,6 +403,7 @@ pub fn may_write_state(
             .descendants()
             .find(|inner| inner.name() == "lrm_resource" && inner.attr("id") == Some(id)),
     });
+
     let mut parts = parts.peekable();
     // A missing part would be created under the status element.
     if parts.peek().is_none() {
@@ -387,17 +430,23 @@ pub fn decisions(before: &Doc, after: &Doc, who: &Requester) -> Vec<Decision> {
     }
     let rules = Rules::of(before, who);
     let (old, new) = (rules.marks(before), rules.marks(after));
+
     let mut all = Decisions { user: &who.user, rules, old, new, out: Vec::new() };
     let mut created = Vec::new();
-    all.changes(before.root(), after.root(), &mut created);
-    created.into_iter().for_each(|node| all.creation(node));
+    all.check_changes(before.root(), after.root(), &mut created);
+    for node in created {
+        all.check_creation(node);
+    }
     all.out
 }
 
+/// Collects the [`Decision`]s about the differences between two states of a CIB.
 struct Decisions<'a> {
     user: &'a str,
     rules: Rules,
+    /// The marks before the change.
     old: Vec<Marks>,
+    /// The marks after the change.
     new: Vec<Marks>,
     out: Vec<Decision>,
 }
@@ -407,15 +456,20 @@ impl Decisions<'_> {
         self.out.push(Decision { creation, text });
     }
 
-    /// Checks that a node may be changed; the error names the rule that forbids it.
-    fn check(&mut self, node: Node<'_>, attr: Option<&str>, fresh: bool) -> bool {
-        let marks = if fresh { &self.new } else { &self.old };
-        let (allowed, kind) = match nearest(node, marks) {
+    /// Whether the user may change a node that existed before. Records a decision if not.
+    fn check_existing(&mut self, node: Node<'_>, attr: Option<&str>) -> bool {
+        self.check(node, attr, deciding_mark(node, &self.old))
+    }
+
+    /// Whether `mark`, which decides about `node`, allows writing. If not, records the kind of rule that forbids it.
+    fn check(&mut self, node: Node<'_>, attr: Option<&str>, mark: Option<Marks>) -> bool {
+        let (allowed, kind) = match mark {
             _ if self.rules.is_empty() => (false, "Lack of"),
             Some(mark) if mark.writable() => (true, ""),
             Some(_) => (false, "Parent"),
             None => (false, "Default"),
         };
+
         if !allowed {
             let path = cib_xml::path_of(node);
             let attr = attr.map_or(String::new(), |a| format!("[@{a}]"));
@@ -429,46 +483,52 @@ impl Decisions<'_> {
         allowed
     }
 
-    fn changes<'d>(&mut self, old: Node<'_>, new: Node<'d>, created: &mut Vec<Node<'d>>) {
+    /// Checks the changed attributes and deleted elements in and below `old`. Adds new elements to `created`.
+    fn check_changes<'d>(&mut self, old: Node<'_>, new: Node<'d>, created: &mut Vec<Node<'d>>) {
         for (name, value) in old.attrs() {
             match new.attr(name) {
                 None => {
-                    self.check(old, None, false);
+                    self.check_existing(old, None);
                 }
                 Some(other) if other != value => {
-                    self.check(old, Some(name), false);
+                    self.check_existing(old, Some(name));
                 }
                 Some(_) => {}
             }
         }
         for (name, _) in new.attrs().filter(|(name, _)| old.attr(name).is_none()) {
-            self.check(old, Some(name), false);
+            self.check_existing(old, Some(name));
         }
+
+        // Children are matched by name and id.
         let key = |n: Node<'_>| (n.name().to_string(), n.attr("id").map(str::to_string));
         for child in old.children() {
             match new.children().find(|c| key(*c) == key(child)) {
-                Some(same) => self.changes(child, same, created),
+                Some(same) => self.check_changes(child, same, created),
                 None => {
-                    self.check(child, None, false);
+                    self.check_existing(child, None);
                 }
             }
         }
         created.extend(new.children().filter(|c| !old.children().any(|o| key(o) == key(*c))));
     }
 
-    fn creation(&mut self, node: Node<'_>) {
+    /// Checks the creation of `node` and, if that is allowed, of its descendants.
+    fn check_creation(&mut self, node: Node<'_>) {
         let name = node.name();
         let id = node.attr("id").map_or(String::new(), |id| format!(" with id=\"{id}\""));
-        if self.rules.grant_writing() && Wrapper::of(node).is_some() {
+        if self.rules.allow_any_write() && Wrapper::of(node).is_some() {
             let text = format!("Creation of <{name}> scaffolding{id} is implicitly allowed");
             self.add_decision(true, text);
-        } else if self.check(node, None, true) {
+        } else if self.check(node, None, deciding_mark(node, &self.new)) {
             self.add_decision(true, format!("ACLs allow creation of <{name}>{id}"));
         } else {
             self.add_decision(true, format!("ACLs disallow creation of <{name}>{id}"));
             return;
         }
-        node.children().for_each(|child| self.creation(child));
+        for child in node.children() {
+            self.check_creation(child);
+        }
     }
 }
 
@@ -479,7 +539,7 @@ pub(crate) fn guard(doc: &Doc, who: &Requester) -> Option<Guard> {
     }
     let rules = Rules::of(doc, who);
     let marks = rules.marks(doc);
-    let access = access_by(doc, &marks);
+    let access = inherit_access(doc, &marks);
     let readable = rules.readable(doc, &marks).ok();
     Some(Guard { before: doc.clone(), rules, marks, access, readable })
 }
@@ -523,15 +583,17 @@ impl Guard {
                 Found::Node(id) if readable.node(id).is_element() => Some(id),
                 Found::Node(_) | Found::Attr(..) => None,
             });
-        let there = |id: &NodeId| {
-            let above = std::iter::successors(Some(doc.node(*id)), |n| n.parent());
-            above.last().is_some_and(|top| top.id() == doc.root_id())
+
+        // The readable view dates from before the change, which may have removed some of its elements.
+        let is_attached = |id: &NodeId| {
+            let ancestors = std::iter::successors(Some(doc.node(*id)), |node| node.parent());
+            ancestors.last().is_some_and(|top| top.id() == doc.root_id())
         };
-        Ok(found.filter(there).filter(|id| self.sees(*id)).collect())
+        Ok(found.filter(is_attached).filter(|id| self.sees(*id)).collect())
     }
 
     /// Strips details about unreadable elements from an error.
-    pub(crate) fn discreet(&self, error: StoreError) -> StoreError {
+    pub(crate) fn redact(&self, error: StoreError) -> StoreError {
         if matches!(error.kind, ErrorKind::Denied | ErrorKind::TimedOut)
             || self.sees_all(self.before.root())
         {
@@ -542,19 +604,19 @@ impl Guard {
 
     /// Whether the user has any permission to write.
     pub(crate) fn is_writer(&self) -> bool {
-        self.rules.grant_writing()
+        self.rules.allow_any_write()
     }
 }
 
 /// The nearest mark, at the node or above it, that decides about writing.
-fn nearest(node: Node<'_>, marks: &[Marks]) -> Option<Marks> {
+fn deciding_mark(node: Node<'_>, marks: &[Marks]) -> Option<Marks> {
     std::iter::successors(Some(node), |n| n.parent())
         .map(|n| marks.get(n.id().index()).copied().unwrap_or_default())
         .find(|mark| mark.writable() || mark.deny)
 }
 
 fn writable(doc: &Doc, id: NodeId, marks: &[Marks]) -> bool {
-    nearest(doc.node(id), marks).is_some_and(|mark| mark.writable())
+    deciding_mark(doc.node(id), marks).is_some_and(|mark| mark.writable())
 }
 
 /// The error for a change at `path`, which is only named if the user may read it.

@@ -181,7 +181,7 @@ fn change(
 
     let spend = |visits| limits.spend(visits);
     let checked = done.and_then(|()| guard.check(doc, spend));
-    checked.map_err(|error| guard.discreet(error))?;
+    checked.map_err(|error| guard.redact(error))?;
 
     // Nothing differs, or the check would have failed. But a replacement by the same content would still
     // increment the epoch, and could reorder attributes.
@@ -190,7 +190,7 @@ fn change(
         doc.begin();
         return Ok(None);
     }
-    conclude(doc, before, op, cx, old).map_err(|error| guard.discreet(error))
+    conclude(doc, before, op, cx, old).map_err(|error| guard.redact(error))
 }
 
 /// Applies a change within its user's limits.

@@ -1,7 +1,12 @@
-//! The replica state machine.
+//! The state machine of one node's replica of the CIB.
 //!
 //! Every change is broadcast and applied by all members in ring order, so the members of a view have the same
-//! CIB. The guarantees:
+//! CIB. This file has the interface and the path of a write: it is queued, broadcast, applied, and then waits until it
+//! is durable. `agree` brings the members to the same state at the start of a view, and `disks` decides when to write
+//! and when to acknowledge.
+//!
+//! A *generation* is a counter that a partition raises when its state must win over that of any other partition that
+//! may have been quorate at the same time. The guarantees:
 //!
 //! * A write is acknowledged once it has been applied locally. A configuration change also requires quorum
 //!   and must be on the disks of nodes with a majority of the configured votes (or of all members, if they
@@ -30,8 +35,8 @@
 //!   state in every later term. A node from an older term loses regardless of its version. (A view counter
 //!   would not work: if a view ends early, only some members count it, and the others may later reach the
 //!   same number in another view.)
-//! * A node that has lost its CIB does not count as that shared node (`vouching`). If acknowledged changes are
-//!   lost nevertheless, the CIB that has them is kept and the loss is reported (`losses`).
+//! * A node that has lost its CIB does not count as the node that two quorate views share (see `vouching`). If
+//!   acknowledged changes are lost nevertheless, the CIB that has them is kept and the loss is reported (see `losses`).
 //! * The version never decreases: if a losing state had a higher version, the winning state gets a still
 //!   higher one.
 //! * A write is applied at most once, even if it is resent after a membership change, because the results of
@@ -76,17 +81,17 @@ const WINDOW: u64 = 256;
 /// Maximum queued requests per node.
 const REQUESTS_MAX: usize = 16_384;
 /// Group commit threshold. After a disk write with this many changes, the next write is delayed by as long as
-/// that one took, so more changes share a write and its all-to-all round of reports. A synchronous client
-/// only gets two changes into one write on a disk slower than those it waits for.
-const STREAM: u32 = 2;
+/// that one took, so more changes share a write and its all-to-all round of reports. A client that waits for each
+/// reply rarely reaches the threshold: only on a disk that is slower than those that its acknowledgements wait for.
+const GROUP_COMMIT_CHANGES: u32 = 2;
 /// Upper limit for a disk write plus the delay after it.
 const WRITE_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the configuration must be idle before the journal is checkpointed to `cib.xml`.
-const REST: Duration = Duration::from_secs(1);
+const CHECKPOINT_IDLE: Duration = Duration::from_secs(1);
 /// How long the record of an acknowledgement waits for another change, whose disk write it can share.
 const ACKNOWLEDGED_DELAY: Duration = Duration::from_millis(20);
 /// Maximum time that `cib.xml` may lag behind the journal.
-const BEHIND_MAX: Duration = Duration::from_secs(5);
+const CHECKPOINT_LAG_MAX: Duration = Duration::from_secs(5);
 /// Maximum size in bytes of the journal and of the changes queued for it. At this size the whole CIB is
 /// written.
 const JOURNAL_MAX: usize = 8 << 20;
@@ -144,7 +149,7 @@ pub enum Input {
         /// The version of [`Effect::Persist`].
         version: Version,
     },
-    /// That write has failed for lack of space. `reason` has the path and the error.
+    /// The write requested by [`Effect::Persist`] has failed for lack of space. `reason` has the path and the error.
     DiskFull { reason: String },
     /// An operator ends the wait that [`Effect::QuorumWithheld`] begins.
     StopWaiting,
@@ -225,18 +230,17 @@ struct Pending {
 
 /// An applied request that is waiting to become durable.
 #[derive(Clone, Debug)]
-struct Applying {
+struct AwaitingDisks {
     request: u64,
     write: Write,
     version: Version,
 }
 
+/// How far the members of the current view have come in agreeing on one CIB.
 #[derive(Clone, Debug)]
 enum Phase {
     /// Without a view yet, or comparing states.
-    Comparing {
-        states: BTreeMap<NodeId, State>,
-    },
+    Comparing { states: BTreeMap<NodeId, State> },
     /// Waiting for the state of the winner.
     Adopting {
         winner: NodeId,
@@ -256,6 +260,7 @@ enum Phase {
         /// On the sender: the data still to send.
         unsent: Option<agree::Unsent>,
     },
+    /// All members have the same CIB, and writes are applied.
     Synced,
 }
 
@@ -267,13 +272,15 @@ pub struct Store {
     incarnation: Incarnation,
     votes: BTreeMap<NodeId, u32>,
     expected_votes: u32,
+
     doc: Doc,
-    /// A cached copy of `doc`, if one was requested since the last change.
-    copy: Option<Arc<Doc>>,
+    /// The copy of `doc` that [`Store::snapshot`] has made since the last change, if any.
+    snapshot: Option<Arc<Doc>>,
     version: Version,
     part_max: usize,
     /// Whether the configuration is known to be valid.
     valid: bool,
+
     view: View,
     phase: Phase,
     /// See the module's documentation.
@@ -292,9 +299,12 @@ pub struct Store {
     view_committed: Version,
     /// The version of the last change in a quorate view, or of the CIB at the start of one.
     committed: Version,
-    /// See [`State::lived`].
+    /// Whether this node has been in sync since it started; see [`State::lived`].
     lived: bool,
+
+    /// Which acknowledged changes this CIB contains, so that their loss can be detected.
     provenance: Provenance,
+    /// Whether the view's quorum is withheld because members have lost their CIB.
     vouching: Vouching,
     /// The members' reports, until the view is in sync.
     evidence: BTreeMap<NodeId, Evidence>,
@@ -304,17 +314,25 @@ pub struct Store {
     branch: u64,
     /// The changes of all members' clients that are not on enough disks yet, oldest first.
     unacknowledged: VecDeque<ChangeId>,
-    /// The time of the last of them, in seconds since 1970.
+    /// The time of the latest change by a client, in seconds since 1970.
     changed_at_s: i64,
+
+    /// The results of past writes, which keep a resent write from being applied twice.
     done: Done,
+    /// The latest configuration states, oldest first; see [`HISTORY_MAX`].
     history: VecDeque<Lineage>,
+    /// The sequence number of this node's next write.
     next_seq: u64,
+    /// This node's writes that have not been applied yet, oldest first.
     pending: VecDeque<Pending>,
-    applying: Vec<Applying>,
+    /// This node's writes that have been applied, but are not on enough disks yet.
+    awaiting_disks: Vec<AwaitingDisks>,
+
     /// The newest term and version that each member has reported as durable.
     durable: BTreeMap<NodeId, (Term, Version)>,
-    /// The same for the local disk, and the write in progress.
+    /// The newest term and version on the local disk.
     local_durable: (Term, Version),
+    /// The disk write in progress.
     persisting: Option<disks::Writing>,
     full_disk: Option<full_disk::FullDisk>,
     /// Changes not yet written.
@@ -325,6 +343,7 @@ pub struct Store {
     write_after: Option<Instant>,
     /// `None` if `cib.xml` is up to date.
     journal: Option<Journal>,
+
     /// When to next log the missing member states, and how long they have been missing.
     states_due: Option<(Instant, Duration)>,
     now: Instant,
@@ -344,7 +363,7 @@ impl Store {
             votes: setup.votes,
             expected_votes: setup.expected_votes,
             doc: setup.doc,
-            copy: None,
+            snapshot: None,
             version,
             part_max: setup.part_max,
             valid: false,
@@ -371,7 +390,7 @@ impl Store {
             history: VecDeque::new(),
             next_seq: 0,
             pending: VecDeque::new(),
-            applying: Vec::new(),
+            awaiting_disks: Vec::new(),
             durable: BTreeMap::new(),
             local_durable: (term, version),
             persisting: None,
@@ -394,7 +413,7 @@ impl Store {
 
     /// A shareable copy of the CIB, including the status. The first call after a change makes the copy.
     pub fn snapshot(&mut self) -> Arc<Doc> {
-        Arc::clone(self.copy.get_or_insert_with(|| Arc::new(self.doc.clone())))
+        Arc::clone(self.snapshot.get_or_insert_with(|| Arc::new(self.doc.clone())))
     }
 
     pub fn version(&self) -> Version {
@@ -411,7 +430,7 @@ impl Store {
         self.now = now;
         // Only external inputs can change the CIB.
         if matches!(input, Input::View(_) | Input::Delivered { .. }) {
-            self.copy = None;
+            self.snapshot = None;
         }
         match input {
             Input::View(view) => self.on_view(view),
@@ -431,7 +450,8 @@ impl Store {
                 self.acknowledge();
             }
         }
-        // No node ids are kept between inputs.
+
+        // Compacting renumbers the XML nodes. That is safe here, because none of their ids is kept between inputs.
         let _ = self.doc.compact();
     }
 
@@ -475,7 +495,7 @@ impl Store {
         self.generation = Generation::Inherited;
         self.logged_unsettled = false;
 
-        // Internal writes describe the old view. Those of clients wait for `resolve_pending`.
+        // Internal writes describe the old view, so they fail. Clients' writes are kept for `resolve_pending`.
         for pending in std::mem::take(&mut self.pending) {
             if pending.write.who.internal {
                 self.reply_overtaken(pending.request);
@@ -500,7 +520,7 @@ impl Store {
             Message::State(_) => {}
             Message::StateWithEvidence(state, evidence) => self.on_state(sender, state, *evidence),
             Message::StopWaiting { view } => {
-                // The order applies only to the members that the operator saw.
+                // The operator's decision applies only to the view that the operator saw.
                 if view == self.view.id {
                     self.vouching.is_waived = true;
                 }
@@ -516,7 +536,8 @@ impl Store {
             }
             Message::Part { view, xml } => self.on_part(sender, view, &xml),
             Message::Write(write) => {
-                // Otherwise the members might apply it to different CIBs. Its origin resends or fails it.
+                // A write from another view is dropped, because the members might apply it to different CIBs. Its
+                // origin resends or fails it.
                 if self.is_synced() && write.view == self.view.id {
                     self.on_write(write);
                 }
@@ -526,6 +547,7 @@ impl Store {
         }
     }
 
+    /// Handles a member's report of what it has on disk, which may complete acknowledgements.
     fn on_member_persisted(&mut self, member: NodeId, term: Term, version: Version) {
         let reported = (term, version);
         let known = self.durable.entry(member).or_insert(reported);
@@ -539,8 +561,8 @@ impl Store {
         self.acknowledge();
     }
 
-    /// Ends the agreement. All members get here at the same point in the total order.
-    fn synced(&mut self) {
+    /// Ends the agreement on one CIB and resumes writing. All members get here at the same point in the total order.
+    fn enter_synced(&mut self) {
         self.phase = Phase::Synced;
         self.lived = true;
         self.states_due = None;
@@ -562,7 +584,7 @@ impl Store {
     fn resolve_pending(&mut self) {
         // A write that this node has applied is in doubt too: the winner's state may not have it.
         let mut unanswered = Vec::new();
-        for Applying { request, write, .. } in self.applying.drain(..) {
+        for AwaitingDisks { request, write, .. } in self.awaiting_disks.drain(..) {
             unanswered.push(Pending { request, write, sent: true });
         }
         unanswered.extend(self.pending.drain(..));
@@ -572,9 +594,11 @@ impl Store {
             match self.done.result(write.id) {
                 Some(Some(error)) => self.reply(request, Err(error.into())),
                 // The write succeeded, and is durable once the agreed state is.
-                Some(None) => {
-                    self.applying.push(Applying { request, write, version: self.version })
-                }
+                Some(None) => self.awaiting_disks.push(AwaitingDisks {
+                    request,
+                    write,
+                    version: self.version,
+                }),
                 None if sent && write.who.internal => self.reply_overtaken(request),
                 None => self.pending.push_back(Pending { request, write, sent: false }),
             }
@@ -626,9 +650,9 @@ impl Store {
             return;
         }
 
+        // A write that is in flight may still be applied, so it cannot be refused any more.
         let mut refused = Vec::new();
         self.pending.retain(|Pending { request, write, sent }| {
-            // A write that is in flight may still be applied, so it cannot be refused any more.
             let is_refused = !sent && needs_quorum(write) && !has_quorum_for(&self.view, write);
             if is_refused {
                 refused.push(*request);
@@ -680,7 +704,7 @@ impl Store {
 
         let request = self.take_request(write.id);
         match result {
-            Ok(applied) => self.applied(write, applied, request),
+            Ok(applied) => self.on_applied(write, applied, request),
             Err(error) => {
                 if let Some(request) = request {
                     self.reply(request, Err(error));
@@ -696,7 +720,8 @@ impl Store {
         self.pending.remove(index).map(|pending| pending.request)
     }
 
-    fn applied(&mut self, write: Write, applied: Applied, request: Option<u64>) {
+    /// Records a successful write, reports the change, and replies to `request` unless that must wait for the disks.
+    fn on_applied(&mut self, write: Write, applied: Applied, request: Option<u64>) {
         let Applied { old, new, config_changed, patch, edits, .. } = applied;
         assert!(new.config() >= old.config(), "a write would lower the version {old} to {new}");
 
@@ -720,7 +745,8 @@ impl Store {
             }
         }
 
-        // The status is not stored. A version is, even if a client has raised it without another change.
+        // The status section is not written to disk. A new configuration version is, even if a client has raised it
+        // without another change.
         let must_store = config_changed || !old.same_config(new);
         if must_store && !write.who.internal {
             self.note_client_change(write.now_seconds);
@@ -745,7 +771,7 @@ impl Store {
         if must_store {
             // `acknowledge` replies once enough disks have the change.
             if let Some(request) = request {
-                self.applying.push(Applying { request, write, version: new });
+                self.awaiting_disks.push(AwaitingDisks { request, write, version: new });
             }
             self.persist_soon();
         } else if let Some(request) = request {
@@ -754,6 +780,7 @@ impl Store {
         self.settle();
     }
 
+    /// Adds the current configuration state to `history`.
     fn remember_lineage(&mut self) {
         let lineage = lineage(&self.doc);
         if self.history.back() != Some(&lineage) {
@@ -765,6 +792,7 @@ impl Store {
     }
 }
 
+/// Forced writes and the cluster's own writes are applied even without quorum.
 fn needs_quorum(write: &Write) -> bool {
     !write.force && !write.who.internal
 }

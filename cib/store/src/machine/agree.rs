@@ -108,7 +108,7 @@ impl Store {
 
         if states.values().all(|state| state.digest == best.digest) {
             self.adopt_provenance(winner, &[]);
-            self.synced();
+            self.enter_synced();
             return;
         }
 
@@ -221,7 +221,7 @@ impl Store {
         self.history = history.into();
         self.remember_lineage();
         self.adopt_provenance(winner, &losses);
-        self.synced();
+        self.enter_synced();
     }
 
     /// Takes the first of two transfers, which has the winner's configuration. Nobody adopts it yet: `owner`

@@ -9,8 +9,8 @@ use membership_base::{Instant, NodeId};
 
 use super::hung_disk::Watch;
 use super::{
-    ACKNOWLEDGED_DELAY, Applying, BEHIND_MAX, Effect, JOURNAL_MAX, Message, REST, STREAM, Store,
-    WRITE_INTERVAL,
+    ACKNOWLEDGED_DELAY, AwaitingDisks, CHECKPOINT_IDLE, CHECKPOINT_LAG_MAX, Effect,
+    GROUP_COMMIT_CHANGES, JOURNAL_MAX, Message, Store, WRITE_INTERVAL,
 };
 use crate::disk::{self, Change, Save};
 use crate::operation::{Operation, Target};
@@ -77,7 +77,7 @@ impl Journal {
         if self.size > JOURNAL_MAX {
             return self.last;
         }
-        (self.last + REST).min(self.began + BEHIND_MAX)
+        (self.last + CHECKPOINT_IDLE).min(self.began + CHECKPOINT_LAG_MAX)
     }
 }
 
@@ -373,7 +373,7 @@ impl Store {
         self.local_durable = (written.term, written.version);
         self.broadcast_durable();
 
-        self.rest_until = if written.changes >= STREAM {
+        self.rest_until = if written.changes >= GROUP_COMMIT_CHANGES {
             let took = self.now - written.began;
             Some((self.now + took).min(written.began + WRITE_INTERVAL))
         } else {
@@ -432,15 +432,15 @@ impl Store {
         }
         self.note_acknowledged();
 
-        let Some(latest) = self.applying.last() else { return };
+        let Some(latest) = self.awaiting_disks.last() else { return };
         let awaits_fencing = self.awaits_fencing(latest.write.now_seconds);
 
-        let mut waiting = std::mem::take(&mut self.applying);
+        let mut waiting = std::mem::take(&mut self.awaiting_disks);
         let durable = waiting.extract_if(.., |change| self.may_acknowledge(change, awaits_fencing));
         let requests: Vec<u64> = durable.map(|change| change.request).collect();
-        self.applying = waiting;
+        self.awaiting_disks = waiting;
 
-        if awaits_fencing && !self.applying.is_empty() {
+        if awaits_fencing && !self.awaiting_disks.is_empty() {
             self.warn_of_rivals();
         }
         for request in requests {
@@ -448,7 +448,7 @@ impl Store {
         }
     }
 
-    fn may_acknowledge(&self, change: &Applying, awaits_fencing: bool) -> bool {
+    fn may_acknowledge(&self, change: &AwaitingDisks, awaits_fencing: bool) -> bool {
         let needed = if change.write.force {
             // The client accepts that another partition may continue without the change.
             self.votes_needed()
