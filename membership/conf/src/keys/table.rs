@@ -1,11 +1,18 @@
-//! The table of keys.
+//! Every key of `corosync.conf` that Systole knows, grouped by section. The parser validates a file against this table.
+//!
+//! An entry is `key(section, name, kind of value, default)`, followed by:
+//!
+//! - `.about(text)`: the description for users.
+//! - `.idle(reason)`: the key is accepted for compatibility with Corosync, but ignored. Setting it can cause a warning
+//!   with that reason.
+//! - `.harmless()`: no such warning, because tools or packages write the key into every file.
 
 use super::{Key, Kind, key};
 
-const ANY: Kind = Kind::Number(0, u32::MAX);
-const SOME: Kind = Kind::Number(1, u32::MAX);
+const ANY_NUMBER: Kind = Kind::Number(0, u32::MAX);
+const POSITIVE: Kind = Kind::Number(1, u32::MAX);
 /// Timeout range in milliseconds for a peer outside the cluster network.
-const SOME_SECONDS: Kind = Kind::Number(1000, 600_000);
+const REMOTE_TIMEOUT_MS: Kind = Kind::Number(1000, 600_000);
 /// An error message suggests the first word, which must not be the one that disables encryption.
 const CIPHERS: Kind = Kind::Word(&[
     "aes256",
@@ -22,7 +29,7 @@ const PRIORITIES: Kind =
     Kind::Word(&["alert", "crit", "debug", "emerg", "err", "info", "notice", "warning"]);
 const IP_VERSIONS: Kind = Kind::Word(&["ipv4", "ipv6", "ipv4-6", "ipv6-4"]);
 
-/// Reasons why keys are ignored.
+// Reasons why keys are ignored.
 const ADAPTIVE_HEARTBEATS: &str = "nodes are monitored with heartbeats that adapt to the network";
 const ADAPTIVE_TIMING: &str = "the ring's timing adapts to its members";
 const ADAPTIVE_LINKS: &str = "links are monitored with heartbeats that adapt to the network";
@@ -31,8 +38,8 @@ const ONE_THREAD: &str = "the ring is single-threaded";
 const CONTINUOUS_PMTUD: &str = "the path MTU of each link is measured continuously, up to `netmtu`";
 const NO_COMPRESSION: &str = "messages are not compressed";
 const NO_MULTICAST: &str = "messages are sent by unicast";
-const NO_PLACES: &str = "log messages do not include source locations";
-const SAME_PLACES: &str = "all subsystems log to the destinations set in `logging`";
+const NO_SOURCE_LOCATIONS: &str = "log messages do not include source locations";
+const SAME_DESTINATIONS: &str = "all subsystems log to the destinations set in `logging`";
 
 /// The table of keys. Limits and meanings: corosync.conf(5), votequorum(5).
 pub const KEYS: &[Key] = &[
@@ -69,10 +76,10 @@ pub const KEYS: &[Key] = &[
         .about("Inline key; rejected because this file is world-readable"),
     key("totem", "token", Kind::Millis, "3000")
         .about("Token timeout: how long a node may at least be unresponsive before it is fenced"),
-    key("totem", "token_coefficient", ANY, "650").about("Time added to `token` for each node beyond two"),
+    key("totem", "token_coefficient", ANY_NUMBER, "650").about("Time added to `token` for each node beyond two"),
     key("totem", "token_retransmit", Kind::Millis, "8")
         .about("Token retransmission timeout; doubled with 16 members, tripled with 24, and so on"),
-    key("totem", "token_retransmits_before_loss_const", SOME, "4")
+    key("totem", "token_retransmits_before_loss_const", POSITIVE, "4")
         .about("Number of token retransmissions")
         .idle(ADAPTIVE_HEARTBEATS),
     key("totem", "token_warning", Kind::Number(0, 100), "75")
@@ -82,7 +89,7 @@ pub const KEYS: &[Key] = &[
         .about("Token hold time while the ring is idle"),
     key("totem", "join", Kind::Millis, "")
         .about("Timeout for responses from other nodes during ring formation"),
-    key("totem", "send_join", ANY, "0")
+    key("totem", "send_join", ANY_NUMBER, "0")
         .about("Random delay before ring formation")
         .idle(ADAPTIVE_TIMING),
     key("totem", "consensus", Kind::Millis, "")
@@ -93,24 +100,24 @@ pub const KEYS: &[Key] = &[
     key("totem", "downcheck", Kind::Millis, "1000")
         .about("Interval between network interface checks")
         .idle(ADAPTIVE_HEARTBEATS),
-    key("totem", "fail_recv_const", SOME, "2500")
+    key("totem", "fail_recv_const", POSITIVE, "2500")
         .about("Number of token rotations without a received message before a new ring is formed")
         .idle(ADAPTIVE_HEARTBEATS),
-    key("totem", "seqno_unchanged_const", SOME, "30")
+    key("totem", "seqno_unchanged_const", POSITIVE, "30")
         .about("Number of token rotations without a sent message before a new ring is formed")
         .idle(ADAPTIVE_HEARTBEATS),
-    key("totem", "miss_count_const", SOME, "5")
+    key("totem", "miss_count_const", POSITIVE, "5")
         .about("Miss count for the retransmission of a lost message")
         .idle(ADAPTIVE_TIMING),
-    key("totem", "heartbeat_failures_allowed", ANY, "0")
+    key("totem", "heartbeat_failures_allowed", ANY_NUMBER, "0")
         .about("Number of missed heartbeats to tolerate")
         .idle(ADAPTIVE_HEARTBEATS),
-    key("totem", "max_network_delay", ANY, "50")
+    key("totem", "max_network_delay", ANY_NUMBER, "50")
         .about("Network delay that heartbeats allow for")
         .idle(ADAPTIVE_HEARTBEATS),
-    key("totem", "window_size", SOME, "256")
+    key("totem", "window_size", POSITIVE, "256")
         .about("Maximum number of messages per token rotation"),
-    key("totem", "max_messages", SOME, "").about(
+    key("totem", "max_messages", POSITIVE, "").about(
         "Maximum number of messages that one node may send per token rotation; defaults to half the window \
          size",
     ),
@@ -129,11 +136,11 @@ pub const KEYS: &[Key] = &[
         "Response timeout for a suspected node, plus 25 ms for each node above 32. If unset, the rest of \
          the token timeout applies while a process group spans several nodes",
     ),
-    key("totem", "threads", ANY, "0").about("Number of encryption threads").idle(ONE_THREAD),
+    key("totem", "threads", ANY_NUMBER, "0").about("Number of encryption threads").idle(ONE_THREAD),
     key("totem", "vsftype", Kind::Text, "")
         .about("Virtual synchrony filter type")
         .idle("the option is obsolete"),
-    key("totem", "nodeid", ANY, "")
+    key("totem", "nodeid", ANY_NUMBER, "")
         .about("Id of the local node")
         .idle("the id is taken from the node list"),
     key("totem", "clear_node_high_bit", Kind::Switch, "no")
@@ -150,14 +157,14 @@ pub const KEYS: &[Key] = &[
         "DSCP value of the ring's packets: a name such as `af41`, or a number such as 34 or 0x22; 0 leaves them \
          unmarked",
     ),
-    key("totem", "knet_pmtud_interval", ANY, "30")
+    key("totem", "knet_pmtud_interval", ANY_NUMBER, "30")
         .about("Interval between path MTU discoveries")
         .idle(CONTINUOUS_PMTUD),
-    key("totem", "knet_mtu", ANY, "0").about("MTU of a link").idle(CONTINUOUS_PMTUD),
+    key("totem", "knet_mtu", ANY_NUMBER, "0").about("MTU of a link").idle(CONTINUOUS_PMTUD),
     key("totem", "knet_compression_model", Kind::Text, "none")
         .about("Compression algorithm")
         .idle(NO_COMPRESSION),
-    key("totem", "knet_compression_threshold", ANY, "100")
+    key("totem", "knet_compression_threshold", ANY_NUMBER, "100")
         .about("Minimum message size for compression")
         .idle(NO_COMPRESSION),
     key("totem", "knet_compression_level", Kind::Text, "")
@@ -182,24 +189,24 @@ pub const KEYS: &[Key] = &[
     key("totem.interface", "knet_link_priority", Kind::Byte(255), "1")
         .about("Link priority; with `link_mode: passive`, the working link with the highest priority is \
             used"),
-    key("totem.interface", "knet_ping_interval", ANY, "")
+    key("totem.interface", "knet_ping_interval", ANY_NUMBER, "")
         .about("Interval between link checks")
         .idle(ADAPTIVE_LINKS),
-    key("totem.interface", "knet_ping_timeout", ANY, "")
+    key("totem.interface", "knet_ping_timeout", ANY_NUMBER, "")
         .about("Timeout for link checks")
         .idle(ADAPTIVE_LINKS),
-    key("totem.interface", "knet_ping_precision", ANY, "2048")
+    key("totem.interface", "knet_ping_precision", ANY_NUMBER, "2048")
         .about("Number of samples in the average link latency")
         .idle(ADAPTIVE_LINKS),
-    key("totem.interface", "knet_pong_count", ANY, "2")
+    key("totem.interface", "knet_pong_count", ANY_NUMBER, "2")
         .about("Number of replies required before a link is used again")
         .idle(ADAPTIVE_LINKS),
     key("totem.interface", "knet_transport", Kind::Text, "udp")
         .about("Transport protocol of a link")
         .idle("all links use UDP"),
-    key("nodelist.node", "nodeid", SOME, "").about("The node's id"),
+    key("nodelist.node", "nodeid", POSITIVE, "").about("The node's id"),
     key("nodelist.node", "name", Kind::Text, "").about("The node's name"),
-    key("nodelist.node", "quorum_votes", ANY, "1").about("Number of votes of the node"),
+    key("nodelist.node", "quorum_votes", ANY_NUMBER, "1").about("Number of votes of the node"),
     key("nodelist.node", "votes_only", Kind::Switch, "no")
         .about("Whether the node only votes: it runs no resources, and is not fenced"),
     key("nodelist.node", "ring0_addr", Kind::Text, "")
@@ -218,16 +225,16 @@ pub const KEYS: &[Key] = &[
         .about("The node's address or host name on link 6"),
     key("nodelist.node", "ring7_addr", Kind::Text, "")
         .about("The node's address or host name on link 7"),
-    key("abandoned.node", "nodeid", SOME, "")
+    key("abandoned.node", "nodeid", POSITIVE, "")
         .about("The id of a node that `systole node abandon` has given up; no node gets it again"),
     key("abandoned.node", "name", Kind::Text, "").about("That node's name"),
     key("abandoned.node", "notice_key", Kind::Text, "")
         .about("Lets the members tell that node, if it returns, that it was abandoned"),
     key("quorum", "provider", Kind::Word(&["corosync_votequorum"]), "")
         .about("corosync_votequorum; without it, every partition has quorum"),
-    key("quorum", "expected_votes", SOME, "")
+    key("quorum", "expected_votes", POSITIVE, "")
         .about("Expected number of votes; defaults to the sum of the votes in the node list"),
-    key("quorum", "votes", ANY, "1")
+    key("quorum", "votes", ANY_NUMBER, "1")
         .about("Number of votes of each node")
         .idle("use `quorum_votes` in the node list"),
     key("quorum", "two_node", Kind::Flag, "0").about("Whether a single node of a two-node cluster has \
@@ -254,11 +261,11 @@ pub const KEYS: &[Key] = &[
         ),
     key("quorum.device", "model", Kind::Word(&["net"]), "")
         .about("Quorum device model; net is a witness outside the cluster"),
-    key("quorum.device", "votes", SOME, "")
+    key("quorum.device", "votes", POSITIVE, "")
         .about("Number of votes of the witness; the default depends on the algorithm"),
-    key("quorum.device", "timeout", SOME_SECONDS, "10000")
+    key("quorum.device", "timeout", REMOTE_TIMEOUT_MS, "10000")
         .about("Timeout for an unresponsive witness"),
-    key("quorum.device", "sync_timeout", SOME_SECONDS, "30000")
+    key("quorum.device", "sync_timeout", REMOTE_TIMEOUT_MS, "30000")
         .about("Timeout for the witness during a membership change"),
     key("quorum.device", "master_wins", Kind::Flag, "0")
         .about("Rejected if enabled, because members of one partition could disagree on quorum"),
@@ -307,10 +314,10 @@ pub const KEYS: &[Key] = &[
         .about("Timestamps in log lines: `on` for seconds, `hires` for milliseconds"),
     key("logging", "fileline", Kind::Switch, "off")
         .about("Whether to log source locations")
-        .idle(NO_PLACES),
+        .idle(NO_SOURCE_LOCATIONS),
     key("logging", "function_name", Kind::Switch, "off")
         .about("Whether to log source locations")
-        .idle(NO_PLACES),
+        .idle(NO_SOURCE_LOCATIONS),
     key("logging", "tags", Kind::Text, "")
         .about("Internal events to log")
         .idle("use `debug`"),
@@ -323,23 +330,23 @@ pub const KEYS: &[Key] = &[
         .about("Whether to log debug messages for this subsystem"),
     key("logging.logger_subsys", "to_stderr", Kind::Switch, "yes")
         .about("Log destination for this subsystem")
-        .idle(SAME_PLACES),
+        .idle(SAME_DESTINATIONS),
     key("logging.logger_subsys", "to_syslog", Kind::Switch, "yes")
         .about("Log destination for this subsystem")
-        .idle(SAME_PLACES),
+        .idle(SAME_DESTINATIONS),
     key("logging.logger_subsys", "to_logfile", Kind::Switch, "no")
         .about("Log destination for this subsystem")
-        .idle(SAME_PLACES),
+        .idle(SAME_DESTINATIONS),
     key("logging.logger_subsys", "logfile", Kind::Text, "")
         .about("Log destination for this subsystem")
-        .idle(SAME_PLACES),
+        .idle(SAME_DESTINATIONS),
     key("logging.logger_subsys", "logfile_priority", PRIORITIES, "info")
         .about("Minimum severity of this subsystem's messages for the log file"),
     key("logging.logger_subsys", "syslog_priority", PRIORITIES, "info")
         .about("Minimum severity of this subsystem's messages for the system log"),
     key("logging.logger_subsys", "syslog_facility", Kind::Text, "daemon")
         .about("Syslog facility for this subsystem")
-        .idle(SAME_PLACES),
+        .idle(SAME_DESTINATIONS),
     key("logging.logger_subsys", "tags", Kind::Text, "")
         .about("Internal events to log")
         .idle("use `debug`"),
