@@ -78,6 +78,7 @@ pub enum Control {
 
 impl Control {
     pub fn encode(self) -> Vec<u8> {
+        // The encoding is one byte for the kind, followed by a little-endian `u64`.
         let (kind, number) = match self {
             Control::ExpectedVotes(votes) => (1, votes.into()),
             Control::CancelWaitForAll => (2, 0),
@@ -194,13 +195,20 @@ impl fmt::Display for UnsafeChange {
 }
 
 /// One node's vote counter.
+///
+/// There are two `waiting` flags. `self.waiting` says that the current view has no quorum because it waits for all
+/// nodes. `self.state.waiting` is this node's own flag, which it attaches to the next view. A view starts out waiting
+/// if the rules ask for that and all of its members have attached the flag.
 #[derive(Clone, Debug)]
 pub struct Votequorum {
     rules: Rules,
+    /// The members of the current view, except those that have announced their leave.
     members: Vec<NodeId>,
-    known: MemberState,
+    /// This node's quorum state, from which its [attachment](Votequorum::attachment) is built.
+    state: MemberState,
     /// Whether the members of this view wait for all nodes.
     waiting: bool,
+    /// `last_man_standing`: when to lower the expected votes to the votes present.
     shrink_at: Option<Instant>,
     device_reports: DeviceReports,
     /// Other members have newer rules, which this node has yet to adopt.
@@ -209,7 +217,7 @@ pub struct Votequorum {
     newer: bool,
     /// Some members of the view have other rules.
     mixed: bool,
-    /// The expected votes of the members with other rules.
+    /// The expected votes that the other members reported. An outdated node uses them once it adopts their rules.
     others_expect: Option<u32>,
     /// This node has prepared to replace its quorum device, and others may already have replaced it.
     gives_up_device: bool,
@@ -219,12 +227,12 @@ impl Votequorum {
     /// Creates a counter that has seen no other node yet.
     pub fn new(rules: Rules) -> Votequorum {
         let waiting = rules.waits();
-        let known =
+        let state =
             MemberState { waiting, expected: rules.expected_votes, ..MemberState::default() };
         Votequorum {
             members: vec![rules.me],
             rules,
-            known,
+            state,
             waiting,
             shrink_at: None,
             device_reports: DeviceReports::default(),
@@ -239,10 +247,10 @@ impl Votequorum {
     /// Ends the wait for the other nodes, because none can have continued without this one.
     pub fn resume(&mut self) {
         self.waiting = false;
-        self.known.waiting = false;
+        self.state.waiting = false;
     }
 
-    /// Whether all nodes are present if only these votes are expected.
+    /// Whether the view waits for all nodes, and would have them all if only `expected` votes were expected.
     pub(crate) fn has_all_of(&self, expected: u32) -> bool {
         self.waiting && self.total_votes() >= expected
     }
@@ -251,19 +259,19 @@ impl Votequorum {
     pub fn attachment(&self) -> Vec<u8> {
         // A vote-only node cannot bring other nodes up to date.
         let waiting =
-            self.known.waiting || self.gives_up_device || self.known.leaves || self.only_votes();
-        let quorate = self.known.quorate || self.newer;
-        MemberState { waiting, quorate, ..self.known.clone() }.encode(self.rules.votes.keys())
+            self.state.waiting || self.gives_up_device || self.state.leaves || self.is_vote_only();
+        let quorate = self.state.quorate || self.newer;
+        MemberState { waiting, quorate, ..self.state.clone() }.encode(self.rules.votes.keys())
     }
 
     /// Whether the member with this attachment was in a partition with quorum before.
     pub fn was_quorate(attachment: &[u8]) -> bool {
-        MemberState::decode(attachment, std::iter::empty()).is_some_and(|known| known.quorate)
+        MemberState::decode(attachment, std::iter::empty()).is_some_and(|state| state.quorate)
     }
 
     /// The current quorum decision.
     pub fn is_quorate(&self) -> bool {
-        self.known.quorate
+        self.state.quorate
     }
 
     /// Installs the view of this ring, given the attachments of the members that share this node's rules.
@@ -275,70 +283,116 @@ impl Votequorum {
         members: &[NodeId],
         attachments: &BTreeMap<NodeId, Vec<u8>>,
     ) -> bool {
-        self.outdated |= self.known.leaves;
-        let read = |bytes: &[u8]| MemberState::decode(bytes, self.rules.votes.keys());
-        let told = attachments.iter().filter_map(|(node, bytes)| Some((*node, read(bytes)?)));
-        let told: BTreeMap<NodeId, MemberState> = told.collect();
-        self.mixed = members.iter().any(|member| !told.contains_key(member));
-        let informed = MemberState::informed(&told, self.rules.allow_downscale);
-        let expected = informed.iter().map(|known| known.expected).max();
-        let leaves = |node: &NodeId| told.get(node).is_some_and(|known| known.leaves);
-        let lost = self.members.iter().any(|m| !members.contains(m));
-        self.members = members.iter().filter(|member| !leaves(member)).copied().collect();
+        self.outdated |= self.state.leaves;
+        let states = self.decode_states(attachments);
+        self.mixed = members.iter().any(|member| !states.contains_key(member));
+
+        let is_leaving = |node: &NodeId| states.get(node).is_some_and(|state| state.leaves);
+        let has_lost_members = self.members.iter().any(|member| !members.contains(member));
+        self.members = members.iter().filter(|member| !is_leaving(member)).copied().collect();
         self.device_reports = DeviceReports::new(ring);
-        self.others_expect = expected;
-        self.known.expected = match expected {
-            // Without the others, this node would count by its own rules again.
-            _ if self.outdated => self.rules.expected_votes,
-            expected => expected.unwrap_or(self.known.expected).max(self.total_votes()),
-        };
-        // With different rules, this node cannot decode the others' expected nodes.
-        self.known.learn(if self.outdated { &[] } else { &informed }, &self.members);
-        self.known.waiting |= std::mem::take(&mut self.gives_up_device);
-        let waits = self.outdated || self.rules.waits();
-        self.waiting = waits && told.values().all(|known| known.waiting);
-        if waits && self.rules.shrinks() {
-            // Nodes that are still waiting may not know the expected nodes, so they must not be decisive for
-            // quorum.
-            let full_members =
-                told.iter().filter(|(_, known)| !known.waiting).map(|(node, _)| *node);
-            let full_members: Vec<NodeId> = full_members.collect();
-            let expected = expected.unwrap_or(self.rules.expected_votes);
-            match self.is_enough_of(expected, &full_members, self.votes_of(&full_members)) {
-                true => {}
-                false if self.others_may_act() => self.waiting = true,
-                // The remaining nodes cannot be quorate, but may be running and have newer state.
-                false => self.known.nodes.extend(self.rules.votes.keys()),
-            }
+
+        // Take the expected votes and nodes from the members whose knowledge is the most recent.
+        let informed = MemberState::informed(&states, self.rules.allow_downscale);
+        let reported_expected = informed.iter().map(|state| state.expected).max();
+        self.others_expect = reported_expected;
+        if self.outdated {
+            // If it lost the other members, this node would count by its own rules again.
+            self.state.expected = self.rules.expected_votes;
+            // With different rules, this node cannot decode the others' expected nodes.
+            self.state.learn(&[], &self.members);
+        } else {
+            let expected = reported_expected.unwrap_or(self.state.expected);
+            self.state.expected = expected.max(self.total_votes());
+            self.state.learn(&informed, &self.members);
         }
+
+        self.decide_waiting(&states, reported_expected);
+
         if self.rules.allow_downscale {
-            self.known.expected = self.known.expected.max(self.votes_of(&self.known.nodes));
-            told.keys().filter(|node| leaves(node)).for_each(|node| self.leaves(*node));
-        }
-        self.judge();
-        let shrinks = self.may_shrink();
-        match self.rules.last_man_standing {
-            Some(window) if shrinks && (lost || self.shrink_at.is_none()) => {
-                self.shrink_at = Some(now + window);
+            self.state.expected = self.state.expected.max(self.votes_of(&self.state.nodes));
+            for (node, state) in &states {
+                if state.leaves {
+                    self.stop_expecting(*node);
+                }
             }
-            _ if !shrinks => self.shrink_at = None,
-            _ => {}
         }
+
+        self.decide_quorum();
+        self.schedule_shrink(now, has_lost_members);
         if self.is_undecided() {
             self.device_reports.until = self.rules.device.map(|device| now + device.timeout);
         }
-        self.known.quorate
+        self.state.quorate
+    }
+
+    /// The members' quorum states. Attachments that cannot be decoded are skipped.
+    fn decode_states(
+        &self,
+        attachments: &BTreeMap<NodeId, Vec<u8>>,
+    ) -> BTreeMap<NodeId, MemberState> {
+        let mut states = BTreeMap::new();
+        for (node, bytes) in attachments {
+            if let Some(state) = MemberState::decode(bytes, self.rules.votes.keys()) {
+                states.insert(*node, state);
+            }
+        }
+        states
+    }
+
+    /// Decides whether a new view has to wait for all nodes before it can be quorate.
+    fn decide_waiting(
+        &mut self,
+        states: &BTreeMap<NodeId, MemberState>,
+        reported_expected: Option<u32>,
+    ) {
+        // The view may have interrupted the replacement of the quorum device; see `prepare`.
+        self.state.waiting |= std::mem::take(&mut self.gives_up_device);
+
+        let may_wait = self.outdated || self.rules.waits();
+        self.waiting = may_wait && states.values().all(|state| state.waiting);
+        if !may_wait || !self.rules.shrinks() {
+            return;
+        }
+
+        // The expected votes may have been lowered. Members that are still waiting may not know the expected
+        // nodes, so their votes must not be decisive for quorum.
+        let caught_up = states.iter().filter(|(_, state)| !state.waiting);
+        let caught_up: Vec<NodeId> = caught_up.map(|(node, _)| *node).collect();
+        let expected = reported_expected.unwrap_or(self.rules.expected_votes);
+        if self.is_enough_of(expected, &caught_up, self.votes_of(&caught_up)) {
+            return;
+        }
+
+        if self.absent_may_be_quorate() {
+            self.waiting = true;
+        } else {
+            // The absent nodes cannot be quorate, but may be running and have newer state.
+            self.state.nodes.extend(self.rules.votes.keys());
+        }
+    }
+
+    /// Starts or cancels the `last_man_standing` window for a new view. Each loss of members restarts it.
+    fn schedule_shrink(&mut self, now: Instant, has_lost_members: bool) {
+        if !self.may_shrink() {
+            self.shrink_at = None;
+        } else if let Some(window) = self.rules.last_man_standing
+            && (has_lost_members || self.shrink_at.is_none())
+        {
+            self.shrink_at = Some(now + window);
+        }
     }
 
     /// Whether quorum in the current view depends on the quorum device, which has not responded yet.
     pub fn is_undecided(&self) -> bool {
         let Some(device) = self.rules.device else { return false };
-        let votes = self.total_votes().saturating_add(device.votes);
-        let can_act = !self.waiting && !self.outdated && self.rules.enabled;
-        let matters = can_act && !self.known.quorate;
-        matters
+        let votes_with_device = self.total_votes().saturating_add(device.votes);
+        let may_become_quorate = !self.waiting && !self.outdated && self.rules.enabled;
+
+        may_become_quorate
+            && !self.state.quorate
             && self.device_reports.is_open(&self.members)
-            && votes >= self.quorum(self.known.expected)
+            && votes_with_device >= self.quorum(self.state.expected)
     }
 
     /// Whether these members, continuing from the current view, need the quorum device to be quorate. If so,
@@ -346,8 +400,8 @@ impl Votequorum {
     pub fn may_need_device(&self, members: &[NodeId]) -> bool {
         let Some(device) = self.rules.device else { return false };
         let votes = self.votes_of(members);
-        let quorum = self.quorum(self.known.expected);
-        self.known.quorate && votes < quorum && votes.saturating_add(device.votes) >= quorum
+        let quorum = self.quorum(self.state.expected);
+        self.state.quorate && votes < quorum && votes.saturating_add(device.votes) >= quorum
     }
 
     /// Records that this node has caught up with the other members of the current view and can continue
@@ -355,14 +409,17 @@ impl Votequorum {
     /// some of them do not know yet.
     pub fn up_to_date(&mut self) {
         let device_is_new = self.mixed && self.rules.device.is_some();
-        self.known.waiting &= self.waiting || self.outdated || device_is_new;
+        let must_keep_waiting = self.waiting || self.outdated || device_is_new;
+        if !must_keep_waiting {
+            self.state.waiting = false;
+        }
     }
 
     /// Whether the transitional view of these members is quorate.
     pub fn transitional(&self, members: &[NodeId]) -> bool {
         // The list may include nodes that have announced their leave.
-        let counts = members.iter().filter(|member| self.members.contains(member));
-        let members: Vec<NodeId> = counts.copied().collect();
+        let counted = members.iter().filter(|member| self.members.contains(member));
+        let members: Vec<NodeId> = counted.copied().collect();
         let enough = !self.waiting && self.is_enough(&members, self.votes_of(&members));
         !self.outdated && (!self.rules.enabled || enough)
     }
@@ -373,7 +430,7 @@ impl Votequorum {
         self.is_majority(&self.full_members(members))
     }
 
-    fn only_votes(&self) -> bool {
+    fn is_vote_only(&self) -> bool {
         self.rules.votes_only.contains(&self.rules.me)
     }
 
@@ -384,13 +441,14 @@ impl Votequorum {
 
     /// Whether these nodes have a majority of the configured votes, or half of them and the tie breaker.
     fn is_majority(&self, members: &[NodeId]) -> bool {
-        let r = &self.rules;
-        let all = r.votes.values().fold(0u32, |acc, v| acc.saturating_add(*v));
+        let rules = &self.rules;
+        let all = rules.votes.values().fold(0u32, |acc, v| acc.saturating_add(*v));
         let votes = self.votes_of(members);
-        if r.two_node || !r.enabled {
+        if rules.two_node || !rules.enabled {
             return votes == all;
         }
-        let expected = all.max(r.expected_votes);
+
+        let expected = all.max(rules.expected_votes);
         votes > expected / 2
             || (u64::from(votes) * 2 == u64::from(expected) && self.breaks_tie(members))
     }
@@ -412,7 +470,7 @@ impl Votequorum {
 
     /// Applies a delivered control message. Returns the quorum decision if it changed.
     pub fn control(&mut self, sender: NodeId, control: Control) -> Option<bool> {
-        let before = self.known.quorate;
+        let before = self.state.quorate;
         match control {
             Control::ExpectedVotes(votes) if self.outdated => self.others_expect = Some(votes),
             Control::ExpectedVotes(votes) => self.expect_votes(votes),
@@ -430,39 +488,41 @@ impl Votequorum {
             }
             Control::Device { ring, vote } => self.device_reports.record_vote(ring, sender, vote),
             Control::DeviceLate { ring } => self.device_reports.close(ring, &self.members),
-            Control::Leave => self.leaves(sender),
+            Control::Leave => self.stop_expecting(sender),
         }
-        self.judge();
-        let changed = self.known.quorate != before;
+
+        self.decide_quorum();
+        let changed = self.state.quorate != before;
         self.device_reports.changes += u32::from(changed);
-        changed.then_some(self.known.quorate)
+        changed.then_some(self.state.quorate)
     }
 
     /// The message to send before leaving cleanly, if any. The attachment also announces the leave from now
     /// on, in case a view forms before the message is delivered.
     pub fn farewell(&mut self) -> Option<Control> {
-        self.known.leaves = self.rules.allow_downscale;
-        self.known.leaves.then_some(Control::Leave)
+        self.state.leaves = self.rules.allow_downscale;
+        self.state.leaves.then_some(Control::Leave)
     }
 
-    fn leaves(&mut self, node: NodeId) {
+    /// `allow_downscale`: stops counting and expecting the votes of a node that leaves cleanly.
+    fn stop_expecting(&mut self, node: NodeId) {
         if !self.rules.allow_downscale {
             return;
         }
         self.members.retain(|member| *member != node);
-        if self.known.nodes.remove(&node) {
-            let rest = self.known.expected.saturating_sub(self.votes_of(&[node]));
-            let least = self.rules.expected_votes.max(self.votes_of(&self.known.nodes));
-            self.known.expected = rest.max(least);
+        if self.state.nodes.remove(&node) {
+            let remaining = self.state.expected.saturating_sub(self.votes_of(&[node]));
+            let minimum = self.rules.expected_votes.max(self.votes_of(&self.state.nodes));
+            self.state.expected = remaining.max(minimum);
         }
     }
 
     /// Sets the expected votes. If the expected nodes have more than that, only the current members are known
     /// to be included.
     fn expect_votes(&mut self, votes: u32) {
-        self.known.expected = votes.max(self.total_votes());
-        if self.known.expected < self.votes_of(&self.known.nodes) {
-            self.known.nodes = self.members.iter().copied().collect();
+        self.state.expected = votes.max(self.total_votes());
+        if self.state.expected < self.votes_of(&self.state.nodes) {
+            self.state.nodes = self.members.iter().copied().collect();
         }
     }
 
@@ -472,51 +532,59 @@ impl Votequorum {
     /// # Errors
     /// The reason why the change is unsafe.
     pub fn may_adopt(&self, rules: &Rules) -> Result<(), UnsafeChange> {
-        let two_node = self.rules.two_node || rules.two_node;
-        if !self.known.quorate {
+        if !self.state.quorate {
             return Err(UnsafeChange::NoQuorum);
         }
         if !self.rules.enabled || !rules.enabled {
             return Ok(());
         }
+
+        // No other partition may be quorate now, because it would miss the change.
         // While a device is being replaced, neither device's votes count; see `prepare` and `adopt`.
-        let replaces = rules.replace_device_of(&self.rules);
-        let by_device = !replaces && self.is_exclusive_by_device();
+        let replaces_device = rules.replace_device_of(&self.rules);
+        let by_device = !replaces_device && self.is_exclusive_by_device();
         // Vote-only members also learn of the change. But if any node's role changes, enough of the other
         // members must know the cluster's history.
         let keeps_roles = rules.votes_only == self.rules.votes_only;
-        let is_exclusive = match keeps_roles {
-            true => self.is_majority(&self.members),
-            false => self.is_exclusive(&self.members),
+        let is_exclusive = if keeps_roles {
+            self.is_majority(&self.members)
+        } else {
+            self.is_exclusive(&self.members)
         };
         if !self.rules.two_node && !is_exclusive && !by_device {
             return Err(UnsafeChange::NotExclusive);
         }
-        if !keeps_roles && !self.only_votes() && self.known.waiting {
+        if !keeps_roles && !self.is_vote_only() && self.state.waiting {
             return Err(UnsafeChange::TooEarly);
         }
-        let (old, rules) = match replaces {
-            true => (self.rules.without_device(), rules.without_device()),
-            false => (self.rules.clone(), rules.clone()),
-        };
-        let mut new = Votequorum { rules: rules.clone(), ..self.clone() };
-        let votes = new.total_votes();
-        new.known.expected = rules.expected_votes.max(votes);
-        if !new.is_enough(&self.members, votes) {
-            let needed = new.quorum(new.known.expected);
+
+        // The members must be quorate under the new rules.
+        let old_rules =
+            if replaces_device { self.rules.without_device() } else { self.rules.clone() };
+        let new_rules = if replaces_device { rules.without_device() } else { rules.clone() };
+        let mut after = Votequorum { rules: new_rules.clone(), ..self.clone() };
+        let votes = after.total_votes();
+        after.state.expected = new_rules.expected_votes.max(votes);
+        if !after.is_enough(&self.members, votes) {
+            let needed = after.quorum(after.state.expected);
             return Err(UnsafeChange::TooFewVotes { votes, needed });
         }
+
         // A configured non-member has not prepared and still relies on the old device.
         let all_prepare = self.rules.votes.keys().all(|node| self.members.contains(node));
-        if replaces && !all_prepare && self.rules.may_act_beside(&rules) {
+        if replaces_device && !all_prepare && self.rules.may_act_beside(&new_rules) {
             return Err(UnsafeChange::TooLarge);
         }
-        // Only one of the two partitions has the votes of the device.
-        let may_split = old.may_act_beside(&rules) || rules.may_act_beside(&old);
-        match two_node || old == rules || !may_split {
-            true => Ok(()),
-            false => Err(UnsafeChange::TooLarge),
+
+        // A network failure during the change can leave one partition with the old rules and one with the new.
+        // Only one of them has the votes of the device, so both orders are checked.
+        let may_split =
+            old_rules.may_act_beside(&new_rules) || new_rules.may_act_beside(&old_rules);
+        let two_node = self.rules.two_node || rules.two_node;
+        if may_split && !two_node && old_rules != new_rules {
+            return Err(UnsafeChange::TooLarge);
         }
+        Ok(())
     }
 
     /// Like [`Votequorum::may_adopt`], for `rules` without nodes that an operator has declared to be gone for good.
@@ -537,7 +605,7 @@ impl Votequorum {
             rules.device = None;
         }
         // `two_node` lets a node keep its quorum. It must not give quorum to one that the other has left behind.
-        rules.two_node &= self.known.quorate;
+        rules.two_node &= self.state.quorate;
 
         let new = Votequorum { rules, ..self.clone() };
         let votes = new.total_votes();
@@ -586,34 +654,42 @@ impl Votequorum {
     /// may act.
     pub fn adopt(&mut self, rules: Rules) -> bool {
         assert_eq!(rules.me, self.rules.me, "a node keeps its id");
-        let replaces = !self.outdated && rules.replace_device_of(&self.rules);
+        let replaces_device = !self.outdated && rules.replace_device_of(&self.rules);
+
         // Inherit the waiting state of the members that supplied the rules.
-        self.known.waiting |= self.outdated && self.waiting;
+        self.state.waiting |= self.outdated && self.waiting;
         self.gives_up_device = false;
         if !rules.waits() {
             self.waiting = false;
-            self.known.waiting = false;
-        } else if replaces || self.only_votes() {
+            self.state.waiting = false;
+        } else if replaces_device || self.is_vote_only() {
             // Until it has caught up in the next view, this node knows neither that all members adopted the
             // rules nor what the cluster did while it was vote-only.
-            self.known.waiting = true;
+            self.state.waiting = true;
         }
-        if replaces {
+
+        if replaces_device {
             self.device_reports.renew();
         }
+
         // An outdated node only ever receives the rules that the others already use.
-        let expected = match self.outdated {
-            true => self.others_expect,
-            false => (rules == self.rules).then_some(self.known.expected),
+        let expected = if self.outdated {
+            self.others_expect
+        } else if rules == self.rules {
+            Some(self.state.expected)
+        } else {
+            None
         };
         if self.outdated || rules != self.rules {
             self.shrink_at = None;
         }
+
         self.rules = rules;
-        (self.outdated, self.mixed) = (false, false);
+        self.outdated = false;
+        self.mixed = false;
         self.expect_votes(expected.unwrap_or(self.rules.expected_votes));
-        self.judge();
-        self.known.quorate
+        self.decide_quorum();
+        self.state.quorate
     }
 
     /// When to call [`Votequorum::handle_timeout`].
@@ -625,28 +701,29 @@ impl Votequorum {
     pub fn handle_timeout(&mut self, now: Instant) -> Option<Control> {
         if self.device_reports.until.is_some_and(|at| at <= now) {
             self.device_reports.until = None;
-            return self
-                .is_undecided()
-                .then_some(Control::DeviceLate { ring: self.device_reports.ring });
+            let late = Control::DeviceLate { ring: self.device_reports.ring };
+            return self.is_undecided().then_some(late);
         }
+
         if self.shrink_at.is_none_or(|at| at > now) {
             return None;
         }
+
         self.shrink_at = None;
-        let first = self.members.first() == Some(&self.rules.me);
-        (first && self.may_shrink()).then_some(Control::Shrink)
+        let is_first_member = self.members.first() == Some(&self.rules.me);
+        (is_first_member && self.may_shrink()).then_some(Control::Shrink)
     }
 
     pub fn status(&self) -> Status {
-        let r = &self.rules;
+        let rules = &self.rules;
         let flags = [
-            (self.known.quorate, "Quorate"),
-            (r.two_node, "2Node"),
-            (r.wait_for_all, "WaitForAll"),
-            (r.last_man_standing.is_some(), "LastManStanding"),
-            (r.tie_breaker.is_some(), "AutoTieBreaker"),
-            (r.allow_downscale, "AllowDownscale"),
-            (r.device.is_some(), "Qdevice"),
+            (self.state.quorate, "Quorate"),
+            (rules.two_node, "2Node"),
+            (rules.wait_for_all, "WaitForAll"),
+            (rules.last_man_standing.is_some(), "LastManStanding"),
+            (rules.tie_breaker.is_some(), "AutoTieBreaker"),
+            (rules.allow_downscale, "AllowDownscale"),
+            (rules.device.is_some(), "Qdevice"),
         ];
         let node = |(node, votes): (&NodeId, &u32)| NodeVotes {
             node: *node,
@@ -654,74 +731,90 @@ impl Votequorum {
             member: self.members.contains(node),
         };
         Status {
-            quorate: self.known.quorate,
-            expected_votes: self.known.expected,
-            highest_expected: r.expected_votes.max(self.known.expected),
+            quorate: self.state.quorate,
+            expected_votes: self.state.expected,
+            highest_expected: rules.expected_votes.max(self.state.expected),
             total_votes: self.total_votes(),
-            quorum: self.quorum(self.known.expected),
+            quorum: self.quorum(self.state.expected),
             waiting_for_all: self.waiting,
             flags: flags.iter().filter(|(on, _)| *on).map(|(_, name)| *name).collect(),
-            nodes: r.votes.iter().map(node).collect(),
-            device: r.device.map(|device| (device.votes, self.device_reports.holders())),
+            nodes: rules.votes.iter().map(node).collect(),
+            device: rules.device.map(|device| (device.votes, self.device_reports.holders())),
         }
     }
 
-    fn judge(&mut self) {
+    /// Recomputes whether the view still waits for all nodes, and whether it is quorate.
+    fn decide_quorum(&mut self) {
         if self.outdated {
-            self.known.quorate = false;
+            self.state.quorate = false;
             return;
         }
         if !self.rules.enabled {
-            self.known.quorate = true;
+            self.state.quorate = true;
             return;
         }
-        let device = self.rules.device.map_or(0, |device| device.votes);
-        let seen = self.votes_of(&self.members).saturating_add(device);
-        if u64::from(seen) >= self.rules.votes_to_see() {
+
+        // The wait ends when all nodes are present at once. The device counts as present.
+        let device_votes = self.rules.device.map_or(0, |device| device.votes);
+        let votes_seen = self.votes_of(&self.members).saturating_add(device_votes);
+        if u64::from(votes_seen) >= self.rules.votes_to_see() {
             self.waiting = false;
         }
+
         // With an arbiter, a majority that does not depend on it need not wait for the other nodes.
         let full_members = self.full_members(&self.members);
         if !self.rules.wait_for_all && self.is_enough(&full_members, self.votes_of(&full_members)) {
             self.waiting = false;
         }
-        // Any two majorities intersect, so one member knows the other majority's history.
-        let r = &self.rules;
-        if !r.two_node && !r.shrinks() && !r.has_arbiter() {
-            self.known.waiting = self.waiting;
+
+        // Where only a majority can be quorate, this node need not catch up before it stops waiting: any two
+        // majorities intersect, so one member knows the other majority's history.
+        let rules = &self.rules;
+        if !rules.two_node && !rules.shrinks() && !rules.has_arbiter() {
+            self.state.waiting = self.waiting;
         }
-        self.known.quorate = !self.waiting && self.is_enough(&self.members, self.total_votes());
-        if self.known.quorate {
-            self.known.ring = self.device_reports.ring;
+
+        self.state.quorate = !self.waiting && self.is_enough(&self.members, self.total_votes());
+        if self.state.quorate {
+            self.state.ring = self.device_reports.ring;
         }
+
         // Crashing this node is safer than a split brain.
-        let (votes, expected) = (u64::from(self.total_votes()), u64::from(self.known.expected));
+        let votes = u64::from(self.total_votes());
+        let expected = u64::from(self.state.expected);
         let justified =
             votes * 2 > expected || self.rules.two_node || self.breaks_tie(&self.members);
         assert!(
-            !self.known.quorate || justified,
+            !self.state.quorate || justified,
             "quorate with {votes} of {expected} expected votes and no rule that allows it"
         );
-        let left_behind = !self.known.quorate && self.rules.last_man_standing.is_some();
+
+        // With `last_man_standing`, the other nodes may go on with lower expected votes, so a node without quorum
+        // waits for them again.
+        let left_behind = !self.state.quorate && self.rules.last_man_standing.is_some();
         if left_behind && self.rules.wait_for_all {
             self.waiting = true;
-            self.known.waiting = true;
+            self.state.waiting = true;
         }
     }
 
     /// Whether the absent nodes could be quorate, given that the expected votes may have been lowered.
-    fn others_may_act(&self) -> bool {
-        let r = &self.rules;
-        let floor = if r.allow_downscale { r.min_quorum() } else { u64::MAX };
-        let lms_min_votes = r.last_man_standing.map_or(u64::MAX, |_| r.lms_min_votes().into());
-        r.votes_of_all().saturating_sub(self.votes_of(&self.members).into())
-            >= floor.min(lms_min_votes)
+    fn absent_may_be_quorate(&self) -> bool {
+        let rules = &self.rules;
+        let downscale_minimum = if rules.allow_downscale { rules.min_quorum() } else { u64::MAX };
+        let last_man_minimum =
+            rules.last_man_standing.map_or(u64::MAX, |_| rules.lms_min_votes().into());
+
+        let absent_votes = rules.votes_of_all().saturating_sub(self.votes_of(&self.members).into());
+        absent_votes >= downscale_minimum.min(last_man_minimum)
     }
 
+    /// Whether `members`, which have `votes`, reach the quorum of the currently expected votes.
     fn is_enough(&self, members: &[NodeId], votes: u32) -> bool {
-        self.is_enough_of(self.known.expected, members, votes)
+        self.is_enough_of(self.state.expected, members, votes)
     }
 
+    /// Whether `members`, which have `votes`, reach the quorum of `expected` votes, or win an even split.
     fn is_enough_of(&self, expected: u32, members: &[NodeId], votes: u32) -> bool {
         if votes == 0 {
             return false;
@@ -730,11 +823,13 @@ impl Votequorum {
             || (u64::from(votes) * 2 == u64::from(expected) && self.breaks_tie(members))
     }
 
+    /// The votes that a partition needs if `expected` votes are expected.
     fn quorum(&self, expected: u32) -> u32 {
         let half = expected / 2;
         if self.rules.two_node { 1 } else { half + u32::from(!mutant(Mutant::WeakQuorum)) }
     }
 
+    /// Whether `members` include the node that decides an even split (`auto_tie_breaker`).
     fn breaks_tie(&self, members: &[NodeId]) -> bool {
         let configured = || self.rules.votes.keys();
         let holder = match &self.rules.tie_breaker {
@@ -744,22 +839,26 @@ impl Votequorum {
             // Use only the first node: a partition cannot tell whether it is down or in the other partition.
             Some(TieBreaker::List(list)) => list.first(),
         };
-        holder.is_some_and(|h| members.contains(h))
+        holder.is_some_and(|node| members.contains(node))
     }
 
+    /// Whether `last_man_standing` allows lowering the expected votes to the votes present.
     fn may_shrink(&self) -> bool {
         let total = self.total_votes();
         let least = self.rules.lms_min_votes();
         self.rules.last_man_standing.is_some()
-            && self.known.quorate
-            && total < self.known.expected
+            && self.state.quorate
+            && total < self.state.expected
             && total >= least
     }
 
     /// The members' votes, plus the device's if all members have them.
     fn total_votes(&self) -> u32 {
-        let device = self.rules.device.filter(|_| self.device_reports.all_have_vote(&self.members));
-        self.votes_of(&self.members).saturating_add(device.map_or(0, |device| device.votes))
+        let device_votes = match self.rules.device {
+            Some(device) if self.device_reports.all_have_vote(&self.members) => device.votes,
+            _ => 0,
+        };
+        self.votes_of(&self.members).saturating_add(device_votes)
     }
 
     fn votes_of<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> u32 {
