@@ -1,4 +1,11 @@
-//! The state machine: inputs, effects and timers.
+//! The Totem state machine: its inputs, effects, timers and state, and the dispatch of events.
+//!
+//! The machine does no I/O. A driver passes it [`Input`]s and timeouts, and executes the [`Effect`]s that it queues.
+//! Each submodule adds one part of the protocol to [`Totem`]. A ring is formed in the phases gather (`gather`: agree on
+//! the members), commit and recovery (`commit`), and then orders messages with a rotating token (`token`). `peers` and
+//! `heartbeats` are the failure detector, which starts a new gather when a member is lost.
+//!
+//! The phase changes only in [`Totem::enter`], and the machine's clock never goes back.
 
 mod abandoned;
 mod commit;
@@ -48,7 +55,7 @@ use gather::Gather;
 pub use keys::KeyChange;
 use keys::Spare;
 pub use peers::Liveness;
-use peers::{Peer, SOON};
+use peers::{EXTRA_SPACING, Peer};
 use progress::Stall;
 use regroup::Regrouping;
 
@@ -56,7 +63,7 @@ use regroup::Regrouping;
 const PERSIST_AHEAD: u64 = 1 << 20;
 
 /// Token visits required after a pause: only the second proves that the token has since visited all members.
-const DOUBTFUL_VISITS: u8 = 2;
+const VISITS_AFTER_PAUSE: u8 = 2;
 
 /// Upper limit on a starting node's wait while further nodes keep appearing.
 const START_MAX: Duration = Duration::from_secs(5);
@@ -309,24 +316,35 @@ pub(crate) struct Unconfirmed {
     pub(crate) ring: RingId,
     pub(crate) token_seq: u64,
     pub(crate) to: NodeId,
+    /// The encoded frame, for retransmission.
     pub(crate) bytes: Vec<u8>,
+    /// The retransmission interval.
     pub(crate) interval: Duration,
     pub(crate) tries: u32,
+    /// When to retransmit next.
     pub(crate) at: Instant,
 }
 
 /// The deadlines of the machine; heartbeat deadlines of peers are kept with the peers.
 #[derive(Default)]
 pub(crate) struct Timers {
+    /// When to send the next regular heartbeats.
     pub(crate) heartbeat: Option<Instant>,
+    /// When to probe the suspects again.
     pub(crate) probe: Option<Instant>,
     /// When to check for silent peers; no later than the first would become a suspect.
     pub(crate) silence: Option<Instant>,
+    /// When the token counts as lost.
     pub(crate) token_loss: Option<Instant>,
+    /// When to forward the token that this node holds.
     pub(crate) hold: Option<Instant>,
+    /// When to repeat this node's request for the token.
     pub(crate) wake: Option<Instant>,
+    /// When to send the next join.
     pub(crate) join: Option<Instant>,
+    /// When the gather gives up waiting for consensus.
     pub(crate) consensus: Option<Instant>,
+    /// When a starting node stops waiting for other nodes.
     pub(crate) start: Option<Instant>,
 }
 
@@ -336,18 +354,22 @@ pub struct Totem {
     pub(crate) me: NodeId,
     pub(crate) now: Instant,
     pub(crate) phase: Phase,
+
     pub(crate) keyring: Keyring,
     /// A second key, accepted during key rotation.
     spare: Option<Spare>,
     sealer: Sealer,
     /// Generates challenge nonces.
     rng: Rng,
+
     pub(crate) peers: BTreeMap<NodeId, Peer>,
     abandoned: BTreeMap<NodeId, Abandoned>,
+
     /// The installed ring; before the first one, a ring of the local node alone with number 0.
     pub(crate) ring: Ring,
     /// The protocol versions that all members of this ring support.
     versions: Versions,
+    /// The next ring, during commit and recovery.
     pub(crate) forming: Option<Forming>,
     /// Members of rings committed since the last installation.
     pub(crate) met: BTreeSet<NodeId>,
@@ -356,62 +378,74 @@ pub struct Totem {
     pub(crate) generation: u64,
     /// The highest ring number seen anywhere.
     pub(crate) ring_seq: u64,
+    /// The ring number of the last [`Effect::Persist`].
     persisted: u64,
+
     pub(crate) outbox: Outbox,
     pub(crate) assembler: Assembler,
+
     pub(crate) timers: Timers,
     pub(crate) unconfirmed: Option<Unconfirmed>,
     /// The token, while this node holds it.
     pub(crate) held: Option<Token>,
     /// The token is held at least until this time, even if requested.
     pub(crate) held_until: Instant,
+    /// Consecutive token visits at which there was nothing to send or to retransmit.
     pub(crate) idle_visits: u32,
     /// A member has requested the token since we last forwarded it.
-    pub(crate) wanted: bool,
+    pub(crate) is_token_requested: bool,
+
     pub(crate) stalled: Option<Stall>,
     /// When repeated retransmissions, or a commit token, last failed.
     pub(crate) stalled_at: Option<Instant>,
-    /// The last progress of the ring that this node has most recently given up.
+    /// When the ring that this node most recently gave up last made progress.
     stuck_since: Instant,
     /// The successor that has not accepted the tokens of new rings, and the number of such rings.
     failed_formations: Option<(NodeId, u32)>,
     /// The number of frames that were sent in pieces.
     split_frames: u64,
+
     faults: Faults,
     regrouping: Regrouping,
     /// The last [`Input::Quorate`].
     is_quorate: Option<bool>,
+
     /// Token visits still needed to confirm that the ring did not continue without us during a pause. No
     /// messages are sent until then.
-    pub(crate) doubt: u8,
+    pub(crate) visits_to_verify: u8,
     /// When the token last arrived.
     pub(crate) visited_at: Instant,
     /// See [`Totem::confirmed_at`].
     confirmed_at: Option<Instant>,
     /// The last [`Effect::Joining`].
     joining: Vec<NodeId>,
+
     /// Peers that should get an extra heartbeat soon.
     pub(crate) heartbeats_due: BTreeSet<NodeId>,
     pub(crate) last_heartbeat: Instant,
     /// Heartbeat counter for measuring links in round-robin order.
     pub(crate) measured: u64,
-    /// When the token was last forwarded, and its rotation time.
+
+    /// When the token was last forwarded.
     pub(crate) passed_at: Option<Instant>,
+    /// See [`Status::rotation`].
     pub(crate) rotation: Option<Duration>,
     pub(crate) resent_tokens: u64,
     pub(crate) resent_messages: u64,
     /// Round-robin position for heartbeats to non-neighbours.
     pub(crate) turn: usize,
+
     /// Deadline for a starting node's wait for others.
     start_latest: Instant,
     /// Merges with other nodes are deferred until this time.
     pub(crate) merge_after: Instant,
     /// See [`Input::ToleratePauses`].
     tolerates_pauses: bool,
+    /// See [`Input::Attach`].
     pub(crate) attachment: Vec<u8>,
     pub(crate) effects: Effects,
     /// The datagrams of the frame being sealed, which precede all other effects.
-    first: Effects,
+    sealed_datagrams: Effects,
 }
 
 impl Totem {
@@ -425,14 +459,19 @@ impl Totem {
             "the local node is in the node list"
         );
         assert!(settings.nodes.len() <= NODES_MAX, "too many nodes for a frame");
+
         let me = settings.me;
         let keyring = Keyring::new(&settings.cluster_name, settings.key.as_deref());
         let sealer = {
             let Settings { incarnation, salt, versions, .. } = settings;
             Sealer::new(&keyring, me, incarnation, salt, versions)
         };
-        let peers = settings.nodes.iter().filter(|n| n.node != me);
-        let peers = peers.map(|n| (n.node, Peer::new(n, &settings.link_priority, now))).collect();
+
+        let others = settings.nodes.iter().filter(|links| links.node != me);
+        let peers = others
+            .map(|links| (links.node, Peer::new(links, &settings.link_priority, now)))
+            .collect();
+
         Totem {
             me,
             now,
@@ -458,7 +497,7 @@ impl Totem {
             held: None,
             held_until: now,
             idle_visits: 0,
-            wanted: false,
+            is_token_requested: false,
             stalled: None,
             stalled_at: None,
             stuck_since: now,
@@ -467,7 +506,7 @@ impl Totem {
             faults: Faults::default(),
             regrouping: Regrouping::default(),
             is_quorate: None,
-            doubt: 0,
+            visits_to_verify: 0,
             visited_at: now,
             confirmed_at: None,
             joining: Vec::new(),
@@ -484,15 +523,17 @@ impl Totem {
             tolerates_pauses: false,
             attachment: Vec::new(),
             effects: Effects::default(),
-            first: Effects::default(),
+            sealed_datagrams: Effects::default(),
             settings,
         }
     }
 
+    /// Handles one input. `now` is the driver's clock.
     pub fn handle(&mut self, now: Instant, input: Input) {
-        let paused = self.advance(now);
+        let was_paused = self.advance_clock(now);
         match input {
-            Input::Packet { .. } if paused => {}
+            // What arrived during a local pause may be stale.
+            Input::Packet { .. } | Input::PortClosed(_) if was_paused => {}
             Input::Start => self.start(),
             Input::Packet { link, bytes } => self.on_packet(link, bytes),
             Input::Submit { ticket, bytes, guarantee } => self.submit(ticket, bytes, guarantee),
@@ -505,52 +546,40 @@ impl Totem {
             Input::Quorate(is_quorate) => self.is_quorate = Some(is_quorate),
             Input::Key(change) => self.change_key(change),
             Input::Leave => self.leave(),
-            Input::PortClosed(_) if paused => {}
             Input::PortClosed(node) => self.on_port_closed(node),
             Input::Abandoned(nodes) => {
                 self.abandoned =
                     nodes.into_iter().map(|(node, key)| (node, Abandoned::new(key))).collect();
             }
         }
-        self.finish();
+        self.send_extra_heartbeats();
     }
 
     /// Call when the time returned by [`Totem::poll_timeout`] is reached.
     pub fn handle_timeout(&mut self, now: Instant) {
-        self.advance(now);
-        if !matches!(self.phase, Phase::Idle | Phase::Left) {
+        self.advance_clock(now);
+        if self.is_active() {
             self.due_heartbeats();
             self.due_peers();
             self.due_probes();
             self.due_gather();
             self.due_token();
         }
-        self.finish();
+        self.send_extra_heartbeats();
     }
 
     /// When to call [`Totem::handle_timeout`] at the latest.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        if matches!(self.phase, Phase::Idle | Phase::Left) {
+        if !self.is_active() {
             return None;
         }
-        let t = &self.timers;
-        [
-            t.heartbeat,
-            t.probe,
-            t.silence,
-            t.token_loss,
-            t.hold,
-            t.wake,
-            t.join,
-            t.consensus,
-            t.start,
-        ]
-        .into_iter()
-        .flatten()
-        .chain(self.unconfirmed.as_ref().map(|u| u.at))
-        .chain(self.soon_deadline())
-        .chain(self.gather_deadline())
-        .min()
+
+        let Timers { heartbeat, probe, silence, token_loss, hold, wake, join, consensus, start } =
+            self.timers;
+        let timers = [heartbeat, probe, silence, token_loss, hold, wake, join, consensus, start];
+        let retransmission = self.unconfirmed.as_ref().map(|token| token.at);
+        let others = [retransmission, self.extra_heartbeat_deadline(), self.gather_deadline()];
+        timers.into_iter().chain(others).flatten().min()
     }
 
     /// Bytes of accepted messages that are not in the ring yet.
@@ -573,6 +602,11 @@ impl Totem {
         }
     }
 
+    /// Whether the machine has started and has not left.
+    fn is_active(&self) -> bool {
+        !matches!(self.phase, Phase::Idle | Phase::Left)
+    }
+
     /// The only way to change the phase.
     pub(crate) fn enter(&mut self, phase: Phase) {
         assert!(
@@ -588,10 +622,12 @@ impl Totem {
         if self.phase != Phase::Idle {
             return;
         }
+
         self.start_latest = self.now + START_MAX;
         self.timers.start = Some(self.now + self.settings.timing.start);
         self.await_more_nodes();
         self.timers.heartbeat = Some(self.now);
+
         self.note_ring_seq(self.ring_seq);
         self.start_gather(Reason::Start);
         let everybody: Vec<NodeId> = self.peers.keys().copied().collect();
@@ -608,24 +644,28 @@ impl Totem {
         }
     }
 
-    /// Advances the clock; returns true if the gap since the last call indicates a pause.
-    fn advance(&mut self, now: Instant) -> bool {
+    /// Advances the clock, and reacts if the gap since the last call shows that this process was paused. Returns
+    /// whether the current input may be stale because of such a pause.
+    fn advance_clock(&mut self, now: Instant) -> bool {
         let gap = now.since(self.now);
         self.now = self.now.max(now);
-        let alone = self.phase == Phase::Operational && self.ring.members.len() == 1;
-        let inactive = matches!(self.phase, Phase::Idle | Phase::Left);
-        if inactive || gap <= self.settings.timing.heartbeat + self.settings.timing.pause {
+
+        // A running machine is called at least once per heartbeat interval.
+        let longest_gap = self.settings.timing.heartbeat + self.settings.timing.pause;
+        if !self.is_active() || gap <= longest_gap {
             return false;
         }
+
         // Peers may seem silent only because we were not listening.
         let resumes = self.resume_forming(gap);
-        self.forgive_peers(resumes);
+        self.reset_silence(resumes);
         if resumes {
             return false;
         }
+
         self.effects.push_back(Effect::Paused(gap));
         match self.phase {
-            Phase::Operational if alone => {}
+            Phase::Operational if self.ring.members.len() == 1 => {}
             Phase::Operational => self.verify_ring(),
             _ => self.start_gather(Reason::Paused),
         }
@@ -635,7 +675,7 @@ impl Totem {
     /// Checks whether the others continued without us. If not, the token still rotates and they need not be
     /// disturbed. If so, they answer our probes from another ring.
     fn verify_ring(&mut self) {
-        self.doubt = DOUBTFUL_VISITS;
+        self.visits_to_verify = VISITS_AFTER_PAUSE;
         let members: Vec<NodeId> =
             self.ring.members.iter().filter(|m| **m != self.me).copied().collect();
         self.beat(&members, true);
@@ -647,22 +687,24 @@ impl Totem {
     /// Token timeout after a pause. While pauses are tolerated, the others still wait for this node, which
     /// may not be reachable yet, e.g. after a live migration.
     pub(crate) fn verification_timeout(&self) -> Duration {
-        let rest = self.tolerated().saturating_sub(self.now.since(self.visited_at));
-        rest.max(self.settings.timing.suspect + self.round())
+        let still_tolerated = self.tolerated().saturating_sub(self.now.since(self.visited_at));
+        still_tolerated.max(self.settings.timing.suspect + self.round())
     }
 
-    fn finish(&mut self) {
-        if self.soon_deadline().is_some_and(|at| at <= self.now) {
+    fn send_extra_heartbeats(&mut self) {
+        if self.extra_heartbeat_deadline().is_some_and(|at| at <= self.now) {
             let targets: Vec<NodeId> =
                 std::mem::take(&mut self.heartbeats_due).into_iter().collect();
             self.beat(&targets, false);
         }
     }
 
-    /// When to send an extra heartbeat.
-    fn soon_deadline(&self) -> Option<Instant> {
-        let active = !matches!(self.phase, Phase::Idle | Phase::Left);
-        (!self.heartbeats_due.is_empty() && active).then(|| self.last_heartbeat + SOON)
+    /// When to send the extra heartbeats that are queued in `heartbeats_due`. They are rate-limited.
+    fn extra_heartbeat_deadline(&self) -> Option<Instant> {
+        if self.heartbeats_due.is_empty() || !self.is_active() {
+            return None;
+        }
+        Some(self.last_heartbeat + EXTRA_SPACING)
     }
 
     fn submit(&mut self, ticket: u64, bytes: Vec<u8>, guarantee: Guarantee) {
@@ -678,14 +720,16 @@ impl Totem {
     }
 
     fn leave(&mut self) {
-        if matches!(self.phase, Phase::Idle | Phase::Left) {
+        if !self.is_active() {
             self.enter(Phase::Left);
             return;
         }
+
         let targets: Vec<NodeId> = self.peers.keys().copied().collect();
         for _ in 0..LEAVE_REPEAT {
             self.send_bytes(&targets, &[&Frame::Leave.encode()], true);
         }
+
         self.enter(Phase::Left);
         self.held = None;
         self.unconfirmed = None;

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use membership_base::NodeId;
 use smallvec::SmallVec;
 
-use super::peers::{Challenge, Peer, SOON};
+use super::peers::{Challenge, EXTRA_SPACING, Peer};
 use super::{Effect, Totem};
 use crate::seal::{self, ALL, Header, Opener, Reject};
 use crate::wire::{Frame, Phase};
@@ -101,7 +101,7 @@ impl Totem {
             first: now,
             last: None,
         });
-        if challenge.last.is_some_and(|at| now.since(at) < SOON) {
+        if challenge.last.is_some_and(|at| now.since(at) < EXTRA_SPACING) {
             return Ok(());
         }
         challenge.last = Some(now);

@@ -39,14 +39,14 @@ impl Extend<Effect> for Effects {
 impl Totem {
     pub fn poll_effect(&mut self) -> Option<Effect> {
         loop {
-            let due = self.first.0.pop_front().or_else(|| self.effects.0.pop_front())?;
+            let due = self.sealed_datagrams.0.pop_front().or_else(|| self.effects.0.pop_front())?;
             match due {
                 Due::Effect(effect) => return Some(effect),
                 Due::Frame(to, frame) => {
                     // The frame's datagrams precede all other effects.
-                    std::mem::swap(&mut self.effects, &mut self.first);
+                    std::mem::swap(&mut self.effects, &mut self.sealed_datagrams);
                     self.send(&to, &frame);
-                    std::mem::swap(&mut self.effects, &mut self.first);
+                    std::mem::swap(&mut self.effects, &mut self.sealed_datagrams);
                 }
             }
         }

@@ -100,7 +100,7 @@ impl Totem {
         let (now, heartbeat) = (self.now, self.settings.timing.heartbeat);
         let (all, round, join) = (self.all_are_neighbours(), self.round(), self.join_interval());
         let near = neighbours(self.watched_ring(), self.me);
-        let joins = self.phase == Phase::Gather && !self.only_meets_others();
+        let joins = self.phase == Phase::Gather && !self.is_discovering_peers();
         let representative = self.gather.representative();
         let collects = joins && representative == Some(self.me);
         let sends_joins = |id: NodeId| {

@@ -126,17 +126,17 @@ impl Totem {
         self.confirm_sent();
         self.timers.wake = None;
         self.timers.hold = None;
-        self.doubt = self.doubt.saturating_sub(1);
+        self.visits_to_verify = self.visits_to_verify.saturating_sub(1);
         self.visited_at = self.now;
         self.ring.complete |= self.phase == Phase::Operational;
         let limit = match self.phase {
             Phase::Recovery => self.commit_time(),
-            _ if self.doubt > 0 => self.verification_timeout(),
+            _ if self.visits_to_verify > 0 => self.verification_timeout(),
             _ => self.settings.timing.token,
         };
         self.timers.token_loss = Some(self.now + limit);
         let complete = complete
-            && self.doubt == 0
+            && self.visits_to_verify == 0
             && self.outbox.is_empty()
             && self.phase == Phase::Operational;
         self.idle_visits =
@@ -148,7 +148,7 @@ impl Totem {
         let spare = self.token_wait().saturating_sub(rotation);
         let most = u64::from(self.settings.visit.min(self.settings.window));
         let is_busy = new >= most || !token.requests.is_empty();
-        let is_paced = rep == self.me && self.scale() > 1 && !is_busy && self.doubt == 0;
+        let is_paced = rep == self.me && self.scale() > 1 && !is_busy && self.visits_to_verify == 0;
         let least = (rotation * LARGE_REST).min(spare - spare / REST_PART).min(timing.hold);
         self.held_until = if is_paced { self.now + least } else { self.now };
         if self.is_stalled() {
@@ -156,7 +156,7 @@ impl Totem {
             self.held_until = self.held_until.max(self.now + REST_MAX / 2);
         }
         let rest = (spare / REST_PART).min(REST_MAX).min(timing.hold);
-        let may_rest = complete && new < share && !self.wanted && !rest.is_zero();
+        let may_rest = complete && new < share && !self.is_token_requested && !rest.is_zero();
         if rep == self.me && self.idle_visits > self.settings.idle_visits {
             self.timers.hold = Some(self.now + timing.hold);
             let ack = Frame::TokenAck(token.ring, token.token_seq);
@@ -210,7 +210,7 @@ impl Totem {
     fn pass_token(&mut self, token: &Token) {
         let me = self.me;
         self.passed_at = Some(self.now);
-        self.wanted = false;
+        self.is_token_requested = false;
         let Some(ring) = self.active() else { return };
         ring.token_seq = token.token_seq;
         ring.passed_seq = token.seq;
@@ -265,7 +265,7 @@ impl Totem {
     fn number_messages(&mut self, token: &mut Token, answered: u32) -> Vec<Data> {
         let (window, visit) = (self.settings.window, self.settings.visit);
         let outstanding = token.seq.saturating_sub(token.aru);
-        if self.doubt > 0 || outstanding > u64::from(window) * OUTSTANDING_WINDOWS {
+        if self.visits_to_verify > 0 || outstanding > u64::from(window) * OUTSTANDING_WINDOWS {
             return Vec::new();
         }
         let Some(ring) = self.active() else { return Vec::new() };
@@ -437,7 +437,7 @@ impl Totem {
         if self.phase == Phase::Operational && ring == self.ring.id {
             self.idle_visits = 0;
             // The token may be in flight to us, having left the sender before it had work.
-            self.wanted = true;
+            self.is_token_requested = true;
             self.release_token();
         }
     }
@@ -466,7 +466,9 @@ impl Totem {
         if self.timers.token_loss.is_some_and(|at| at <= now) {
             self.timers.token_loss = None;
             match self.phase {
-                Phase::Operational if self.doubt > 0 => self.start_gather(Reason::Paused),
+                Phase::Operational if self.visits_to_verify > 0 => {
+                    self.start_gather(Reason::Paused)
+                }
                 Phase::Operational => self.start_gather(Reason::TokenLoss),
                 Phase::Commit | Phase::Recovery => self.due_commit_loss(),
                 _ => {}
