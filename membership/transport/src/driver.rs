@@ -1,5 +1,12 @@
 //! The ring thread's loop: feeds datagrams, requests and timers to the state machines and executes their
 //! effects.
+//!
+//! The thread owns the sockets and three state machines: Totem (ordering and membership), the vote counter ([`Views`])
+//! and the [`Agreement`] on configuration changes. Other threads reach it through a mailbox of [`DriverRequest`]s, and
+//! it reports to them through the [`Sink`].
+//!
+//! If this thread blocks, the other members declare the node lost. Once it runs, file writes and name resolution are
+//! therefore left to other threads, which post their results to the mailbox.
 
 mod abandoned;
 mod effects;
@@ -33,28 +40,29 @@ use crate::mailbox::Mailbox;
 use crate::realtime;
 use crate::shared::{
     Event, GROUPS_MAX, Options, Reload, ReloadAnswer, Shared, SilenceLimit, Sink, StartError,
-    Status, silence,
+    Status,
 };
 use crate::socket::{LinkSocket, SegmentBatch};
 use crate::state::{self, Saved};
 
 /// Reads per socket before timers and requests are serviced.
-const READS: usize = 4;
+const READS_PER_SOCKET: usize = 4;
 /// Batches discarded after a pause; enough to drain the largest receive buffer.
 const DISCARD_READS: usize = 1000;
 /// Maximum poll timeout, so that the thread keeps signalling liveness ([`crate::Transport::is_alive`]).
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// How often an overdue pulse is checked again.
 const PULSE_CHECK: Duration = Duration::from_millis(50);
-const RESOLVE_AGAIN: Duration = Duration::from_secs(5);
+/// Interval between attempts to resolve a host name that has failed to resolve.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before the effective configuration is proposed again to members that differ.
 const REALIGN_DELAY: Duration = Duration::from_secs(30);
-/// How long a leaving node tries to send accepted messages, and then lingers so that the others can
-/// request them again.
+/// How long a leaving node tries to send the messages that it has accepted.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a leaving node stays after sending them, so that the others can request retransmissions.
 const LEAVE_LINGER: Duration = Duration::from_millis(20);
 
-use reload::{Candidate, Read};
+use reload::{Candidate, LoadedConfig};
 use settings::settings;
 pub use settings::{detection, rules};
 
@@ -75,7 +83,7 @@ pub(crate) enum DriverRequest {
     Resolved(Unresolved, SocketAddr),
     Reload(Reload, ReloadAnswer),
     /// The configuration that a tool wants to load has been read.
-    Read(Box<Result<(Read, Reload), String>>, ReloadAnswer),
+    Read(Box<Result<(LoadedConfig, Reload), String>>, ReloadAnswer),
     /// The local file has been read to propose it to members with another configuration.
     Align(Result<Proposal, String>),
     /// A proposal has been validated.
@@ -108,36 +116,50 @@ pub(crate) struct Driver {
     config: Config,
     machine: Totem,
     views: Views<Box<Config>>,
+
     sockets: Vec<LinkSocket>,
-    places: PeerAddresses,
+    /// The address of each node on each link, including this node's.
+    addresses: PeerAddresses,
+    /// The same addresses, in the form that sending needs.
     targets: BTreeMap<(NodeId, u8), SockAddr>,
+    /// Datagrams from other hosts are dropped, unless they come from an abandoned node.
     known_sources: BTreeSet<IpAddr>,
+
     shared: Arc<Shared>,
     mail: Arc<Mailbox<DriverRequest>>,
     /// Requests taken out of the mailbox; empty between rounds.
     inbox: VecDeque<DriverRequest>,
     unresolved: Vec<Unresolved>,
     sink: Sink,
+
     state_dir: PathBuf,
+    /// Writes `saved` to the state directory.
     saver: state::Writer,
     saved: Saved,
     /// The last ring.
     ring: wire::RingId,
+
+    /// Totem's backlog in bytes, as last included in [`Shared::waiting`].
     backlog: usize,
     lock_memory: bool,
+    /// See [`Options::pulse`].
     pulse: Option<Pulse>,
+    /// Whether this thread has real-time priority.
     realtime: bool,
     encrypted: bool,
+    /// While this node is leaving: when it stops at the latest.
     leaving: Option<Instant>,
+
     /// For each socket, whether data has arrived.
     readable: Vec<bool>,
-    /// Sockets for "port unreachable" replies, and whether they are readable.
-    answers: IcmpSockets,
-    answered: bool,
+    /// Sockets for "port unreachable" replies.
+    icmp: IcmpSockets,
+    is_icmp_readable: bool,
     /// The source of the datagram that is being handled.
     source: Option<SocketAddr>,
     /// By source: the number of rejected datagrams, and when that was last logged.
     rejected: BTreeMap<Option<IpAddr>, (u64, Option<Instant>)>,
+
     /// The vote counter has a new attachment for the next view.
     attach: bool,
     /// A quorum decision that Totem has yet to learn.
@@ -147,40 +169,46 @@ pub(crate) struct Driver {
     silence_limit: Option<SilenceLimit>,
     /// The data queued in the sockets is stale.
     discarding: bool,
+    /// The loop ends after this iteration.
     done: bool,
+
     config_file: Option<PathBuf>,
     /// The current key, if it was read from a file.
     key: Option<Key>,
     key_changes: VecDeque<KeyChange>,
     /// New files are being installed or removed.
-    replacing: Arc<AtomicBool>,
-    /// Whether a file is being read for a local tool, and whether one is being checked for the agreement.
-    reading: bool,
-    checking: bool,
+    is_replacing_files: Arc<AtomicBool>,
+    /// A configuration is being read for a local tool.
+    is_reading_config: bool,
+    /// A proposal is being checked for the agreement.
+    is_checking_proposal: bool,
+
     agreement: Agreement,
     /// Reply callback of the local tool that proposed a configuration.
-    asker: Option<ReloadAnswer>,
+    reload_answer: Option<ReloadAnswer>,
     /// The configuration this node has declared itself ready to adopt.
     candidate: Option<Candidate>,
     /// The changes made by the last agreement.
     adopted: Vec<Change>,
     /// Generation of this view's effective configuration.
     generation: u64,
+
     /// How often each node has joined since startup.
     joins: BTreeMap<NodeId, u32>,
     /// Up and down counts per node and link.
     link_changes: BTreeMap<(NodeId, u8), (u32, u32)>,
+
     /// Whether this node has the effective configuration.
     is_effective: bool,
     /// When to propose the effective configuration to members that differ.
     align_at: Option<Instant>,
     /// Sockets to switch to after a configuration was adopted.
     new_sockets: Option<Vec<LinkSocket>>,
-    /// The ring was agreed before that configuration was adopted, so the members only know each other's old
-    /// votes.
+    /// The current ring was agreed before the latest configuration was adopted, so the members only know each
+    /// other's old votes, and have to form the ring again.
     agreed_before: bool,
     /// Agreement messages not yet submitted to the state machine.
-    own: VecDeque<Vec<u8>>,
+    agreement_outbox: VecDeque<Vec<u8>>,
 }
 
 impl Driver {
@@ -194,33 +222,39 @@ impl Driver {
         let DriverShared { shared, mail, sink } = wiring;
         let Options { config, config_file, key: key_option, state_dir, lock_memory, .. } = options;
         let Options { pulse, versions, silence_limit, was_last, .. } = options;
-        let (places, unresolved) = address::resolve_nodes(&config, me, address::OwnLinks::Any)?;
+
+        let (addresses, unresolved) = address::resolve_nodes(&config, me, address::OwnLinks::Any)?;
         let mut sockets = Vec::new();
-        let mut v6 = false;
-        for (_, link) in places.keys().filter(|(node, _)| *node == me) {
-            let local = places[&(me, *link)];
-            v6 |= local.is_ipv6();
+        let mut has_ipv6 = false;
+        for (_, link) in addresses.keys().filter(|(node, _)| *node == me) {
+            let local = addresses[&(me, *link)];
+            has_ipv6 |= local.is_ipv6();
             let socket = LinkSocket::bind_early(*link, local).map_err(|source| {
                 StartError::Socket { link: *link, address: local.to_string(), source }
             })?;
             socket.prioritize(config.totem.dscp);
             sockets.push(socket);
         }
+
         let encrypted = key.is_some();
-        let from_file = key.clone().filter(|_| key_option.is_none());
+        // Only a key that came from a file can be replaced by a reload.
+        let from_file = if key_option.is_none() { key.clone() } else { None };
         let salt = keyfile::random_u64()?;
-        let saved = saved.start_with(reload::number_of(&config));
-        let mut settings = settings(&config, me, key, saved, salt, &sockets, v6);
+        let saved = saved.start_with(reload::configuration_id(&config));
+        let mut settings = settings(&config, me, key, saved, salt, &sockets, has_ipv6);
         settings.timing.tolerated = tolerance::tolerated(&config, silence_limit).0;
         settings.versions = versions;
+
         let mut views = Views::new(rules(&config, me));
         if was_last {
             views.resume();
         }
+
         let machine = Totem::new(settings, realtime::now());
         abandoned::ensure_not_recorded(&state_dir, machine.own_notice_key())?;
         let saver = state::Writer::start(state_dir.clone())?;
         saver.save(saved);
+
         let mut driver = Driver {
             me,
             machine,
@@ -228,7 +262,7 @@ impl Driver {
             sockets,
             targets: BTreeMap::new(),
             known_sources: BTreeSet::new(),
-            places: PeerAddresses::new(),
+            addresses: PeerAddresses::new(),
             shared,
             mail,
             inbox: VecDeque::new(),
@@ -245,8 +279,8 @@ impl Driver {
             encrypted,
             leaving: None,
             readable: Vec::new(),
-            answers: IcmpSockets::open(),
-            answered: false,
+            icmp: IcmpSockets::open(),
+            is_icmp_readable: false,
             source: None,
             rejected: BTreeMap::new(),
             attach: true,
@@ -259,11 +293,11 @@ impl Driver {
             config_file,
             key: from_file,
             key_changes: VecDeque::new(),
-            replacing: Arc::default(),
-            reading: false,
-            checking: false,
+            is_replacing_files: Arc::default(),
+            is_reading_config: false,
+            is_checking_proposal: false,
             agreement: Agreement::new(me),
-            asker: None,
+            reload_answer: None,
             candidate: None,
             adopted: Vec::new(),
             generation: saved.generation,
@@ -273,14 +307,17 @@ impl Driver {
             new_sockets: None,
             agreed_before: false,
             align_at: None,
-            own: VecDeque::new(),
+            agreement_outbox: VecDeque::new(),
         };
-        places.into_iter().for_each(|((node, link), place)| driver.place(node, link, place));
+        for ((node, link), address) in addresses {
+            driver.set_address(node, link, address);
+        }
         Ok(driver)
     }
 
-    fn place(&mut self, node: NodeId, link: u8, place: SocketAddr) {
-        self.places.insert((node, link), place);
+    /// Records a node's address on a link.
+    fn set_address(&mut self, node: NodeId, link: u8, place: SocketAddr) {
+        self.addresses.insert((node, link), place);
         self.targets.insert((node, link), place.into());
         self.known_sources.insert(place.ip());
     }
@@ -288,16 +325,16 @@ impl Driver {
     /// Begins to use an address that could not be resolved earlier.
     fn resolved(&mut self, node: NodeId, link: u8, place: SocketAddr) {
         if node != self.me {
-            return self.place(node, link, place);
+            return self.set_address(node, link, place);
         }
         // A reload has opened the link meanwhile.
-        if self.places.contains_key(&(node, link)) {
+        if self.addresses.contains_key(&(node, link)) {
             return;
         }
 
         match LinkSocket::bind_early(link, place) {
             Ok(socket) => {
-                self.place(node, link, place);
+                self.set_address(node, link, place);
                 self.new_sockets.get_or_insert_default().push(socket);
                 self.drain();
             }
@@ -316,6 +353,7 @@ impl Driver {
         self.drain();
         self.machine.handle(now, Input::Start);
         self.drain();
+
         while !self.done {
             self.shared.pulse.beat();
             self.wait();
@@ -355,6 +393,7 @@ impl Driver {
         );
     }
 
+    /// Applies the configured scheduling priority and memory locking. Failures are only logged.
     fn prepare_thread(&mut self) {
         if self.config.sched_rr {
             match realtime::raise_priority() {
@@ -386,36 +425,40 @@ impl Driver {
 
     /// Retries name resolution on a separate thread.
     fn retry_resolution(&mut self) {
-        let mut rest = std::mem::take(&mut self.unresolved);
-        if rest.is_empty() {
+        let mut unresolved = std::mem::take(&mut self.unresolved);
+        if unresolved.is_empty() {
             return;
         }
-        let (mail, shared) = (self.mail.clone(), self.shared.clone());
+
+        let mail = self.mail.clone();
+        let shared = self.shared.clone();
         let version = self.config.totem.ip_version.clone();
-        let ask = move || {
-            while !rest.is_empty() && !shared.stopped.load(Ordering::Acquire) {
-                thread::sleep(RESOLVE_AGAIN);
-                rest.retain(|u| match address::resolve(&u.address, u.port, version.as_deref()) {
-                    Ok(place) => {
-                        tracing::info!(node = %u.node, link = u.link, %place, "address resolved");
-                        mail.post_blocking(DriverRequest::Resolved(u.clone(), place), || {
-                            shared.ring_bell()
-                        });
-                        false
-                    }
-                    Err(_) => true,
-                });
+        let retry = move || {
+            while !unresolved.is_empty() && !shared.stopped.load(Ordering::Acquire) {
+                thread::sleep(RESOLVE_INTERVAL);
+
+                for name in std::mem::take(&mut unresolved) {
+                    let Ok(place) = address::resolve(&name.address, name.port, version.as_deref())
+                    else {
+                        unresolved.push(name);
+                        continue;
+                    };
+                    tracing::info!(node = %name.node, link = name.link, %place, "address resolved");
+                    mail.post_blocking(DriverRequest::Resolved(name, place), || {
+                        shared.wake_ring_thread()
+                    });
+                }
             }
         };
-        if let Err(error) = thread::Builder::new().name("ring-resolve".to_owned()).spawn(ask) {
+        if let Err(error) = thread::Builder::new().name("ring-resolve".to_owned()).spawn(retry) {
             tracing::warn!(%error, "host names will not be resolved again");
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
         let leaving = self.leaving.map(|at| at.min(realtime::now() + LEAVE_LINGER));
-        let (agreement, quorum) =
-            (self.agreement.poll_timeout(), self.views.quorum().poll_timeout());
+        let agreement = self.agreement.poll_timeout();
+        let quorum = self.views.quorum().poll_timeout();
         [self.machine.poll_timeout(), quorum, agreement, self.align_at, leaving]
             .into_iter()
             .flatten()
@@ -430,8 +473,10 @@ impl Driver {
             tv_sec: libc::time_t::try_from(left.as_secs()).unwrap_or(libc::time_t::MAX),
             tv_nsec: left.subsec_nanos().into(),
         };
+
+        // The order is: the link sockets, the ICMP sockets, and last the wake-up event.
         let fd = |fd| libc::pollfd { fd, events: libc::POLLIN, revents: 0 };
-        let sockets = self.sockets.iter().map(LinkSocket::fd).chain(self.answers.fds());
+        let sockets = self.sockets.iter().map(LinkSocket::fd).chain(self.icmp.fds());
         let mut fds: Vec<libc::pollfd> = sockets.map(fd).collect();
         fds.push(fd(self.shared.wake.as_raw_fd()));
         let count = libc::nfds_t::try_from(fds.len()).unwrap_or(0);
@@ -439,28 +484,39 @@ impl Driver {
         // interruptions only cause another iteration.
         let ready =
             unsafe { libc::ppoll(fds.as_mut_ptr(), count, &raw const timeout, std::ptr::null()) };
+
         self.readable.clear();
         // On an error the flags are not written; then every socket is checked.
         self.readable.extend(fds.iter().map(|f| ready < 0 || f.revents != 0));
         if self.readable.pop() == Some(true) {
-            silence(&self.shared.wake);
+            self.shared.clear_wake();
         }
-        self.answered = self.readable.split_off(self.sockets.len()).contains(&true);
+        self.is_icmp_readable = self.readable.split_off(self.sockets.len()).contains(&true);
     }
 
+    /// Tells Totem about the peers whose hosts have replied with "port unreachable".
     fn read_icmp(&mut self) {
-        if !std::mem::take(&mut self.answered) {
+        if !std::mem::take(&mut self.is_icmp_readable) {
             return;
         }
-        let is = |one: &SocketAddr, other: &SocketAddr| {
+        let is_same = |one: &SocketAddr, other: &SocketAddr| {
             (one.ip(), one.port()) == (other.ip(), other.port())
         };
+
+        // A reply counts only if it quotes a datagram from this node to a peer on the same link.
         let mut closed = BTreeSet::new();
-        self.answers.read(|from, to| {
-            let ours = |link| self.places.get(&(self.me, link)).is_some_and(|p| is(p, &from));
-            let peer = self.places.iter().find(|((_, link), place)| is(place, &to) && ours(*link));
-            closed.extend(peer.map(|((node, _), _)| *node));
+        self.icmp.read(|from, to| {
+            let is_from_us =
+                |link| self.addresses.get(&(self.me, link)).is_some_and(|own| is_same(own, &from));
+            let peer = self
+                .addresses
+                .iter()
+                .find(|((_, link), place)| is_same(place, &to) && is_from_us(*link));
+            if let Some(((node, _), _)) = peer {
+                closed.insert(*node);
+            }
         });
+
         for node in closed {
             self.machine.handle(realtime::now(), Input::PortClosed(node));
             self.drain();
@@ -468,54 +524,63 @@ impl Driver {
     }
 
     fn read_sockets(&mut self) {
-        self.discard_old();
-        for at in 0..self.sockets.len() {
-            if !self.readable.get(at).is_some_and(|r| *r) {
+        self.discard_stale_datagrams();
+
+        for index in 0..self.sockets.len() {
+            if self.readable.get(index) != Some(&true) {
                 continue;
             }
-            for _ in 0..READS {
-                // A new configuration may have replaced the sockets.
-                let Some(socket) = self.sockets.get_mut(at) else { break };
-                let link = socket.link;
-                let mut batch = Vec::new();
-                let (known, machine) = (&self.known_sources, &self.machine);
-                let take = |from: &SocketAddr, train: SegmentBatch<'_>| {
-                    let count = if known.contains(&from.ip()) {
-                        usize::MAX
-                    } else if machine.is_from_abandoned(train.first()) {
-                        1
-                    } else {
-                        return;
-                    };
-                    let source = *from;
-                    batch.push(train.datagrams().take(count).map(move |bytes| (source, bytes)));
-                };
-                let more = match socket.receive(take) {
-                    Ok(more) => more,
-                    Err(error) => {
-                        tracing::warn!(link, %error, "cannot receive");
-                        false
-                    }
-                };
-                for (source, bytes) in batch.into_iter().flatten() {
-                    if self.discarding {
-                        break;
-                    }
-                    self.source = Some(source);
-                    self.machine.handle(realtime::now(), Input::Packet { link, bytes });
-                    self.drain();
-                    // Flush now so that the token is not delayed by later datagrams.
-                    self.flush();
-                }
-                if !more {
+            for _ in 0..READS_PER_SOCKET {
+                let has_more = self.read_batch(index);
+                if !has_more {
                     break;
                 }
             }
         }
     }
 
+    /// Reads one batch of datagrams from a socket and passes them to Totem. Returns whether more may be waiting.
+    fn read_batch(&mut self, index: usize) -> bool {
+        // A new configuration may have replaced the sockets.
+        let Some(socket) = self.sockets.get_mut(index) else { return false };
+        let link = socket.link;
+
+        let mut batch = Vec::new();
+        let collect = |from: &SocketAddr, segments: SegmentBatch<'_>| {
+            let count = if self.known_sources.contains(&from.ip()) {
+                usize::MAX
+            } else if self.machine.is_from_abandoned(segments.first()) {
+                // One datagram is enough for Totem to answer with a notice.
+                1
+            } else {
+                return;
+            };
+            let source = *from;
+            batch.push(segments.datagrams().take(count).map(move |bytes| (source, bytes)));
+        };
+        let has_more = match socket.receive(collect) {
+            Ok(has_more) => has_more,
+            Err(error) => {
+                tracing::warn!(link, %error, "cannot receive");
+                false
+            }
+        };
+
+        for (source, bytes) in batch.into_iter().flatten() {
+            if self.discarding {
+                break;
+            }
+            self.source = Some(source);
+            self.machine.handle(realtime::now(), Input::Packet { link, bytes });
+            self.drain();
+            // Flush now so that the token is not delayed by later datagrams.
+            self.flush();
+        }
+        has_more
+    }
+
     /// Discards the stale datagrams queued in the sockets during a pause.
-    fn discard_old(&mut self) {
+    fn discard_stale_datagrams(&mut self) {
         if !std::mem::take(&mut self.discarding) {
             return;
         }
@@ -528,6 +593,7 @@ impl Driver {
         }
     }
 
+    /// Handles what other threads have requested, through [`Shared`] and through the mailbox.
     fn read_mail(&mut self) {
         let synced = self.shared.synced.swap(0, Ordering::AcqRel);
         if synced != 0 && synced == self.views.view().id {
@@ -535,69 +601,77 @@ impl Driver {
             self.attach = true;
             self.drain();
         }
+
         self.follow_tolerance();
+
         let mut inbox = std::mem::take(&mut self.inbox);
         self.mail.take(&mut inbox);
-        for mail in inbox.drain(..) {
-            let cost = mail.cost();
-            match mail {
-                DriverRequest::Submit(bytes, guarantee) => {
-                    self.submit(bytes, FOR_USER, guarantee);
-                    self.shared.waiting.fetch_sub(cost, Ordering::AcqRel);
-                }
-                DriverRequest::Group(bytes) => {
-                    self.submit(bytes, FOR_GROUPS, Guarantee::Agreed);
-                    self.shared.waiting.fetch_sub(cost, Ordering::AcqRel);
-                }
-                DriverRequest::Control(control) => {
-                    // The sender acts on its own report as soon as all members have it.
-                    let safe = matches!(control, Control::Device { .. });
-                    let guarantee = if safe { Guarantee::Safe } else { Guarantee::Agreed };
-                    self.submit(control.encode(), FOR_QUORUM, guarantee);
-                }
-                DriverRequest::Status(answer) => answer(self.status()),
-                // The configured address may have changed meanwhile.
-                DriverRequest::Resolved(found, place) if found.is_in(&self.config) => {
-                    self.resolved(found.node, found.link, place);
-                }
-                DriverRequest::Resolved(..) => {}
-                DriverRequest::Reload(request, answer) => self.reload(request, answer),
-                DriverRequest::Read(read, answer) => {
-                    self.propose(*read, answer);
-                    self.drain();
-                }
-                DriverRequest::Align(proposal) => {
-                    self.propose_own(proposal);
-                    self.drain();
-                }
-                DriverRequest::Checked(number, result) => {
-                    self.checked(number, *result);
-                    self.drain();
-                }
-                DriverRequest::Stored(adoption, problem) => {
-                    self.agreement.stored(adoption, problem);
-                    self.agree();
-                    self.drain();
-                }
-                DriverRequest::Leave => {
-                    if self.leaving.is_none()
-                        && let Some(farewell) = self.views.farewell()
-                    {
-                        self.attach = true;
-                        self.drain();
-                        self.submit(farewell.encode(), FOR_QUORUM, Guarantee::Agreed);
-                    }
-                    self.leaving.get_or_insert(realtime::now() + LEAVE_TIMEOUT);
-                }
-                DriverRequest::Kill => self.done = true,
-            }
+        for request in inbox.drain(..) {
+            self.handle_request(request);
         }
         self.inbox = inbox;
+
         // Messages sent immediately no longer count towards the backlog.
         self.update_backlog();
         self.flush();
     }
 
+    fn handle_request(&mut self, request: DriverRequest) {
+        let cost = request.cost();
+        match request {
+            DriverRequest::Submit(bytes, guarantee) => {
+                self.submit(bytes, FOR_USER, guarantee);
+                self.shared.waiting.fetch_sub(cost, Ordering::AcqRel);
+            }
+            DriverRequest::Group(bytes) => {
+                self.submit(bytes, FOR_GROUPS, Guarantee::Agreed);
+                self.shared.waiting.fetch_sub(cost, Ordering::AcqRel);
+            }
+            DriverRequest::Control(control) => {
+                // The sender acts on its own report as soon as all members have it.
+                let safe = matches!(control, Control::Device { .. });
+                let guarantee = if safe { Guarantee::Safe } else { Guarantee::Agreed };
+                self.submit(control.encode(), FOR_QUORUM, guarantee);
+            }
+            DriverRequest::Status(answer) => answer(self.status()),
+            // The configured address may have changed meanwhile.
+            DriverRequest::Resolved(found, place) if found.is_in(&self.config) => {
+                self.resolved(found.node, found.link, place);
+            }
+            DriverRequest::Resolved(..) => {}
+            DriverRequest::Reload(request, answer) => self.reload(request, answer),
+            DriverRequest::Read(read, answer) => {
+                self.propose(*read, answer);
+                self.drain();
+            }
+            DriverRequest::Align(proposal) => {
+                self.propose_alignment(proposal);
+                self.drain();
+            }
+            DriverRequest::Checked(number, result) => {
+                self.checked(number, *result);
+                self.drain();
+            }
+            DriverRequest::Stored(adoption, problem) => {
+                self.agreement.stored(adoption, problem);
+                self.agree();
+                self.drain();
+            }
+            DriverRequest::Leave => {
+                if self.leaving.is_none()
+                    && let Some(farewell) = self.views.farewell()
+                {
+                    self.attach = true;
+                    self.drain();
+                    self.submit(farewell.encode(), FOR_QUORUM, Guarantee::Agreed);
+                }
+                self.leaving.get_or_insert(realtime::now() + LEAVE_TIMEOUT);
+            }
+            DriverRequest::Kill => self.done = true,
+        }
+    }
+
+    /// Submits a message to Totem. `kind` is the layer that receives it, such as [`FOR_USER`].
     fn submit(&mut self, mut bytes: Vec<u8>, kind: u8, guarantee: Guarantee) {
         bytes.push(kind);
         let input = Input::Submit { ticket: 0, bytes, guarantee };
@@ -632,9 +706,11 @@ impl Driver {
     fn finish_leaving(&mut self) {
         let Some(until) = self.leaving else { return };
         let now = realtime::now();
+
         if self.machine.backlog() > 0 && now < until {
             return;
         }
+        // All messages are sent, so only linger instead of waiting for the whole timeout.
         if now + LEAVE_LINGER < until {
             self.leaving = Some(now + LEAVE_LINGER);
             return;
@@ -642,6 +718,7 @@ impl Driver {
         if now < until {
             return;
         }
+
         self.machine.handle(now, Input::Leave);
         self.drain();
         self.flush();
@@ -658,7 +735,7 @@ impl Driver {
         self.update_backlog();
     }
 
-    /// The next input generated by the state machine's own effects.
+    /// The next input for Totem that the driver itself has queued while handling effects and requests.
     fn next_internal_input(&mut self) -> Option<Input> {
         if let Some(change) = self.key_changes.pop_front() {
             return Some(Input::Key(change));
@@ -670,15 +747,15 @@ impl Driver {
         if std::mem::take(&mut self.attach) {
             return Some(Input::Attach(self.attachment()));
         }
-        if let Some(input) = self.configuration() {
+        if let Some(input) = self.switch_sockets() {
             self.machine.handle(realtime::now(), self.abandoned_nodes());
             return Some(input);
         }
-        let bytes = self.own.pop_front()?;
+        let bytes = self.agreement_outbox.pop_front()?;
         Some(Input::Submit { ticket: 0, bytes, guarantee: Guarantee::Agreed })
     }
 
-    /// Updates the backlog that submitting threads see.
+    /// Updates the backlog that submitting threads see, and notifies those that wait for room.
     fn update_backlog(&mut self) {
         let backlog = self.machine.backlog();
         if backlog > self.backlog {
@@ -687,12 +764,14 @@ impl Driver {
             self.shared.waiting.fetch_sub(self.backlog - backlog, Ordering::AcqRel);
         }
         self.backlog = backlog;
+
         if self.shared.wants_ready.load(Ordering::Acquire)
-            && self.shared.is_roomy()
+            && self.shared.has_room()
             && self.shared.wants_ready.swap(false, Ordering::AcqRel)
         {
             (self.sink)(Event::Ready);
         }
+
         if self.shared.groups_want_room.load(Ordering::Acquire)
             && self.shared.waiting.load(Ordering::Acquire) < GROUPS_MAX / 2
             && self.shared.groups_want_room.swap(false, Ordering::AcqRel)

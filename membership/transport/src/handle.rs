@@ -1,4 +1,8 @@
 //! The ring's interface to the rest of the process.
+//!
+//! [`Membership`] is what the upper layers need from any backend. [`Transport`] implements it for the built-in ring: it
+//! starts the ring thread (`driver`), and posts requests to that thread's mailbox. Sending has backpressure: when too
+//! many bytes are queued, a message is refused as [`SubmitError::Busy`], and an event announces when there is room.
 
 use std::collections::VecDeque;
 use std::io;
@@ -28,7 +32,8 @@ use crate::state;
 /// Maximum message size.
 const MESSAGE_MAX: usize = 64 << 20;
 /// The thread counts as hung if one loop iteration takes longer than this.
-const THREAD_LIMIT: Duration = Duration::from_secs(2);
+const HUNG_AFTER: Duration = Duration::from_secs(2);
+/// How long [`Transport::status`] waits for the ring thread.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Begins a new incarnation of this node: a number that grows with every start, even if the clock
@@ -143,19 +148,24 @@ impl Transport {
         for warning in &config.warnings {
             tracing::warn!(%warning, "corosync.conf");
         }
+
         let me = address::find_local(config, options.local.as_deref())?;
         let key = if config.totem.encrypted {
-            let load = || keyfile::load_key(&keyfile::path_of(config));
-            Some(options.key.clone().map_or_else(load, Ok)?)
+            match &options.key {
+                Some(key) => Some(key.clone()),
+                None => Some(keyfile::load_key(&keyfile::path_of(config))?),
+            }
         } else {
             tracing::warn!("encryption is disabled: any host on the network can join the cluster");
             None
         };
+
         let incarnation = match options.incarnation {
             Some(incarnation) => incarnation,
             None => begin_incarnation(&options.state_dir)?,
         };
         let saved = state::Saved { incarnation, ..state::load(&options.state_dir) };
+
         let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
         let shared = Arc::new(Shared {
             wake: EventFd::from_value_and_flags(0, flags).map_err(io::Error::from)?,
@@ -166,10 +176,11 @@ impl Transport {
             tolerates_pauses: AtomicBool::new(false),
             confirmed_at: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
-            pulse: Pulse::new(THREAD_LIMIT),
+            pulse: Pulse::new(HUNG_AFTER),
         });
         let mail = Arc::new(Mailbox::new());
         let wiring = DriverShared { shared: shared.clone(), mail: mail.clone(), sink };
+
         let driver = Driver::new(options, me, key, saved, wiring)?;
         let thread = thread::Builder::new().name("ring".to_owned()).spawn(move || driver.run())?;
         Ok(Transport { me, mail, shared, thread: Arc::new(Mutex::new(Some(thread))) })
@@ -195,7 +206,7 @@ impl Transport {
     /// Wakes the ring thread to send submitted group messages. That thread may preempt the caller, so submit
     /// everything first.
     pub fn wake(&self) {
-        self.shared.ring_bell();
+        self.shared.wake_ring_thread();
     }
 
     /// Sets whether a silent member is kept for the token timeout, as in Corosync, capped by
@@ -203,13 +214,15 @@ impl Transport {
     /// `heartbeat_confirm`, or `detection: fast` and no `token`.
     pub fn tolerate_pauses(&self, tolerates: bool) {
         self.shared.tolerates_pauses.store(tolerates, Ordering::Release);
-        self.shared.ring_bell();
+        self.shared.wake_ring_thread();
     }
 
+    /// Moves messages from `queue` to the mailbox until the backlog reaches [`GROUPS_MAX`].
     fn post_to_groups(&self, queue: &mut VecDeque<Vec<u8>>) -> Result<(), SubmitError> {
         if self.shared.stopped.load(Ordering::Acquire) {
             return Err(SubmitError::Stopped);
         }
+
         while self.shared.waiting.load(Ordering::Acquire) < GROUPS_MAX
             && let Some(bytes) = queue.pop_front()
         {
@@ -222,6 +235,7 @@ impl Transport {
                 return Err(refusal.into());
             }
         }
+
         if queue.is_empty() { Ok(()) } else { Err(SubmitError::Busy) }
     }
 
@@ -231,7 +245,8 @@ impl Transport {
         self.post_blocking(DriverRequest::Control(Control::Device { ring: ring.seq, vote }));
     }
 
-    /// Passes on the witness's word that this node was the last one with quorum. Blocks like [`Self::device_vote`].
+    /// Tells the vote counter that, according to the witness, no other partition has had quorum since this node had
+    /// it. Blocks like [`Self::device_vote`].
     pub fn was_last(&self, ring: wire::RingId) {
         self.post_blocking(DriverRequest::Control(Control::WasLast { ring: ring.seq }));
     }
@@ -251,6 +266,11 @@ impl Transport {
     #[doc(hidden)]
     pub fn kill(&self) {
         self.post_blocking(DriverRequest::Kill);
+        self.join_thread();
+    }
+
+    /// Waits for the ring thread to end, unless another handle already does or has done so.
+    fn join_thread(&self) {
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(thread) = thread {
             let _ = thread.join();
@@ -259,9 +279,10 @@ impl Transport {
 
     /// Posts a request that must not be lost, waiting for room if necessary.
     fn post_blocking(&self, mail: DriverRequest) {
-        self.mail.post_blocking(mail, || self.shared.ring_bell());
+        self.mail.post_blocking(mail, || self.shared.wake_ring_thread());
     }
 
+    /// Posts a request unless the mailbox is full or closed. A message counts towards the backlog from now on.
     fn post(&self, mail: DriverRequest) -> Result<(), SubmitError> {
         let cost = mail.cost();
         self.shared.waiting.fetch_add(cost, Ordering::AcqRel);
@@ -270,7 +291,7 @@ impl Transport {
             self.shared.waiting.fetch_sub(cost, Ordering::AcqRel);
             self.shared.wants_ready.fetch_or(error == SubmitError::Busy, Ordering::AcqRel);
         }
-        self.shared.ring_bell();
+        self.shared.wake_ring_thread();
         sent
     }
 }
@@ -292,11 +313,13 @@ impl Membership for Transport {
         if bytes.len() >= MESSAGE_MAX {
             return Err(SubmitError::TooLarge);
         }
+
+        // An empty backlog accepts a message of any permitted size, which could otherwise never be sent.
         let waiting = self.shared.waiting.load(Ordering::Acquire);
         if waiting > 0 && waiting + bytes.len() > BACKLOG_MAX {
             self.shared.wants_ready.store(true, Ordering::Release);
-            // The ring may have drained in between: signal it to check again.
-            self.shared.ring_bell();
+            // The backlog may have drained before the flag was set, so make the ring thread check again.
+            self.shared.wake_ring_thread();
             return Err(SubmitError::Busy);
         }
         self.post(DriverRequest::Submit(bytes, guarantee))
@@ -320,14 +343,11 @@ impl Membership for Transport {
 
     fn synced(&self, view: u64) {
         self.shared.synced.store(view, Ordering::Release);
-        self.shared.ring_bell();
+        self.shared.wake_ring_thread();
     }
 
     fn leave(&self) {
         self.post_blocking(DriverRequest::Leave);
-        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(thread) = thread {
-            let _ = thread.join();
-        }
+        self.join_thread();
     }
 }

@@ -1,4 +1,5 @@
-//! Types shared between the ring thread and its handles.
+//! Types shared between the ring thread and its handles: the [`Options`] that start the ring, the [`Event`]s and the
+//! [`Status`] that it reports, its errors, and the atomics ([`Shared`]) through which both sides signal without a lock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -23,6 +24,7 @@ pub(crate) const BACKLOG_MAX: usize = 16 << 20;
 /// to barely delay the daemon's own messages queued behind it.
 pub(crate) const GROUPS_MAX: usize = 1 << 20;
 
+/// The arguments of [`crate::Transport::start`].
 #[derive(Clone, Debug)]
 pub struct Options {
     pub config: Config,
@@ -47,7 +49,8 @@ pub struct Options {
     pub versions: Versions,
     /// A limit for [`crate::Transport::tolerate_pauses`].
     pub silence_limit: Option<SilenceLimit>,
-    /// See [`Votequorum::resume`](membership_quorum::Votequorum::resume).
+    /// This node was the last one to run, so it need not wait for the others; see
+    /// [`Votequorum::resume`](membership_quorum::Votequorum::resume).
     pub was_last: bool,
 }
 
@@ -107,7 +110,7 @@ pub enum ReloadError {
     NotStored(String),
 }
 
-/// Receives the changes that all members have made.
+/// Receives the result of a reload: the changes that all members have made, or the error.
 pub type ReloadAnswer = Box<dyn FnOnce(Result<Vec<Change>, ReloadError>) + Send>;
 
 /// Why the ring cannot be started.
@@ -196,11 +199,12 @@ pub enum Event {
     Gathering(Reason),
     /// One of several links to a node has a sustained failure, or has recovered.
     Outage { node: NodeId, link: u8, failed: bool },
-    /// The peers with partial faults have changed; these are all of them.
+    /// The set of peers with partial faults has changed. Carries the whole new set.
     Faults(BTreeMap<NodeId, membership_totem::Fault>),
     /// See [`membership_totem::Effect::Joining`].
     Joining(Vec<NodeId>),
-    /// A member that the view with this id will lack has been silent for this long. The view may be held back.
+    /// `node` has been silent for `time`, and will be missing from the view with the id `view`. That view may be
+    /// reported later, if it has to wait for the quorum device.
     Silent { view: u64, node: NodeId, time: std::time::Duration },
     /// The host of an evicted node reports that its daemon has exited and was not restarted. Resources it
     /// started may still be running.
@@ -250,8 +254,9 @@ pub struct Status {
 impl Status {
     /// A peer's address on a link; empty if it is not known.
     pub fn address(&self, node: NodeId, link: u8) -> &str {
-        let peers = self.links.iter().filter(|l| l.link == link).flat_map(|l| &l.peers);
-        peers.into_iter().find(|(peer, ..)| *peer == node).map_or("", |(_, address, _)| address)
+        let links = self.links.iter().filter(|status| status.link == link);
+        let mut peers = links.flat_map(|status| &status.peers);
+        peers.find(|(peer, ..)| *peer == node).map_or("", |(_, address, _)| address)
     }
 
     /// The path MTU to a peer on one link, capped at `netmtu`; `None` until known.
@@ -261,10 +266,12 @@ impl Status {
     }
 }
 
+/// The callback that receives every event, on the ring thread.
 pub(crate) type Sink = Box<dyn FnMut(Event) + Send>;
 
-/// Data shared by both threads.
+/// State that the ring thread and its handles share without a lock.
 pub(crate) struct Shared {
+    /// Interrupts the ring thread's wait for datagrams.
     pub(crate) wake: EventFd,
     /// Bytes submitted and not yet in the ring.
     pub(crate) waiting: AtomicUsize,
@@ -277,26 +284,29 @@ pub(crate) struct Shared {
     pub(crate) synced: AtomicU64,
     /// See [`Transport::tolerate_pauses`](crate::Transport::tolerate_pauses).
     pub(crate) tolerates_pauses: AtomicBool,
-    /// [`membership_totem::Totem::confirmed_at`], after the events up to then; 0 for none.
+    /// The value of [`membership_totem::Totem::confirmed_at`], or 0 for `None`. It is stored only after the events up
+    /// to that time have been reported.
     pub(crate) confirmed_at: AtomicU64,
+    /// The ring thread has ended.
     pub(crate) stopped: AtomicBool,
     /// The ring thread's liveness signal.
     pub(crate) pulse: Pulse,
 }
 
 impl Shared {
-    pub(crate) fn ring_bell(&self) {
+    pub(crate) fn wake_ring_thread(&self) {
         // The only possible error is an overflow of the counter, and then the event is signalled
         // already.
         let _ = self.wake.write(1);
     }
 
-    pub(crate) fn is_roomy(&self) -> bool {
+    /// Resets `wake` after the ring thread has woken up.
+    pub(crate) fn clear_wake(&self) {
+        let _ = self.wake.read();
+    }
+
+    /// Whether a refused sender should try again. Half the limit leaves room for more than one message.
+    pub(crate) fn has_room(&self) -> bool {
         self.waiting.load(Ordering::Acquire) < BACKLOG_MAX / 2
     }
-}
-
-/// Resets the event counter.
-pub(crate) fn silence(bell: &EventFd) {
-    let _ = bell.read();
 }

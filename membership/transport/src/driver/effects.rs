@@ -243,7 +243,7 @@ impl Driver {
         }
         *logged_at = Some(now);
 
-        let place = self.places.iter().find(|(_, place)| Some(place.ip()) == source);
+        let place = self.addresses.iter().find(|(_, place)| Some(place.ip()) == source);
         let sender = match place {
             Some(((node, _), place)) => {
                 format!("node {} ({})", self.config.node_name(*node).unwrap_or("?"), place.ip())

@@ -13,8 +13,9 @@ impl Driver {
         let ring = self.machine.status();
         let links = self.sockets.iter().map(|socket| {
             let link = socket.link;
-            let place =
-                |node| self.places.get(&(node, link)).map_or(String::new(), |p| p.ip().to_string());
+            let place = |node| {
+                self.addresses.get(&(node, link)).map_or(String::new(), |p| p.ip().to_string())
+            };
             let peers = ring.peers.iter().filter_map(|p| {
                 let state = p.links.iter().find(|l| l.link == link)?;
                 Some((p.node, place(p.node), state.up))
@@ -63,7 +64,7 @@ impl Driver {
             add(key("join_count"), CmapValue::U32(joins));
             add(key("config_version"), CmapValue::U64(version));
             let ip = |(link, address): (&u8, &String)| {
-                let place = self.places.get(&(node.id, *link));
+                let place = self.addresses.get(&(node.id, *link));
                 format!("r({link}) ip({}) ", place.map_or(address.clone(), |p| p.ip().to_string()))
             };
             add(key("ip"), CmapValue::Text(node.addresses.iter().map(ip).collect()));
