@@ -1,8 +1,13 @@
-//! One fencing operation from its owner's point of view: levels, devices, attempts.
+//! The state machine of one fencing operation, on the member that coordinates it (its *owner*).
 //!
-//! An operation finds the devices that can fence its target, and plans them as levels of tasks. A level succeeds
+//! An operation finds the devices that can fence its target, and plans them as *levels* of *tasks*. A task is one
+//! action of one device. An *attempt* is one run of a task's agent on one member, the *executor*. A level succeeds
 //! if all of its tasks do. If one member fails at a task, the other levels are tried before the next member, so
 //! that a dead device delays them only once. The first level that completes is the only way to succeed.
+//!
+//! The fencer calls [`Operation::next`] for the [`Step`] to take, and reports an attempt's result with
+//! [`Operation::ran`]. If the target may have quorum too, it is a *rival* that tries to fence this node at the same
+//! time. The delays and probes that decide this *race* are explained in `crate::race`.
 //!
 //! ```text
 //!  New ──► Querying ──► NextTask ──► Delayed ──► Ready ──► Running ──► Ended
@@ -34,7 +39,7 @@ use watchdog::Fallback;
 
 /// Minimum grace period beyond an agent's timeout before an unresponsive executor is abandoned.
 const GRACE_MIN: Duration = Duration::from_secs(3);
-/// Timeout of a query which nodes a device can fence, unless the device sets one.
+/// Timeout for asking a device which nodes it can fence, unless the device sets its own.
 pub(crate) const QUERY_TIMEOUT_MS: u64 = 60_000;
 /// Minimum remaining time for another attempt.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
@@ -42,7 +47,7 @@ const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 /// second or two, so this leaves it idle most of the time, and still allows five readings in the default margin.
 const POWER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Whether a node can run this action of an agent on itself.
+/// Whether an agent's action leaves its target running and connected, so that the target may run it itself.
 fn is_harmless(action: &str) -> bool {
     !action.parse().is_ok_and(FenceAction::cuts_off)
 }
@@ -79,7 +84,7 @@ pub(crate) struct Usage {
     pub(crate) fencing: Vec<String>,
     /// The devices whose state is being read.
     pub(crate) reading: Vec<String>,
-    /// The devices that the target gets time to use first.
+    /// By device: how long this node must leave the device to the target, which goes first in the race.
     pub(crate) gates: BTreeMap<String, Gate>,
 }
 
@@ -104,7 +109,7 @@ pub(crate) enum Step {
         device: String,
         timeout_ms: u64,
     },
-    /// Read the power state of the target, if that takes less than the rest of the delay.
+    /// Read the target's power state, if that takes less than the time `left` of the delay.
     CheckPower {
         left: Duration,
     },
@@ -134,10 +139,10 @@ struct AgentRun {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RunKind {
     Command,
-    /// It only waits for a silent device. It has the timeout and the retries of the command, so that this node reaches
-    /// the next level no sooner than its rival.
+    /// Sends no command, and only waits for a silent device to answer. A probe has the timeout and the retries of
+    /// the command, so that this node reaches the next level no sooner than its rival.
     Probe,
-    /// A command whose agent was told to end.
+    /// A command whose agent was told to terminate, because the target has rejoined.
     Recalled,
 }
 
@@ -162,14 +167,15 @@ struct RaceDelay {
 
 #[derive(Clone, Debug)]
 enum Phase {
-    /// It waits for earlier operations on its target, and then for the agents' metadata.
+    /// Waiting for earlier operations on the same target, and then for the agents' metadata.
     New {
         metadata_until: Option<Instant>,
     },
-    /// It asks which devices can fence its target.
+    /// Asking members which devices can fence the target.
     Querying,
+    /// Between two tasks.
     NextTask,
-    /// `race` is a part of the wait.
+    /// Waiting before an attempt. `race` is the part of the delay that lets the target fence first.
     Delayed {
         until: Instant,
         race: Option<RaceDelay>,
@@ -177,7 +183,8 @@ enum Phase {
     /// The next attempt starts as soon as the device is free.
     Ready,
     Running(AgentRun),
-    /// Its agent was ended, and a command may take effect until then. `None` before the next step.
+    /// The agent was terminated, but a command that it has already sent may take effect until `until`. The next
+    /// step sets that time.
     Recalled {
         until: Option<Instant>,
     },
@@ -186,38 +193,45 @@ enum Phase {
 
 pub(crate) struct Operation {
     order: Order,
+    /// This node's name.
     local: String,
     members: BTreeSet<String>,
     config: Configuration,
     agents: Agents,
     /// Whether the target's devices have reported it as off.
     is_off: bool,
+    /// See [`crate::Fencer::is_out_of_race`].
     is_out_of_race: bool,
     /// See [`Known::refused`].
     refused: BTreeMap<String, String>,
+
     phase: Phase,
     questions: Vec<CapabilityQuery>,
     /// Devices that can fence the target and have yet to be planned.
     capable: BTreeSet<String>,
     /// Deadline for outstanding queries once a capable device is known.
     query_deadline: Option<Instant>,
+
+    /// The remaining levels. The first task of the first level is the current task.
     levels: VecDeque<Steps>,
     delays: BTreeMap<String, Delay>,
     /// For the current task: the members that may still try it.
     executors: VecDeque<String>,
     fallback: Fallback,
-    /// Numbers the runs.
+
+    /// The number of runs so far, which is also the id of the latest one.
     attempts: u64,
-    /// The runs that were no probes.
+    /// The number of runs that sent a command, as opposed to probes.
     commands: u64,
     /// Attempts of the member that last tried the current task.
-    spent: Option<AttemptCount>,
+    executor_attempts: Option<AttemptCount>,
+
+    /// The reasons to report if the operation fails.
     errors: Vec<String>,
     cause: Option<Cause>,
-    /// Pending log messages.
     pending_logs: Vec<String>,
     /// The device and the executor of the last attempt that ended.
-    last: Option<(String, String)>,
+    last_attempt: Option<(String, String)>,
 }
 
 impl Operation {
@@ -241,11 +255,11 @@ impl Operation {
             fallback: Fallback::None,
             attempts: 0,
             commands: 0,
-            spent: None,
+            executor_attempts: None,
             errors: Vec::new(),
             cause: None,
             pending_logs: Vec::new(),
-            last: None,
+            last_attempt: None,
         }
     }
 
@@ -363,7 +377,8 @@ impl Operation {
         Some(wait)
     }
 
-    fn note(&mut self, error: String) {
+    /// Adds a reason to the failure message, unless it repeats the previous one.
+    fn record_error(&mut self, error: String) {
         if self.errors.last() != Some(&error) {
             self.errors.push(error);
         }
@@ -374,7 +389,8 @@ impl Operation {
         self.order.if_missing
     }
 
-    /// Skips the requested delay if the target is known to fence nobody.
+    /// Records that the target's devices report it as off. If that proves that the target fences nobody
+    /// (`is_out_of_race`), the part of the delay that lets it fence first is skipped.
     pub(crate) fn target_is_off(&mut self, now: Instant, is_out_of_race: bool) {
         self.is_off = true;
         self.is_out_of_race |= is_out_of_race;
@@ -392,13 +408,15 @@ impl Operation {
         // The late result of an abandoned attempt must not count for the current one.
         let Some(run) = self.run().filter(|run| run.attempt == attempt).cloned() else { return };
         let Some(task) = self.current_task().cloned() else { return };
-        self.last = Some((task.device.clone(), run.executor.clone()));
+        self.last_attempt = Some((task.device.clone(), run.executor.clone()));
         self.phase = Phase::Ready;
 
         match (run.kind, failure) {
             (RunKind::Recalled, Some(_)) => return self.agent_recalled(&task),
             (_, Some(failure)) => return self.attempt_failed(&task, &run, failure),
+            // The device answers again, so the command gets a full set of attempts.
             (RunKind::Probe, None) => return self.choose_executors(&task),
+            // A recalled command that has succeeded nevertheless counts like any other.
             (RunKind::Command | RunKind::Recalled, None) => {}
         }
 
@@ -418,6 +436,7 @@ impl Operation {
         self.task_done();
     }
 
+    /// Records a failed attempt. The task fails once no executor is left.
     fn attempt_failed(&mut self, task: &Task, run: &AgentRun, failure: AgentFailure) {
         if self.order.if_missing && self.members.contains(&self.order.target) {
             // The target has rejoined; another attempt would restart it needlessly.
@@ -428,12 +447,12 @@ impl Operation {
         if self.cause.is_none() || failure.cause != Cause::Missing {
             self.cause = Some(failure.cause);
         }
-        self.note(format!("{} on {}: {}", task.device, run.executor, failure.reason));
+        self.record_error(format!("{} on {}: {}", task.device, run.executor, failure.reason));
 
-        if let Some(spent) = &mut self.spent {
-            spent.is_unable = failure.cause == Cause::Missing;
+        if let Some(count) = &mut self.executor_attempts {
+            count.is_unable = failure.cause == Cause::Missing;
         }
-        let attempts = self.spent.as_ref().map_or(0, |spent| spent.attempts);
+        let attempts = self.executor_attempts.as_ref().map_or(0, |count| count.attempts);
         let will_retry = self.executors.front() == Some(&run.executor);
         if attempts > 1 && !will_retry {
             let agent = &self.config.devices[&task.device].agent;
@@ -488,10 +507,11 @@ impl Operation {
             // On this result, the target's resources are started elsewhere.
             assert!(self.commands > 0, "fencing was confirmed although no agent was run");
             self.phase = Phase::Ended(State::Done);
-            self.level_ended();
+            self.log_level_end();
         }
     }
 
+    /// Gives up the current task. Its level fails with it, unless the task is optional.
     fn task_failed(&mut self, reason: &str) {
         let Some(task) = self.current_task() else { return };
         if task.optional {
@@ -502,21 +522,23 @@ impl Operation {
             self.task_done();
         } else {
             self.phase = Phase::NextTask;
-            self.level_ended();
+            self.log_level_end();
             self.levels.pop_front();
         }
     }
 
-    /// Call when the next attempt would be another member's. Returns whether the level was moved behind the others.
+    /// Moves the current level behind the others if a member has just used up its attempts at `task`, so that the
+    /// other levels are tried before the next member. Returns whether the level was moved.
     fn postpone_level(&mut self, task: &Task) -> bool {
-        let Some(spent) = &self.spent else { return false };
-        if self.executors.front() == Some(&spent.executor) {
+        let Some(count) = &self.executor_attempts else { return false };
+        if self.executors.front() == Some(&count.executor) {
             return false;
         }
+
         let has_other_levels = self.levels.len() > 1;
         let Some(level) = self.levels.front_mut() else { return false };
-        level.tried.insert((task.device.clone(), spent.executor.clone()));
-        if !has_other_levels || spent.is_unable || task.optional {
+        level.tried.insert((task.device.clone(), count.executor.clone()));
+        if !has_other_levels || count.is_unable || task.optional {
             return false;
         }
 
@@ -533,7 +555,8 @@ impl Operation {
         true
     }
 
-    fn level_ended(&mut self) {
+    /// Logs the end of a reboot that was split into `off` and `on`.
+    fn log_level_end(&mut self) {
         let target = &self.order.target;
         if self.levels.front().is_some_and(|level| level.split.is_some()) {
             self.pending_logs.push(format!("Undoing remap of reboot targeting {target}"));
@@ -572,6 +595,7 @@ impl Operation {
         }
     }
 
+    /// Advances the operation until it has to wait, or needs the owner to do something.
     pub(crate) fn next(&mut self, now: Instant, usage: &Usage) -> Step {
         loop {
             if let Some(step) = self.watchdog_step().or_else(|| self.step(now, usage)) {
@@ -580,7 +604,7 @@ impl Operation {
         }
     }
 
-    /// Returns `None` after a change of the phase that needs nothing from the owner.
+    /// Makes one transition. Returns `None` if the phase has changed and the owner has nothing to do yet.
     fn step(&mut self, now: Instant, usage: &Usage) -> Option<Step> {
         match self.phase.clone() {
             Phase::New { .. } => return Some(Step::Wait),
@@ -591,7 +615,7 @@ impl Operation {
             Phase::NextTask => match self.current_task().cloned() {
                 Some(task) => self.begin_task(now, &task),
                 None if self.questions.is_empty() && self.capable.is_empty() => {
-                    self.phase = Phase::Ended(State::Failed(self.failure()));
+                    self.phase = Phase::Ended(State::Failed(self.failure_message()));
                 }
                 // All planned devices have failed. Plan again with the remaining ones.
                 None => self.phase = Phase::Querying,
@@ -616,7 +640,7 @@ impl Operation {
         None
     }
 
-    /// An attempt needs a member and the device.
+    /// Starts the current task's next attempt, if a member is left to run it and the device is free.
     fn ready_step(&mut self, now: Instant, usage: &Usage) -> Option<Step> {
         let task = self.current_task().cloned().expect("only a task makes an operation ready");
         if self.executors.is_empty() {
@@ -628,7 +652,8 @@ impl Operation {
         }
 
         let is_race = self.order.if_missing && task.action.cuts_off() && !self.is_out_of_race;
-        let kind = match usage.gates.get(&task.device).filter(|_| is_race) {
+        let gate = if is_race { usage.gates.get(&task.device) } else { None };
+        let kind = match gate {
             Some(Gate::Closed) => RunKind::Probe,
             Some(&Gate::OpensAt(until)) if now < until => {
                 let race =
@@ -643,19 +668,21 @@ impl Operation {
         if self.must_wait_for_device(now, &task, usage) {
             return Some(Step::Wait);
         }
-        self.attempt(now, task, kind)
+        self.start_attempt(now, task, kind)
     }
 
     fn must_wait_for_device(&self, now: Instant, task: &Task, usage: &Usage) -> bool {
         let users = usage.fencing.iter().filter(|used| **used == task.device).count();
         let is_at_limit = users >= self.config.devices[&task.device].action_limit();
 
-        // The first attempt never waits for a reading. If it fails, the reading may have had the only session.
-        let is_retry = self.spent.as_ref().is_some_and(|spent| now < spent.until);
+        // The first attempt never waits for a status reading. A retry does, because the first attempt may have
+        // failed only because the reading occupied the device's only session.
+        let is_retry = self.executor_attempts.as_ref().is_some_and(|count| now < count.until);
         is_at_limit || (is_retry && usage.reading.contains(&task.device))
     }
 
-    /// Gives the task all its attempts, and their whole timeouts.
+    /// Queues the members that may attempt a task, except those that have already failed at it on this level, and
+    /// resets the count of attempts and their timeout.
     fn choose_executors(&mut self, task: &Task) {
         let Task { device: id, action, .. } = task;
         let device = &self.config.devices[id];
@@ -663,13 +690,15 @@ impl Operation {
         if let Some(level) = self.levels.front() {
             self.executors.retain(|member| !level.tried.contains(&(id.clone(), member.clone())));
         }
-        self.spent = None;
+        self.executor_attempts = None;
     }
 
-    fn begin_task(&mut self, now: Instant, task: &Task) {
-        let Task { device: id, action, delay, requested, .. } = task;
-        let target = self.order.target.clone();
+    /// Logs it if a task does something other than the requested action, or runs on the target itself.
+    fn log_task_remapping(&mut self, task: &Task) {
+        let Task { device: id, action, .. } = task;
+        let target = &self.order.target;
         let device = &self.config.devices[id];
+
         match self.levels.front_mut().and_then(|level| level.split.as_mut()) {
             Some(split) if !split.begun => {
                 split.begun = true;
@@ -694,24 +723,33 @@ impl Operation {
             self.pending_logs
                 .push(format!("{id} has an action ({action}) to be executed on target {target}"));
         }
+    }
 
+    /// Chooses the executors of a task, and starts its delay.
+    fn begin_task(&mut self, now: Instant, task: &Task) {
+        self.log_task_remapping(task);
         self.choose_executors(task);
 
-        let is_race = self.order.if_missing && !requested.is_zero();
-        let mut requested = *requested;
+        // For a missing target, the requested delay only lets the target fence first. It is skipped if the target
+        // is known to fence nobody.
+        let Task { device: id, action, delay, .. } = task;
+        let is_race = self.order.if_missing && !task.requested.is_zero();
+        let mut requested = task.requested;
         let mut race = None;
         if is_race && self.is_out_of_race {
             requested = Duration::ZERO;
         } else if is_race {
             race = Some(RaceDelay { length: requested, check_at: now });
         }
+
         let wait = delay.drawn + requested;
         self.phase = Phase::Delayed { until: now + wait, race };
 
         if self.executors.is_empty() {
             let text = self.no_executor_reason(&self.config.devices[id], action.name());
-            self.note(text);
+            self.record_error(text);
         } else if !wait.is_zero() {
+            let target = &self.order.target;
             self.pending_logs.push(format!(
                 "Delaying '{action}' action targeting {target} using {id} for {}s | timeout={}s \
                  requested_delay={}s base={}s max={}s",
@@ -726,14 +764,15 @@ impl Operation {
 
     /// Starts an attempt on the next executor. Attempts on one node share a timeout; `None` if too little
     /// time remains.
-    fn attempt(&mut self, now: Instant, task: Task, kind: RunKind) -> Option<Step> {
+    fn start_attempt(&mut self, now: Instant, task: Task, kind: RunKind) -> Option<Step> {
         let executor = self.executors.pop_front()?;
         // Only the first executor has waited for the delay.
-        let longest = if self.spent.is_none() { task.longest() } else { task.timeout() };
+        let longest =
+            if self.executor_attempts.is_none() { task.longest() } else { task.timeout() };
         let grace = (longest / 5).max(GRACE_MIN);
 
-        let spent = match &mut self.spent {
-            Some(spent) if spent.executor == executor => spent,
+        let count = match &mut self.executor_attempts {
+            Some(count) if count.executor == executor => count,
             other => other.insert(AttemptCount {
                 executor: executor.clone(),
                 until: now + task.timeout(),
@@ -741,11 +780,11 @@ impl Operation {
                 is_unable: false,
             }),
         };
-        let remaining = spent.until.since(now);
+        let remaining = count.until.since(now);
         if remaining < ATTEMPT_MIN.min(task.timeout()) {
             return None;
         }
-        spent.attempts += 1;
+        count.attempts += 1;
 
         let Task { device: id, action, .. } = task;
         let device = &self.config.devices[&id];
@@ -763,7 +802,7 @@ impl Operation {
 
         self.attempts += 1;
         let attempt = self.attempts;
-        let deadline = spent.until + grace;
+        let deadline = count.until + grace;
         self.phase =
             Phase::Running(AgentRun { attempt, executor: executor.clone(), deadline, kind });
 
@@ -773,7 +812,7 @@ impl Operation {
         }
 
         self.commands += 1;
-        self.pending_logs.push(match spent.attempts {
+        self.pending_logs.push(match count.attempts {
             1 => format!(
                 "Requesting that {executor} perform '{action}' action targeting {target} using {id} \
                  within {}s",
@@ -789,11 +828,12 @@ impl Operation {
             State::Failed(_) => Some(self.cause.unwrap_or(Cause::Missing)),
             State::Done | State::Pending => None,
         };
-        let (device, executor) = self.last.clone().unzip();
+        let (device, executor) = self.last_attempt.clone().unzip();
         Step::End { state, cause, device, executor }
     }
 
-    fn failure(&self) -> String {
+    /// The message of a failed operation.
+    fn failure_message(&self) -> String {
         if self.errors.is_empty() {
             let Order { target, action, .. } = &self.order;
             return format!(

@@ -4,8 +4,17 @@
 //! [`Input::VerifyEvery`](crate::Input::VerifyEvery). For a shared device, it checks one target per round; if
 //! that fails, it checks the device itself, because a dead device affects all of its targets. Members claim a
 //! device in the total order before using it, because some PDUs accept only one login at a time. Verification
-//! pauses while a node is being fenced, and a single failure is not reported. What no member has checked yet is
-//! checked at once, because [`trust`](crate::trust) depends on it.
+//! pauses while a node is being fenced, and a single failure is not reported. A check for which no member has a
+//! result yet runs at once, because [`trust`](crate::trust) depends on it.
+//!
+//! One check takes these steps:
+//!
+//! 1. [`Fencer::verify`] broadcasts a claim of the device when the check is due.
+//! 2. [`Fencer::claimed`] starts the agent if that claim is the first to be delivered.
+//! 3. [`Fencer::verified`] broadcasts the result. A message without results only releases the claim.
+//! 4. [`Fencer::learn_checks`] stores the result on every member, and releases the claim.
+//!
+//! A *contradiction* is an answer that cannot be right for the node, such as "off" for a running member.
 
 mod off_readings;
 mod rejections;
@@ -28,26 +37,26 @@ use crate::{AgentFailure, Effect, Fencer, Message, RemoteContact, RunFor, RunId,
 /// Timeout of a check, unless the device sets its own.
 pub(crate) const TIMEOUT_MS: u64 = 20_000;
 /// Grace period for the agent to exit after the timeout. An agent that hangs in the kernel cannot be killed.
-const ENDS_WITHIN: Duration = Duration::from_secs(10);
+const EXIT_GRACE: Duration = Duration::from_secs(10);
 /// Number of consecutive failures before a device counts as failed.
 const FAILURES: u32 = 2;
 /// Retry delay. By then, a member that has just lost power has left the membership, so its "off" state is no
 /// longer an error.
-const AGAIN: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Maximum interval between checks of a failed device.
-const REPAIR: Duration = Duration::from_secs(60);
+const FAILED_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Timeout for the delivery of this member's claim.
 const CLAIM_WAIT: Duration = Duration::from_secs(60);
 /// Maximum delay before rechecking a device that another member found to have failed or recovered.
 const RECHECK_DELAY: Duration = Duration::from_secs(2);
 /// Maximum cooldown of a device after a check, as a multiple of the check's duration. Applies to all members,
 /// because a large cluster would otherwise saturate the device.
-const REST: u32 = 10;
+const COOLDOWN_FACTOR: u32 = 10;
 /// Upper bound of the cooldown.
-const REST_MAX: Duration = Duration::from_secs(10);
+const COOLDOWN_MAX: Duration = Duration::from_secs(10);
 /// How long members may disagree before the result is reported. Each member in turn tries a dead device
 /// twice.
-const SETTLE: Duration = Duration::from_secs(120);
+const DISAGREEMENT_MAX: Duration = Duration::from_secs(120);
 /// Maximum number of stored checks per member.
 const CHECKS_MAX: usize = 4096;
 /// Maximum number of messages in the [`Backlog`]. The oldest are dropped.
@@ -58,6 +67,7 @@ const REASON_MAX: usize = 300;
 /// A check: a device and the node whose state is read from it. Without a node, the device itself is checked.
 pub(crate) type Key = (String, Option<String>);
 
+/// The schedule and recent history of one of this member's checks.
 #[derive(Debug)]
 struct Task {
     due: Instant,
@@ -78,7 +88,7 @@ impl Task {
     ///
     /// A contradiction makes the device unusable, so it has to be seen twice in a row. Between the two checks,
     /// the ring has delivered messages with the node as a member, so the node was running after the first one.
-    fn count(&mut self, problem: Option<&Fault>) -> bool {
+    fn record(&mut self, problem: Option<&Fault>) -> bool {
         self.is_first = false;
         let is_contradicted = problem.is_some_and(Fault::is_contradiction);
         let was_contradicted = std::mem::replace(&mut self.was_contradicted, is_contradicted);
@@ -92,6 +102,7 @@ impl Task {
     }
 }
 
+/// The progress of this member's current check. A member runs one check at a time.
 #[derive(Debug, Default)]
 enum Stage {
     #[default]
@@ -102,9 +113,10 @@ enum Stage {
     Running {
         run: RunId,
         until: Instant,
+        /// The agent was told to terminate, because a node is being fenced.
         interrupted: bool,
         /// The node's state has been read, and this run reads the UUID.
-        identifies: bool,
+        reads_uuid: bool,
     },
 }
 
@@ -116,12 +128,13 @@ enum Answer {
     Fault(Fault),
 }
 
-/// The members send their results when a view begins, but a daemon that has just started learns its devices only
-/// once the CIB is in sync.
+/// Results that arrive before this member knows its devices. The members send their results when a view begins,
+/// but a daemon that has just started learns its devices only once the CIB is in sync.
 #[derive(Debug)]
 enum Backlog {
     /// Each result with its member, and the duration of its check.
     Collecting(Vec<(String, Vec<Check>, Option<Duration>)>),
+    /// The devices are known, so results are stored as they arrive.
     Configured,
 }
 
@@ -138,15 +151,17 @@ pub(crate) struct Verifier {
     every: Option<Duration>,
     backlog: Backlog,
     remotes: BTreeMap<String, RemoteContact>,
+    /// The checks that this member runs.
     tasks: BTreeMap<Key, Task>,
     stage: Stage,
     /// Claimed devices, with the holder and the time of the claim.
     claims: BTreeMap<String, (String, Instant)>,
     /// End of each device's cooldown.
-    rests: BTreeMap<String, Instant>,
+    cooldowns: BTreeMap<String, Instant>,
+    /// The latest results of every member.
     checks: Checks,
     off_readings: OffReadings,
-    /// By device.
+    /// By device: the rejected logins, which delay its next check.
     rejections: BTreeMap<String, rejections::Rejection>,
     /// Last reported state of each node.
     reported: BTreeMap<String, Ready>,
@@ -187,25 +202,28 @@ impl Fencer {
         nodes.iter().filter(has_peer).map(|node| judge(&evidence, node)).collect()
     }
 
-    /// The node sends this after the devices.
+    /// Sets the verification interval; `None` disables verification. The node calls this after it has set the
+    /// devices, so the results in the [`Backlog`] can be stored now.
     pub(crate) fn verify_every(&mut self, now: Instant, every: Option<Duration>) {
         let backlog = std::mem::replace(&mut self.verifier.backlog, Backlog::Configured);
-        if self.verifier.every != every {
-            self.verifier.every = every;
-            self.verifier.tasks.clear();
-            if every.is_none() {
-                // The results would be stale when verification is enabled again.
-                self.verifier.checks.clear();
-                self.trust.retain(|_, _| false);
-            }
-
-            if let Backlog::Collecting(results) = backlog {
-                for (member, found, took) in results {
-                    self.store_checks(now, &member, found, took);
-                }
-            }
-            self.plan_checks(now);
+        if self.verifier.every == every {
+            return;
         }
+
+        self.verifier.every = every;
+        self.verifier.tasks.clear();
+        if every.is_none() {
+            // The results would be stale when verification is enabled again.
+            self.verifier.checks.clear();
+            self.trust.retain(|_, _| false);
+        }
+
+        if let Backlog::Collecting(results) = backlog {
+            for (member, found, took) in results {
+                self.store_checks(now, &member, found, took);
+            }
+        }
+        self.plan_checks(now);
     }
 
     /// Discards the results for devices, and for nodes' expected UUIDs, that have changed since `before`.
@@ -287,51 +305,41 @@ impl Fencer {
     /// Discards `list` results that lack a new member, because they only record nodes that were members at
     /// the time. The view that follows schedules new queries.
     fn forget_lists(&mut self, newcomers: &[String]) {
-        let (config, agents) = (&self.config, &self.agents);
-        let is_asked = |id: &String| {
+        let config = &self.config;
+        let agents = &self.agents;
+        let has_list = |id: &String| {
             let check = |device: &Device| device.host_check(agents.get(&device.agent));
             config.devices.get(id).map(check) == Some(HostCheck::DynamicList)
         };
         let is_outdated = |check: &Check| {
             check.target.is_none()
                 && check.problem.is_none()
-                && is_asked(&check.device)
+                && has_list(&check.device)
                 && newcomers.iter().any(|node| !check.lists.contains(node))
         };
+
         for checks in self.verifier.checks.values_mut() {
             checks.retain(|check| !is_outdated(check));
         }
-        self.verifier.tasks.retain(|(id, target), _| target.is_some() || !is_asked(id));
+        self.verifier.tasks.retain(|(id, target), _| target.is_some() || !has_list(id));
     }
 
     /// Reschedules checks after a change of the membership, the devices or agent metadata.
     pub(crate) fn plan_checks(&mut self, now: Instant) {
-        let members = &self.members;
-        self.verifier.claims.retain(|_, (member, _)| members.contains(member));
-        self.verifier.rests.retain(|_, until| *until > now);
-        self.verifier.checks.retain(|member, _| members.contains(member));
-        let is_up =
-            |node: &String| members.contains(node) || self.verifier.remotes.contains_key(node);
-        for checks in self.verifier.checks.values_mut() {
-            checks.retain(|check| check.target.as_ref().is_none_or(is_up));
-        }
-        let wanted = self.wanted();
-        let is_wanted = |key: &Key| wanted.contains(key);
+        self.forget_departed_nodes(now);
+
+        // A check of a device itself is kept while it fails, as long as the device is needed for some node.
+        let wanted = self.required_checks();
         let is_in_doubt = |(device, target): &Key, task: &Task| {
-            let serves = wanted.iter().any(|(wanted, _)| wanted == device);
-            target.is_none() && task.failures > 0 && serves
+            let is_needed = wanted.iter().any(|(wanted, _)| wanted == device);
+            target.is_none() && task.failures > 0 && is_needed
         };
-        self.verifier.tasks.retain(|key, task| is_wanted(key) || is_in_doubt(key, task));
-        let soon = self.verifier.every.unwrap_or_default() / 10;
+        self.verifier.tasks.retain(|key, task| wanted.contains(key) || is_in_doubt(key, task));
+
+        let every = self.verifier.every.unwrap_or_default();
         for key in &wanted {
-            // Members start with different nodes, so that every node is checked in each round.
-            let turn = |key: &Key| (key.1.as_ref() < Some(&self.local), key.clone());
-            let earlier =
-                |other: &&Key| other.0 == key.0 && other.1.is_some() && turn(other) < turn(key);
-            let rounds = if key.1.is_some() { count(wanted.iter().filter(earlier)) } else { 0 };
-            let due = now
-                + self.rng.between(Duration::ZERO, soon)
-                + self.verifier.every.unwrap_or_default().saturating_mul(rounds);
+            let jitter = self.rng.between(Duration::ZERO, every / 10);
+            let due = now + jitter + every.saturating_mul(self.rounds_before(key, &wanted));
 
             let is_urgent = self.is_first_to_check(key);
             let task = self.verifier.tasks.entry(key.clone()).or_insert(Task::new(due));
@@ -342,8 +350,36 @@ impl Fencer {
         }
     }
 
-    /// Whether no member has a result for this check, and this member is the one to get the first. Each member
-    /// takes the next one and its own remote nodes, and the first member takes the lists.
+    /// Drops the claims and results of members that have left, the results about nodes that are down, and expired
+    /// cooldowns.
+    fn forget_departed_nodes(&mut self, now: Instant) {
+        let members = &self.members;
+        self.verifier.claims.retain(|_, (member, _)| members.contains(member));
+        self.verifier.cooldowns.retain(|_, until| *until > now);
+        self.verifier.checks.retain(|member, _| members.contains(member));
+
+        let is_up =
+            |node: &String| members.contains(node) || self.verifier.remotes.contains_key(node);
+        for checks in self.verifier.checks.values_mut() {
+            checks.retain(|check| check.target.as_ref().is_none_or(is_up));
+        }
+    }
+
+    /// The number of rounds before a check first runs. A shared device is checked for one target per round. Each
+    /// member starts with the node whose name follows its own, so that every node is checked in each round.
+    fn rounds_before(&self, (device, target): &Key, wanted: &BTreeSet<Key>) -> u32 {
+        let Some(target) = target else { return 0 };
+
+        // Nodes whose names precede this member's sort last.
+        let position = |node: &String| (*node < self.local, node.clone());
+        let same_device = wanted.iter().filter(|(id, _)| id == device);
+        let targets = same_device.filter_map(|(_, node)| node.as_ref());
+        count(targets.filter(|node| position(node) < position(target)))
+    }
+
+    /// Whether no member has a result for this check, and this member is responsible for the first one. Each member
+    /// is responsible for the next member by name, and for the remote nodes that answer it. The first member is also
+    /// responsible for the checks of the devices themselves.
     fn is_first_to_check(&self, (device, target): &Key) -> bool {
         let mut checks = self.verifier.checks.values().flatten();
         if checks.any(|check| check.device == *device && check.target == *target) {
@@ -361,7 +397,7 @@ impl Fencer {
     }
 
     /// The checks that this member must run.
-    fn wanted(&self) -> BTreeSet<Key> {
+    fn required_checks(&self) -> BTreeSet<Key> {
         let mut wanted = BTreeSet::new();
         if self.verifier.every.is_none() {
             return wanted;
@@ -397,6 +433,7 @@ impl Fencer {
         device.host_check(self.agents.get(&device.agent)) == HostCheck::DynamicList
     }
 
+    /// Whether any member has found that the device can fence `node`.
     fn is_listed(&self, device: &str, node: &String) -> bool {
         let mut checks = self.verifier.checks.values().flatten();
         checks.any(|check| check.device == device && check.lists.contains(node))
@@ -409,29 +446,37 @@ impl Fencer {
 
     /// The next check and its due time. Checks of devices that other members are using are deferred.
     fn next_check(&self) -> Option<(Instant, &Key)> {
-        let Verifier { stage, claims, rests, tasks, .. } = &self.verifier;
+        let Verifier { stage, claims, cooldowns, tasks, .. } = &self.verifier;
         if !matches!(stage, Stage::Idle) || !self.pending.is_empty() || self.is_reading_agents() {
             return None;
         }
-        // With no current run, an unfinished run is hung. A second one would hang too.
+
+        // This member is idle, so a verification agent that still runs is hung. A second one would hang too.
         let hangs = |id: &String| {
             let device = self.config.devices.get(id);
             let runs = self.running.values();
             runs.filter_map(RunFor::verified_device).any(|hanging| Some(hanging) == device)
         };
         let is_free = |device: &String| !claims.contains_key(device) && !hangs(device);
+
         // Per-node checks are redundant while the device itself is in doubt.
         let is_useful = |(device, target): &Key| match tasks.get(&(device.clone(), None)) {
             Some(itself) if target.is_some() => itself.failures == 0 && self.has_list(device),
             _ => true,
         };
-        let free = tasks.iter().filter(|(key, _)| is_free(&key.0) && is_useful(key));
+
         let is_first = |key: &Key, task: &Task| task.is_first && self.is_first_to_check(key);
-        let due = |key: &Key, task: &Task| match rests.get(&key.0) {
-            Some(until) if !is_first(key, task) => task.due.max(*until),
-            _ => task.due,
+        let due = |key: &Key, task: &Task| {
+            let (device, _) = key;
+            let after_cooldown = match cooldowns.get(device) {
+                Some(until) if !is_first(key, task) => task.due.max(*until),
+                _ => task.due,
+            };
+            after_cooldown.max(self.next_login(device))
         };
-        free.map(|(key, task)| (due(key, task).max(self.next_login(&key.0)), key)).min()
+
+        let runnable = tasks.iter().filter(|(key, _)| is_free(&key.0) && is_useful(key));
+        runnable.map(|(key, task)| (due(key, task), key)).min()
     }
 
     pub(crate) fn verification_due(&self) -> Option<Instant> {
@@ -445,7 +490,7 @@ impl Fencer {
         self.verifier.off_readings.deadline()
     }
 
-    /// Claims the device of the next check if that check is due.
+    /// Handles the timeouts of verification, and claims the device of the next check if that check is due.
     pub(crate) fn verify(&mut self, now: Instant) {
         for (device, node) in self.verifier.off_readings.take_outlived(now, &self.members) {
             self.trust.doubt(&device, &node);
@@ -456,6 +501,7 @@ impl Fencer {
             Stage::Running { run, until, .. } if until <= now => self.abandon_hung(now, run),
             _ => {}
         }
+
         let Some((_, key)) = self.next_check().filter(|(due, _)| *due <= now) else { return };
         let key = key.clone();
         self.effects.push_back(Effect::Broadcast(Message::Verify { device: key.0.clone() }));
@@ -465,25 +511,27 @@ impl Fencer {
     /// Handles a member's claim of a device. The first claim wins.
     pub(crate) fn claimed(&mut self, now: Instant, member: &str, device: String) {
         let claim = self.verifier.claims.entry(device.clone());
-        let has_it = claim.or_insert_with(|| (member.to_owned(), now)).0 == member;
+        let (holder, _) = claim.or_insert_with(|| (member.to_owned(), now));
+        let has_won = *holder == member;
         if member != self.local {
             return;
         }
-        if !has_it {
+        if !has_won {
             if matches!(self.verifier.stage, Stage::Claiming(..)) {
                 self.verifier.stage = Stage::Idle;
             }
             return;
         }
+
         let stage = std::mem::take(&mut self.verifier.stage);
         let configured = self.config.devices.get(&device).cloned();
         match (stage, configured) {
             (Stage::Claiming(key, _), Some(device))
                 if key.0 == device.id && self.pending.is_empty() =>
             {
-                self.query_power_state(now, key, device);
+                self.start_claimed_check(now, key, device);
             }
-            // The check is no longer needed, or a node is being fenced.
+            // The check is no longer needed, or a node is being fenced. Release the claim.
             (stage, _) => {
                 if matches!(stage, Stage::Running { .. }) {
                     self.verifier.stage = stage;
@@ -493,7 +541,8 @@ impl Fencer {
         }
     }
 
-    fn query_power_state(&mut self, now: Instant, key: Key, device: Device) {
+    /// Starts a check with the action that suits it: `status` for a node, `list` or `monitor` for a device itself.
+    fn start_claimed_check(&mut self, now: Instant, key: Key, device: Device) {
         let agent = self.agents.get(&device.agent);
         let action = match &key.1 {
             Some(_) => "status",
@@ -504,24 +553,34 @@ impl Fencer {
     }
 
     fn start_check(&mut self, now: Instant, key: Key, device: &Device, action: &str, agent: &str) {
-        let identifies = action == SYSTEM_UUID;
+        let reads_uuid = action == SYSTEM_UUID;
         let timeout_ms =
-            device.timeout_ms(if identifies { "status" } else { action }).unwrap_or(TIMEOUT_MS);
+            device.timeout_ms(if reads_uuid { "status" } else { action }).unwrap_or(TIMEOUT_MS);
         let options = device.options(action, key.1.as_deref(), self.agents.get(&device.agent));
+
         let run = self.new_run(RunFor::Verification { key, device: Box::new(device.clone()) });
-        let (device, agent) = (device.id.clone(), agent.to_owned());
-        self.effects.push_back(Effect::Run { run, device, agent, options, timeout_ms });
-        let until = now + Duration::from_millis(timeout_ms) + ENDS_WITHIN;
-        self.verifier.stage = Stage::Running { run, until, interrupted: false, identifies };
+        self.effects.push_back(Effect::Run {
+            run,
+            device: device.id.clone(),
+            agent: agent.to_owned(),
+            options,
+            timeout_ms,
+        });
+
+        let until = now + Duration::from_millis(timeout_ms) + EXIT_GRACE;
+        self.verifier.stage = Stage::Running { run, until, interrupted: false, reads_uuid };
     }
 
     /// Ends the current check before fencing, because the device may accept only one login at a time.
     pub(crate) fn interrupt_verification(&mut self) {
         let Stage::Running { run, interrupted, .. } = &mut self.verifier.stage else { return };
-        let run = *run;
-        if !std::mem::replace(interrupted, true) {
-            self.end_reading(run);
+        if *interrupted {
+            return;
         }
+
+        *interrupted = true;
+        let run = *run;
+        self.end_reading(run);
     }
 
     /// Abandons a hung agent. It still counts as running, and its result is ignored.
@@ -530,7 +589,7 @@ impl Fencer {
             return;
         };
         if let Some(task) = self.verifier.tasks.get_mut(&key) {
-            // Do not retry.
+            // Report the failure at once, without the usual second try.
             task.failures = FAILURES;
         }
         let reason = "its agent is hung and cannot be terminated".to_owned();
@@ -554,36 +613,44 @@ impl Fencer {
             }));
         }
 
-        match self.verifier.stage {
-            Stage::Running { run: current, interrupted, identifies, .. } if current == run => {
-                let node = key.1.as_deref().filter(|_| result.is_ok() && !identifies);
-                let next = node.and_then(|node| self.identifying_agent(device, node));
-                if interrupted && (result.is_err() || next.is_some()) {
-                    // This result gives no information about the device.
-                    self.verifier.stage = Stage::Idle;
-                    self.effects.push_back(Effect::Broadcast(Message::Verified(Vec::new())));
-                } else if let Some(agent) = next {
-                    self.start_check(now, key, device, SYSTEM_UUID, agent);
-                } else {
-                    let answer = self.identified(&key, device, result, identifies);
-                    self.conclude(now, key, device, answer);
-                }
-            }
-            _ => {}
+        // Ignore the late result of an agent that was abandoned as hung.
+        let Stage::Running { run: current, interrupted, reads_uuid, .. } = self.verifier.stage
+        else {
+            return;
+        };
+        if current != run {
+            return;
+        }
+
+        // After the node's state, a second run may read the UUID of the machine behind the device.
+        let uuid_agent = match key.1.as_deref() {
+            Some(node) if result.is_ok() && !reads_uuid => self.identifying_agent(device, node),
+            _ => None,
+        };
+
+        if interrupted && (result.is_err() || uuid_agent.is_some()) {
+            // An incomplete check gives no information about the device, so only release the claim.
+            self.verifier.stage = Stage::Idle;
+            self.effects.push_back(Effect::Broadcast(Message::Verified(Vec::new())));
+        } else if let Some(agent) = uuid_agent {
+            self.start_check(now, key, device, SYSTEM_UUID, agent);
+        } else {
+            let answer = self.answer_of(&key, device, result, reads_uuid);
+            self.conclude(now, key, device, answer);
         }
     }
 
     /// The result of a check, including whether the device belongs to its node. `result` is that of the last
-    /// run, which has read the UUID if `identifies`.
-    fn identified(
+    /// run, which has read the UUID if `reads_uuid`.
+    fn answer_of(
         &self,
         (_, target): &Key,
         device: &Device,
         result: Result<String, AgentFailure>,
-        identifies: bool,
+        reads_uuid: bool,
     ) -> Answer {
         let (node, uuid) = match (target, result) {
-            (Some(node), result) if identifies => (node, result.ok()),
+            (Some(node), result) if reads_uuid => (node, result.ok()),
             (Some(node), Ok(_)) => (node, None),
             (Some(_), Err(failure)) if failure.code == Some(STATUS_OFF) => return Answer::Off,
             (None, Ok(output)) => return Answer::Output(output),
@@ -599,7 +666,8 @@ impl Fencer {
         }
     }
 
-    /// Records the result of a check.
+    /// Ends a check: schedules its repetition, and broadcasts its result if that is certain and the device's
+    /// configuration has not changed meanwhile.
     fn conclude(&mut self, now: Instant, key: Key, device: &Device, answer: Answer) {
         self.verifier.stage = Stage::Idle;
         let lists = self.listed_by(&key, device, &answer);
@@ -610,7 +678,7 @@ impl Fencer {
         if self.config.devices.get(&device.id) == Some(device)
             && let Some(task) = self.verifier.tasks.get_mut(&key)
         {
-            let is_certain = task.count(problem.as_ref());
+            let is_certain = task.record(problem.as_ref());
             self.plan_next_check(now, &key, is_certain, has_answered);
 
             let (device, target) = key;
@@ -625,7 +693,8 @@ impl Fencer {
         self.reread_agent_of(device);
     }
 
-    /// Withdraws the trust in a device after a failed check.
+    /// Withdraws the trust in a device after a failed check. An "off" for a member is only noted at first, because
+    /// the member may have just lost power.
     fn doubt_device(&mut self, device: &str, node: &str, fault: &Fault) {
         let reads_off = matches!(fault, Fault::Contradicted(Contradiction::ReadsOff { .. }));
         if reads_off && self.members.contains(node) {
@@ -638,34 +707,36 @@ impl Fencer {
     /// Schedules the repetition of a check whose result has just been counted.
     fn plan_next_check(&mut self, now: Instant, key: &Key, is_certain: bool, has_answered: bool) {
         let (device, target) = key;
-        let itself = (device.clone(), None);
+        let device_check = (device.clone(), None);
         let is_list = target.is_none() && self.has_list(device);
         let every = self.verifier.every.unwrap_or_default();
         let pause = self.rng.between(every * 9 / 10, every);
 
         // Stretch the interval, so that a device with many targets is not saturated.
         let tasks = &mut self.verifier.tasks;
-        let turns = if is_list { 1 } else { count(tasks.keys().filter(|(id, _)| id == device)) };
+        let check_count =
+            if is_list { 1 } else { count(tasks.keys().filter(|(id, _)| id == device)) };
         let Some(task) = tasks.get_mut(key) else { return };
         let has_failed = task.failures > 0;
-        task.due = now
-            + match (has_failed, is_certain) {
-                (true, false) => AGAIN,
-                (true, true) => pause.min(REPAIR),
-                (false, _) => pause.saturating_mul(turns),
-            };
+        let delay = match (has_failed, is_certain) {
+            (true, false) => RETRY_DELAY,
+            (true, true) => pause.min(FAILED_INTERVAL_MAX),
+            (false, _) => pause.saturating_mul(check_count),
+        };
+        task.due = now + delay;
 
-        if target.is_some() && turns > 1 && !has_answered && !is_certain {
-            // The failure may concern all nodes of the device.
-            task.due = task.due + AGAIN;
-            tasks.insert(itself, Task { failures: 1, ..Task::new(now + AGAIN) });
-        } else if target.is_none() && turns > 1 && !has_failed {
-            tasks.remove(&itself);
+        if target.is_some() && check_count > 1 && !has_answered && !is_certain {
+            // The failure may concern all nodes of the device, so check the device itself first.
+            task.due = task.due + RETRY_DELAY;
+            tasks.insert(device_check, Task { failures: 1, ..Task::new(now + RETRY_DELAY) });
+        } else if target.is_none() && check_count > 1 && !has_failed {
+            // The device itself works, so the checks of its nodes resume.
+            tasks.remove(&device_check);
         }
     }
 
-    /// The members that a device can fence, if it must be queried. While it does not respond, its last list
-    /// is used.
+    /// The nodes that a check has found the device able to fence. Empty unless the device has to be asked for them.
+    /// While the device does not respond, its previous answer is used.
     fn listed_by(&self, key: &Key, device: &Device, answer: &Answer) -> Vec<String> {
         let agent = self.agents.get(&device.agent);
         let output = match answer {
@@ -721,13 +792,13 @@ impl Fencer {
             self.verifier.off_readings.delivered(now);
         }
 
-        let Verifier { claims, rests, .. } = &mut self.verifier;
+        let Verifier { claims, cooldowns, .. } = &mut self.verifier;
         let mut took = None;
         for (device, (_, since)) in claims.extract_if(.., |_, (owner, _)| owner == member) {
             took = Some(now.since(since));
-            let longest = (now.since(since) * REST).min(REST_MAX);
+            let longest = (now.since(since) * COOLDOWN_FACTOR).min(COOLDOWN_MAX);
             // Jitter keeps the same member from always winning the next claim.
-            rests.insert(device, now + self.rng.between(longest / 2, longest));
+            cooldowns.insert(device, now + self.rng.between(longest / 2, longest));
         }
 
         match &mut self.verifier.backlog {
@@ -741,6 +812,8 @@ impl Fencer {
         }
     }
 
+    /// Stores the results of `member`, and reacts to those that have changed. `took` is the duration of the check;
+    /// it is `None` if the member held no claim, as when it resends old results to a new member.
     fn store_checks(
         &mut self,
         now: Instant,
@@ -760,9 +833,14 @@ impl Fencer {
             }
         }
         self.forget_refuted_contradictions(member);
-        for check in found.iter().filter(|check| check.problem.is_none() && took.is_some()) {
-            self.verifier.rejections.remove(&check.device);
+
+        if took.is_some() {
+            // A new successful check shows that the device accepts the login.
+            for check in found.iter().filter(|check| check.problem.is_none()) {
+                self.verifier.rejections.remove(&check.device);
+            }
         }
+
         let has_lists = found.iter().any(|check| check.target.is_none() && !check.lists.is_empty());
 
         let known = self.verifier.checks.entry(member.to_owned()).or_default();
@@ -775,30 +853,41 @@ impl Fencer {
             .filter(has_changed)
             .map(|check| ((check.device.clone(), check.target.clone()), check.problem.is_some()))
             .collect();
+
         known.retain(|old| !found.iter().any(|new| is_same_check(old, new)));
         known.extend(found);
         known.truncate(CHECKS_MAX);
-        // Recheck a device that has just failed or recovered, unless this member already has that result: a
-        // BMC may lock an account after a few wrong passwords.
-        for (key, has_failed) in changed.into_iter().filter(|_| member != self.local) {
-            let soon = now + self.rng.between(Duration::ZERO, RECHECK_DELAY);
-            let tasks = &mut self.verifier.tasks;
-            if let Some(task) = tasks.get_mut(&key) {
-                if (task.failures > 0) != has_failed {
-                    task.due = task.due.min(soon);
-                }
-            } else if has_failed && key.1.is_none() && tasks.keys().any(|(id, _)| *id == key.0) {
-                tasks.insert(key, Task::new(soon));
+
+        if member != self.local {
+            for (key, has_failed) in changed {
+                self.recheck_soon(now, key, has_failed);
             }
         }
-
         if has_lists {
             self.plan_checks(now);
         }
         self.report(now);
     }
 
-    /// Keeps readiness from reporting what a later check by `member` has refuted.
+    /// Repeats a check that has just failed or recovered on another member, unless this member already has that
+    /// result: a BMC may lock an account after a few wrong passwords.
+    fn recheck_soon(&mut self, now: Instant, key: Key, has_failed: bool) {
+        let soon = now + self.rng.between(Duration::ZERO, RECHECK_DELAY);
+        let tasks = &mut self.verifier.tasks;
+
+        if let Some(task) = tasks.get_mut(&key) {
+            let has_failed_here = task.failures > 0;
+            if has_failed_here != has_failed {
+                task.due = task.due.min(soon);
+            }
+        } else if has_failed && key.1.is_none() && tasks.keys().any(|(id, _)| *id == key.0) {
+            // The device itself has failed, and this member has so far checked only its nodes.
+            tasks.insert(key, Task::new(soon));
+        }
+    }
+
+    /// Drops other members' contradictions that a later check by `member` has refuted, so that readiness no longer
+    /// reports them.
     fn forget_refuted_contradictions(&mut self, member: &str) {
         let is_refuted = |check: &Check| match (&check.target, &check.problem) {
             (Some(node), Some(Fault::Contradicted(_))) => {
@@ -813,8 +902,8 @@ impl Fencer {
         }
     }
 
-    /// Reports nodes whose readiness has changed. A partial result is delayed, because other members may be
-    /// about to reach the same one.
+    /// Reports nodes whose readiness has changed. A change to [`Ready::Reduced`] is reported late, because the
+    /// members for which a device still works may be about to find it failed too.
     pub(crate) fn report(&mut self, now: Instant) {
         let all = self.readiness();
         let Verifier { reported, unreported, .. } = &mut self.verifier;
@@ -827,9 +916,10 @@ impl Fencer {
             *unreported = None;
             return;
         }
+
         let since = *unreported.get_or_insert(now);
         let is_agreed = changed.iter().all(|readiness| readiness.state != Ready::Reduced);
-        if is_agreed || now.since(since) >= SETTLE {
+        if is_agreed || now.since(since) >= DISAGREEMENT_MAX {
             *unreported = None;
             reported.extend(changed.iter().map(|r| (r.node.clone(), r.state)));
             self.effects.push_back(Effect::Readiness(changed));

@@ -108,7 +108,7 @@ impl Operation {
             }
             Err(error) => {
                 self.questions[at].asking = None;
-                self.note(format!("{device} on {executor}: {error}"));
+                self.record_error(format!("{device} on {executor}: {error}"));
             }
         }
     }
@@ -128,7 +128,7 @@ impl Operation {
             let device = question.device.clone();
             if let Some((executor, _)) = question.asking.take_if(|(_, until)| *until <= now) {
                 // The next iteration handles the same question again.
-                self.note(format!("{device}: no response from node {executor}"));
+                self.record_error(format!("{device}: no response from node {executor}"));
             } else if question.asking.is_some() || (is_ready && question.asked) {
                 index += 1;
             } else if let Some(executor) = question.executors.pop_front() {

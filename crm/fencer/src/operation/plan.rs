@@ -85,7 +85,7 @@ impl Operation {
         for devices in self.choose_levels() {
             if let Some(text) = self.reason_to_skip(&devices) {
                 self.pending_logs.push(text.clone());
-                self.note(text);
+                self.record_error(text);
                 continue;
             }
             self.levels.push_back(self.steps(&devices));

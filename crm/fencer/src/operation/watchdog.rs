@@ -75,7 +75,7 @@ impl Operation {
         }
 
         self.fallback = Fallback::Expired { has_interrupted_agent: self.run().is_some() };
-        self.last = Some((device, self.local.clone()));
+        self.last_attempt = Some((device, self.local.clone()));
         self.phase = Phase::Ended(State::Done);
     }
 
