@@ -2,6 +2,10 @@
 //!
 //! A resource starts only after it has been probed on every node, so that it cannot run twice. The functions that
 //! create probes return whether they have created any.
+//!
+//! A guest node runs inside a resource, which is called its *machine* here, be it a virtual machine or a container.
+//! Orderings that depend on `production_mode` are those that Pacemaker lacks. A live cluster has them; without that
+//! mode, the plan must equal Pacemaker's.
 
 use cib_model::{Role, exit};
 use crm_graph::Ground;
@@ -160,6 +164,8 @@ impl Scheduled {
         }
 
         let Some(remote) = replica.remote else { return has_created };
+
+        // The connection is probed by connecting to it, which needs its container to be running.
         if self.create_probe(remote, node) {
             let probe = self.first_named(remote, task::MONITOR, 0, Some(node));
             if let Some(probe) = probe {
@@ -214,18 +220,20 @@ impl Scheduled {
         }
 
         // In a guest that is down or about to stop, the probe or the stop of its machine stands in for this probe.
-        let mut top = self.outermost(rsc);
-        if let Some(guest) = self.node_launcher(node) {
-            if self[guest].orig_role == Role::Stopped {
-                let host = self[guest].assigned_node();
-                if self.config.production_mode || host.is_some_and(|h| !self[guest].is_known_on(h))
+        let top = self.outermost(rsc);
+        if let Some(machine) = self.node_launcher(node) {
+            if self[machine].orig_role == Role::Stopped {
+                // A machine that is recorded as stopped may be running on a host that has not been probed yet.
+                let host = self[machine].assigned_node();
+                if self.config.production_mode
+                    || host.is_some_and(|h| !self[machine].is_known_on(h))
                 {
-                    self.order_rscs(guest, task::MONITOR, top, task::START, OrderFlags::ORDERED);
+                    self.order_rscs(machine, task::MONITOR, top, task::START, OrderFlags::ORDERED);
                 }
                 return false;
             }
-            if self.guest_will_stop(node, guest) {
-                self.order_rscs(guest, task::STOP, top, task::START, OrderFlags::ORDERED);
+            if self.guest_will_stop(node, machine) {
+                self.order_rscs(machine, task::STOP, top, task::START, OrderFlags::ORDERED);
                 return false;
             }
         }
@@ -234,21 +242,22 @@ impl Scheduled {
         }
 
         let probe = self.probe_action(rsc, node);
+
         // Any instance of a clone may start on the node, so the whole clone waits.
-        if !self.is_clone(top) {
-            top = rsc;
-        }
+        let waiting = if self.is_clone(top) { top } else { rsc };
+
+        // A resource that is active nowhere may be running on this node, so it must not start if the probe cannot run.
         let mut flags = OrderFlags::ORDERED;
-        if !self[probe].is(ActionFlags::RUNNABLE) && self[top].active.is_empty() {
+        if !self[probe].is(ActionFlags::RUNNABLE) && self[waiting].active.is_empty() {
             flags |= OrderFlags::UNRUNNABLE_FIRST_BLOCKS;
         }
-        self.order_action_then_key(probe, top, task::START, flags);
-        self.order_action_then_key(probe, top, task::RELOAD_AGENT, OrderFlags::ORDERED);
+        self.order_action_then_key(probe, waiting, task::START, flags);
+        self.order_action_then_key(probe, waiting, task::RELOAD_AGENT, OrderFlags::ORDERED);
 
         // The probe may find a promoted instance. Promotions wait for starts, but the plan may have no start.
-        let promotes = self.config.production_mode && self[top].is(RscFlags::PROMOTABLE);
+        let promotes = self.config.production_mode && self[waiting].is(RscFlags::PROMOTABLE);
         if promotes && self.is_probed_at_once(rsc, node) {
-            self.order_action_then_key(probe, top, task::PROMOTE, OrderFlags::ORDERED);
+            self.order_action_then_key(probe, waiting, task::PROMOTE, OrderFlags::ORDERED);
         }
         true
     }
