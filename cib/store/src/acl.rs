@@ -7,7 +7,7 @@
 //! disable the rules.
 //!
 //! [`Rules`] are one user's permissions, and [`Marks`] are their effect on one element. A query gets a
-//! [`readable_copy`] of the CIB, and a change is checked by a [`Guard`]. [`decisions`] only explains the outcome to a
+//! [`readable_copy`] of the CIB, and a change is checked by a `Guard`. [`decisions`] only explains the outcome to a
 //! user, and enforces nothing.
 
 mod changes;

@@ -1,5 +1,5 @@
 //! Runs resource agents as processes: OCF, LSB, and fence devices as resources. Operations on
-//! systemd units are passed on to [`systemd`].
+//! systemd units are passed on to the module `systemd`.
 //!
 //! The executor decides when an operation runs and when it has timed out; it ends a run through the
 //! `kill` channel. Secret parameters get their values here, just before the call, and are masked in

@@ -2,9 +2,9 @@
 //! single containers and bundles that need its parameters.
 //!
 //! This file dispatches the agent's actions, and implements `start` and `monitor`. A container is either a server,
-//! which must keep running, or a task, which counts as running after it has exited successfully ([`Completion`]). The
-//! marker file [`Config::started_mark`] tells later actions what is known about the container. It is empty after a
-//! start, and may later contain [`SERVER`] or [`COMPLETED`].
+//! which must keep running, or a task, which counts as running after it has exited successfully (`Completion`). The
+//! marker file `Config::started_mark` tells later actions what is known about the container. It is empty after a
+//! start, and may later contain `SERVER` or `COMPLETED`.
 //!
 //! The agent keeps the invariants of all agents in [`resource_agents_agents`]. How the engines differ is stated in
 //! [`application_workload::engine`].
