@@ -52,8 +52,9 @@ impl Dc {
         }
         // During a stream of changes that affect no resource, compressing inputs would take most of the time.
         let idle = result.as_ref().is_ok_and(|plan| plan.synapses.is_empty());
-        let input = input
-            .filter(|_| !(idle && self.was_last_plan_empty) || self.plan_throttle.is_for_event());
+        let is_worth_saving =
+            !(idle && self.was_last_plan_empty) || self.plan_throttle.is_for_event();
+        let input = if is_worth_saving { input } else { None };
         self.was_last_plan_empty = idle;
         if let Some(path) = &input {
             // Other programs match on this log line.

@@ -57,7 +57,9 @@ impl Executor {
             self.begin_round(now, round + 1);
             return self.advance(now);
         }
-        self.emergency_stop.iter_mut().for_each(|ending| ending.round = None);
+        if let Some(stop) = &mut self.emergency_stop {
+            stop.round = None;
+        }
         let left = self.started.here().map(str::to_owned).collect();
         self.effects.push_back(Effect::AllStopped { left });
     }

@@ -88,7 +88,8 @@ impl Bus {
         };
 
         let messages = MessageStream::from(&bus.connection);
-        let (connection, signals) = (bus.connection.clone(), bus.signals.clone());
+        let connection = bus.connection.clone();
+        let signals = bus.signals.clone();
         tasks::spawn(async move {
             signals.dispatch(messages).await;
             // The other side may have closed it already.
@@ -124,7 +125,8 @@ impl Bus {
         arguments: impl Serialize + DynamicType + Send + Sync + 'static,
     ) -> zbus::Result<Message> {
         let slot = self.calls.clone().acquire_owned().await.map_err(|_| lost())?;
-        let (connection, signals) = (self.connection.clone(), self.signals.clone());
+        let connection = self.connection.clone();
+        let signals = self.signals.clone();
         let path = path.to_owned();
         let (sender, answer) = oneshot::channel();
 

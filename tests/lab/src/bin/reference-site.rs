@@ -21,7 +21,8 @@ fn main() -> anyhow::Result<()> {
 
     println!("Booting the site. This takes about a minute.");
     let site = Site::boot("site", packages)?;
-    let (on, power) = (directory.join("on"), directory.join("power"));
+    let on = directory.join("on");
+    let power = directory.join("power");
     write_script(&on, &site.login_script()?)?;
     let orders = open_orders(&power)?;
 

@@ -160,8 +160,11 @@ fn port_prefix(address: IpAddr) -> String {
 
 /// Podman's name server has port 53 on the host's address in each network, so a service gets it only on its own.
 fn published(project: &Project<'_>, service: &Service) -> Vec<String> {
-    let address =
-        service.extension.address.as_ref().filter(|_| project.quirks().has_separate_dns_server);
+    let address = if project.quirks().has_separate_dns_server {
+        service.extension.address.as_ref()
+    } else {
+        None
+    };
     let bind = |port: &String| match address {
         Some(address) if port.starts_with("53:") => port_prefix(address.ip) + port,
         _ => port.clone(),

@@ -32,7 +32,7 @@ pub(crate) struct Origins<'a> {
 
 impl<'a> Origins<'a> {
     pub(crate) fn new(project: &'a Project<'a>, survey: Option<fn() -> Engines>) -> Origins<'a> {
-        let survey = survey.filter(|_| project.cluster.local_node.is_some());
+        let survey = if project.cluster.local_node.is_some() { survey } else { None };
         Origins { project, survey, engines: OnceCell::new() }
     }
 

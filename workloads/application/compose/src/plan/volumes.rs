@@ -126,7 +126,9 @@ pub(crate) fn named_volume(
         movable = as_volume(Some(&path), runtime_name);
     }
 
-    if let Some(declared) = declared.filter(|_| runtime_name != usual_name) {
+    if let Some(declared) = declared
+        && runtime_name != usual_name
+    {
         // Other applications, and programs that use the runtime's socket, find a volume by its name.
         let is_local = matches!(extension.home, None | Some(Home::Node(_) | Home::PerNode));
         if is_local && !has_own_path && !is_taken(project, &path) {
