@@ -5,7 +5,9 @@
 
 pub mod deletion;
 pub mod disruption;
+pub mod needs;
 pub mod preview;
 pub mod procedure;
 pub mod summary;
 pub mod transaction;
+pub mod trial;

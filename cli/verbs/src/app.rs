@@ -265,7 +265,11 @@ fn deploy(
             session.warn(note);
         }
 
-        let preview = preview_volumes(session, &before, &mut found, changes, settings)?;
+        let mut preview = preview_volumes(session, &before, &mut found, changes, settings)?;
+        // A real deployment asks the nodes in its first step.
+        if options.dry_run {
+            preview.warnings.extend(volume::rehearse(session, &volumes)?);
+        }
         if let Some(status) = provide_volumes(session, &volumes, &preview, &options)? {
             return Ok(status);
         }
@@ -322,6 +326,7 @@ fn preview_volumes(
     }
 
     let plan = Plan::deployment(before, &found.finish(Some(before))?, source, settings)?;
+    session.authority = plan.authority();
     preview.warnings = session.check(before, &plan.after)?;
     let forecast = plan.forecast(session);
     preview.changes.extend(plan.changes);
@@ -385,6 +390,7 @@ fn carry_out(
             ErrorKind::Invalid.error(format!("nothing was changed: {}", problems.join("; ")))
         );
     }
+    session.authority = plan.authority();
     preview.warnings.extend(session.check(before, &plan.after)?);
     if !plan.changes.is_empty() {
         preview

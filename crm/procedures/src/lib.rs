@@ -26,6 +26,7 @@ pub mod fence_waits;
 pub mod guard;
 pub mod job;
 pub mod kinds;
+pub mod needs;
 pub mod observation;
 pub mod orders;
 pub mod pause;

@@ -13,6 +13,7 @@ use crm_api::secret::{Change, Place};
 use crm_service::{Service, Survival};
 
 use crate::kinds::{self, RawWork, Reader, Work};
+use crate::needs::Needs;
 use crate::replicated::Replicated;
 use crate::task::Observer;
 pub use crate::task::Preflight;
@@ -21,6 +22,11 @@ pub use crate::task::Preflight;
 pub trait Workload: Sync {
     /// Its kinds of procedures.
     fn kinds(&self) -> &'static [Reader];
+
+    /// What each of its services needs from the configuration.
+    fn needs(&self, _cib: &Doc) -> Vec<Needs> {
+        Vec::new()
+    }
 
     /// If it keeps a record in the block of cluster options with this id: a noun for that record.
     fn recorded_in(&self, _block: &str) -> Option<&'static str> {

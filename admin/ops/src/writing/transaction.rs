@@ -6,14 +6,16 @@
 //! for a change that stops a server of a replicated service. Other writes are unconditional, so that they succeed
 //! however often the status changes.
 
-use admin_base::rules::{Agents, Installed};
+use admin_base::rules::{Agents, Installed, Review};
 use cib_store::{Operation, StoreError, Version};
 use cib_xml::Doc;
 
 use crate::shared::edit::{self, refused};
 use crate::writing::deletion::{self, Stops};
 use crate::writing::disruption::{self, DisruptionPolicy, Waiter, back_off};
+use crate::writing::needs::{self, Authority};
 use crate::writing::preview::{self, Changed, after};
+use crate::writing::trial;
 use crate::{Cluster, ErrorKind};
 
 /// Builds an edit from the current CIB. It is called again whenever the CIB has been read again.
@@ -222,6 +224,9 @@ impl Transaction {
                     let next = after(cib, &operation).map_err(refused)?;
                     prediction.warnings.extend(preview::doubtful_starts(cluster, &next)?);
                 }
+                if !prediction.changes.is_empty() {
+                    prediction.warnings.extend(self.try_on_nodes(cluster, cib, &operation)?);
+                }
                 predicted_for = input;
             }
 
@@ -257,12 +262,44 @@ impl Transaction {
             changed.changes = preview.changes;
             changed.effects = Some(preview.effects);
             changed.warnings = preview.warnings;
+            changed.warnings.extend(self.check_needs(before, &after)?);
             changed.warnings.extend(deletion::warning(before, &after));
         }
 
         changed.applied = !self.dry_run && !changed.changes.is_empty();
         changed.version = version(if changed.applied { &after } else { before });
         Ok(changed)
+    }
+
+    /// Refuses a change to which the nodes object, and returns their warnings. A forced one does not wait for them.
+    fn try_on_nodes(
+        &self,
+        cluster: &mut Cluster,
+        before: &Doc,
+        operation: &Operation,
+    ) -> anyhow::Result<Vec<String>> {
+        let mut review = Review::default();
+        if !self.policy.is_forced()
+            && let Ok(next) = after(before, operation)
+        {
+            trial::add_objections(&mut review, cluster, before, &next)?;
+        }
+        match review.refusal("; ") {
+            Some(reasons) => Err(disruption::refused(&reasons)),
+            None => Ok(review.warning_texts()),
+        }
+    }
+
+    /// Refuses a change that breaks what a workload needs. If it is forced, returns that as warnings.
+    fn check_needs(&self, before: &Doc, after: &Doc) -> anyhow::Result<Vec<String>> {
+        let authority =
+            if self.policy.is_forced() { Authority::Overriding } else { Authority::General };
+        let mut review = Review::default();
+        needs::add_breaches(&mut review, before, after, &authority);
+        match review.refusal("; ") {
+            Some(reasons) => Err(disruption::refused(&reasons)),
+            None => Ok(review.warning_texts()),
+        }
     }
 }
 

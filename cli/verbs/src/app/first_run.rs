@@ -74,6 +74,7 @@ pub(super) fn provide(
     let imported = found.finish(Some(&before))?;
     let settings = Settings { force: session.force, ..Settings::default() };
     let plan = Plan::deployment(&before, &imported, source, &settings)?;
+    session.authority = plan.authority();
     let warnings = session.check(&before, &plan.after)?;
     for warning in found.notes.iter().chain(&plan.warnings).chain(&warnings) {
         session.warn(warning);

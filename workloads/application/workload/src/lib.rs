@@ -8,10 +8,12 @@ pub mod application;
 pub mod command;
 pub mod deployment;
 pub mod engine;
+pub mod needs;
 
 use cib_xml::Doc;
 use crm_api::secret::Place;
 use crm_procedures::kinds::Reader;
+use crm_procedures::needs::Needs;
 use crm_procedures::workload::Workload;
 
 use self::application::history::{self, History};
@@ -25,6 +27,10 @@ pub struct Applications;
 impl Workload for Applications {
     fn kinds(&self) -> &'static [Reader] {
         KINDS
+    }
+
+    fn needs(&self, cib: &Doc) -> Vec<Needs> {
+        needs::all(cib)
     }
 
     fn recorded_in(&self, block: &str) -> Option<&'static str> {

@@ -17,6 +17,7 @@ pub mod definition;
 pub mod deleted;
 pub mod drbd_config;
 pub mod job;
+mod needs;
 pub mod placement;
 pub mod procedures;
 pub mod report;
@@ -33,6 +34,7 @@ use cib_store::Requester;
 use cib_xml::Doc;
 use crm_api::secret::Place;
 use crm_procedures::kinds::Reader;
+use crm_procedures::needs::Needs;
 use crm_procedures::replicated::Replicated;
 use crm_procedures::task::{Call, Observer};
 use crm_procedures::workload::{Access, Replication, Workload};
@@ -70,6 +72,10 @@ pub struct Volumes;
 impl Workload for Volumes {
     fn kinds(&self) -> &'static [Reader] {
         KINDS
+    }
+
+    fn needs(&self, cib: &Doc) -> Vec<Needs> {
+        needs::all(cib)
     }
 
     fn is_unused_secret(&self, cib: &Doc, place: &Place) -> bool {

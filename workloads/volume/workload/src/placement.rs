@@ -43,7 +43,7 @@ fn keep_deletions(live: &Doc, wanted: &mut Doc) {
 }
 
 /// A configuration is often restored to repair a damaged one, so a volume counts even if parts of it are missing.
-fn names(cib: &Doc) -> Vec<&str> {
+pub(crate) fn names(cib: &Doc) -> Vec<&str> {
     let elements = section(cib.root(), "resources").into_iter().flat_map(Node::descendants);
     let names = elements.filter_map(|element| definition::name_of_disk(element.attr("id")?));
     names.filter(|name| definition::exists(cib, name)).collect()

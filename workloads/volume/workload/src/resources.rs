@@ -127,10 +127,6 @@ fn add(section: &str, element: &Doc) -> Operation {
     Operation::Create { target: Target::Section(section.to_owned()), xml: element.to_compact_xml() }
 }
 
-fn constraint(kind: &str, attributes: &[(&str, &str)]) -> Operation {
-    add("constraints", &Doc::with_attrs(kind, attributes))
-}
-
 fn append_pairs(doc: &mut Doc, owner: (NodeId, &str), kind: &str, pairs: &[(&str, &str)]) {
     let (element, id) = owner;
     let block_id = format!("{id}-{kind}");
@@ -225,13 +221,20 @@ pub(crate) fn add_device(volume: &Definition) -> Operation {
     let device = primitive(&drbd_id(name), ["linbit", "drbd"], &parameters, &[RETRY], DRBD_OPS);
     let meta = [("promotable", "true"), ("promoted-max", "1"), ("notify", "true")];
 
-    edit::all([
-        cloned(&disks, &disk, &[]),
-        cloned(&drbd, &device, &meta),
-        add("constraints", &node_list(&disks, volume.nodes())),
-        add("constraints", &node_list(&drbd, volume.nodes())),
-        add_user(&disks, &drbd),
-    ])
+    let resources = [cloned(&disks, &disk, &[]), cloned(&drbd, &device, &meta)];
+    edit::all(resources.into_iter().chain(device_constraints(volume).iter().map(add_constraint)))
+}
+
+fn add_constraint(element: &Doc) -> Operation {
+    add("constraints", element)
+}
+
+/// The constraints of everything below the file system.
+pub(crate) fn device_constraints(volume: &Definition) -> Vec<Doc> {
+    let [disks, drbd] = clones(&volume.name);
+    let mut all = vec![node_list(&disks, volume.nodes()), node_list(&drbd, volume.nodes())];
+    all.extend(use_constraints(&disks, &drbd));
+    all
 }
 
 /// Adds a file system resource on the volume.
@@ -241,7 +244,6 @@ pub(crate) fn add_mount(
     directory: &str,
     kind: FileSystem,
 ) -> Operation {
-    let [_, drbd] = clones(&volume.name);
     let device = drbd_device(volume.minor);
     let parameters =
         [("device", device.as_str()), ("directory", directory), ("fstype", kind.name())];
@@ -260,6 +262,13 @@ pub(crate) fn add_mount(
         );
     }
 
+    let constraints = mount_constraints(volume, id);
+    edit::all([add("resources", &mount)].into_iter().chain(constraints.iter().map(add_constraint)))
+}
+
+/// The constraints of the file system resource with this id.
+pub(crate) fn mount_constraints(volume: &Definition, id: &str) -> [Doc; 3] {
+    let [_, drbd] = clones(&volume.name);
     let with = format!("{id}-with-{drbd}");
     let after = format!("{id}-after-{drbd}");
     let colocation = [
@@ -276,26 +285,27 @@ pub(crate) fn add_mount(
         ("then", id),
         ("then-action", "start"),
     ];
-    edit::all([
-        add("resources", &mount),
-        add("constraints", &node_list(id, volume.nodes())),
-        constraint("rsc_colocation", &colocation),
-        constraint("rsc_order", &order),
-    ])
+    [
+        node_list(id, volume.nodes()),
+        Doc::with_attrs("rsc_colocation", &colocation),
+        Doc::with_attrs("rsc_order", &order),
+    ]
 }
 
 /// Lets a resource run only where another one does, and after it.
 pub fn add_user(used: &str, user: &str) -> Operation {
+    // Another member of the same group may have added them.
+    edit::all(
+        use_constraints(used, user).map(|element| edit::modify("constraints", &element, true)),
+    )
+}
+
+pub(crate) fn use_constraints(used: &str, user: &str) -> [Doc; 2] {
     let with = xml_id(&format!("{user}-with-{used}"));
     let after = xml_id(&format!("{user}-after-{used}"));
     let colocation = [("id", &*with), ("rsc", user), ("with-rsc", used), ("score", "INFINITY")];
     let order = [("id", &*after), ("first", used), ("then", user)];
-
-    // Another member of the same group may have added them.
-    let set = |kind, attributes: &[_]| {
-        edit::modify("constraints", &Doc::with_attrs(kind, attributes), true)
-    };
-    edit::all([set("rsc_colocation", &colocation), set("rsc_order", &order)])
+    [Doc::with_attrs("rsc_colocation", &colocation), Doc::with_attrs("rsc_order", &order)]
 }
 
 /// Mounts a volume only where another one is. The scheduler would otherwise promote them independently, and a

@@ -3,6 +3,7 @@
 //! The command does that, and not the procedure, so that they are also given while the DC runs release 0.4.0.
 
 use admin_base::dates::Date;
+use application_workload::application::history::History;
 use application_workload::application::{Definition, new_data};
 use application_workload::deployment::{Order, Purpose};
 use cib_store::Operation;
@@ -18,6 +19,9 @@ pub fn order_imported_data(before: &Doc, after: &mut Doc, source: &Source) {
     let previous = Definition::of(before, &source.name, &source.services);
     let wanted = Definition::of(after, &source.name, &source.services);
     new_data::order(after, &source.name, &previous, &wanted);
+    if wanted != previous {
+        History::note_import(after, &source.name);
+    }
 }
 
 /// Call before `work`, which carries out `order`, begins.

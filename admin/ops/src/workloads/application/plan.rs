@@ -19,6 +19,7 @@ use crate::judge::faults;
 use crate::operate::update;
 use crate::shared::edit::no_such;
 use crate::state::status;
+use crate::writing::needs::Authority;
 use crate::{Cluster, ErrorKind};
 
 /// The operator's settings for a deployment.
@@ -42,6 +43,11 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// The right to change what this application needs.
+    pub fn authority(&self) -> Authority {
+        Authority::OfApplication(self.order.application.clone())
+    }
+
     /// `imported` is the CIB with the file's services.
     ///
     /// # Errors

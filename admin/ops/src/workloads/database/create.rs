@@ -9,7 +9,8 @@ use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_procedures::kinds::Work;
 use database_replication::{list, names};
 use database_workload::database::forget_record;
-use database_workload::{Adoption, follow};
+pub(super) use database_workload::needs::read_address_id;
+use database_workload::{Adoption, follow, needs};
 
 use super::adopt::AdoptedResource;
 use super::parameters::{self, default, get};
@@ -37,17 +38,9 @@ pub(super) fn address_id(id: &str) -> String {
     names::address(id)
 }
 
-pub(super) fn read_address_id(id: &str) -> String {
-    format!("{id}-read-address")
-}
-
-fn nodes_id(id: &str) -> String {
-    format!("{id}-nodes")
-}
-
 /// The nodes that the database was limited to.
 pub(super) fn listed_nodes(cib: &Doc, id: &str) -> Option<Vec<String>> {
-    let expressions = cib.root().find_id(&nodes_id(id))?.descendants();
+    let expressions = cib.root().find_id(&needs::nodes_id(id))?.descendants();
     let named = expressions.filter(|element| element.attr("attribute") == Some("#uname"));
     let nodes: Vec<String> =
         named.filter_map(|element| Some(element.attr("value")?.to_owned())).collect();
@@ -204,7 +197,7 @@ fn configured(
     former: Option<&AdoptedResource>,
 ) -> anyhow::Result<Doc> {
     let New { id, nodes, .. } = new;
-    let (clone, score) = (format!("{id}-clone"), names::score(id));
+    let clone = format!("{id}-clone");
     let words =
         |text: &str| -> Vec<String> { text.split_whitespace().map(str::to_owned).collect() };
     let pairs = params.iter().map(|(name, value)| format!("{name}={value}"));
@@ -212,16 +205,10 @@ fn configured(
         words(&format!("primitive {id} {AGENT}")).into_iter().chain(pairs).chain(words(OPERATIONS));
     // An inherited stickiness must not outweigh the promotion scores.
     let limit = if nodes.is_empty() { String::new() } else { format!("clone-max={}", nodes.len()) };
-    let others: Vec<String> = nodes.iter().map(|node| format!("#uname ne {node}")).collect();
-    let banned =
-        if nodes.is_empty() { "#kind ne cluster".to_owned() } else { others.join(" and ") };
     let mut entries = vec![
         primitive.collect(),
         words(&format!("clone {clone} {id} meta promotable=true resource-stickiness=1 {limit}")),
-        words(&format!(
-            "location {} {clone} resource-discovery=never rule score=-INFINITY {banned}",
-            nodes_id(id)
-        )),
+        needs::on_nodes(id, &clone, nodes).words,
     ];
     let vip = |name: &str, ip: &str| {
         let start = words(&format!("primitive {name} ocf:systole:vip"))
@@ -235,26 +222,12 @@ fn configured(
             && primitives(cib).any(|p: Node<'_>| parameter(p, "ip").as_deref() == Some(ip))
     };
     if let Some(ip) = new.address.as_deref().filter(|ip| !is_kept(ip)) {
-        let name = address_id(id);
-        entries.push(vip(&name, ip));
-        entries.push(words(&format!("colocation {name}-with-primary {name} with {clone} score=INFINITY with-rsc-role=Promoted")));
-        let order = |suffix: &str, rest: &str| {
-            words(&format!("order {name}-{suffix} {clone} then {name} symmetrical=false {rest}"))
-        };
-        entries.push(order("after-promotion", "first-action=promote then-action=start"));
-        // Clients are served until the server shuts down, and are told of that.
-        entries.push(order("after-demotion", "first-action=demote then-action=stop kind=Optional"));
+        entries.push(vip(&address_id(id), ip));
+        entries.extend(needs::of_address(id, &clone).into_iter().map(|need| need.words));
     }
     if let Some(ip) = new.read_address.as_deref().filter(|ip| !is_kept(ip)) {
-        let name = read_address_id(id);
-        entries.push(vip(&name, ip));
-        entries.push(words(&format!(
-            "colocation {name}-with-instance {name} with {clone} score=INFINITY"
-        )));
-        entries.push(words(&format!(
-            "location {name}-on-replica {name} rule score=100 defined {score}"
-        )));
-        entries.push(words(&format!("location {name}-on-standby {name} rule score=100 defined {score} and {score} lt:number 1000")));
+        entries.push(vip(&read_address_id(id), ip));
+        entries.extend(needs::of_read_address(id, &clone).into_iter().map(|need| need.words));
     }
     let mut after =
         entries.iter().try_fold(cib.clone(), |cib, entry| text::with_entry(&cib, entry))?;

@@ -26,6 +26,9 @@ pub struct History {
     pub data: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicated: Option<Replicated>,
+    /// Whether an import has changed the application since the latest revision.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_replaced: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,8 +65,23 @@ impl History {
         json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
     }
 
+    /// The latest revision, unless an import has replaced it.
+    pub(crate) fn current(&self) -> Option<&Revision> {
+        if self.is_replaced { None } else { self.revisions.last() }
+    }
+
+    /// Notes that an import has replaced the latest revision, so that nothing is compared with it any more.
+    pub fn note_import(cib: &mut Doc, application: &str) {
+        let mut history = History::read(cib, application);
+        if history.current().is_some() {
+            history.is_replaced = true;
+            history.write(cib, application);
+        }
+    }
+
     /// Adds a revision, unless the latest one has the same definition.
     pub(crate) fn add(&mut self, definition: &Definition, origin: &str, at_s: i64) {
+        self.is_replaced = false;
         let latest = self.revisions.last();
         if definition.services.is_empty()
             || latest.is_some_and(|latest| latest.definition == *definition)
