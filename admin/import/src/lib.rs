@@ -1,4 +1,4 @@
-//! Imports another program's configuration.
+//! Imports XML, or another program's configuration.
 //!
 //! Each format has a module that applies the file to [`ImportState`], a copy of the cluster's CIB. Input that a
 //! module does not consume becomes a warning with its line: see `words` for pcs and crm.
@@ -20,9 +20,11 @@ mod state;
 #[cfg(test)]
 mod testing;
 mod words;
+mod xml;
 
 use std::path::Path;
 
+use admin_ops::syntax::xml_file::is_xml;
 use anyhow::{Context, ensure};
 
 use crate::agents::Agents;
@@ -33,6 +35,9 @@ pub use crate::state::ImportState;
 pub use application_compose::{
     Engine, Engines, OneOff, Options as ComposeOptions, Purpose, Replication, compose_files,
 };
+
+/// The size limit for all formats but XML, where a whole CIB with its status can be much larger.
+const SCRIPT_MAX: usize = 4 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -92,15 +97,24 @@ pub fn read(
     compose: &application_compose::Options,
 ) -> anyhow::Result<ImportState> {
     let shown = path.display();
-    let text = common_fs::read_input(path)?;
+    let text = admin_base::input::read(path)?;
+    if is_xml(&text) {
+        let is_deployment = compose.purpose == application_compose::Purpose::Deploy;
+        ensure!(!is_deployment, "{shown} is XML, and not a Compose file; use 'systole import'");
+        ensure!(format.is_none(), "{shown} is XML; omit --format");
+        xml::read(&mut found, &text).with_context(|| format!("cannot import {shown}"))?;
+        return Ok(found);
+    }
+
     ensure!(
-        !text.trim_start().starts_with('<'),
-        "{shown} is XML: use 'systole apply' for a CIB or a part of one"
+        text.len() <= SCRIPT_MAX,
+        "cannot read {shown}: the file is larger than {} MiB",
+        SCRIPT_MAX >> 20
     );
     let mut repairs = Vec::new();
     let repaired = repair::repaired(&text, crmsh::is_statement, &mut repairs);
     let format = format.or_else(|| Format::of(&text, &repaired)).with_context(|| {
-        format!("{shown} is not a Compose, crm or pcs file; specify its format with --format")
+        format!("{shown} is not an XML, Compose, crm or pcs file; specify its format with --format")
     })?;
     if matches!(format, Format::Crm | Format::Pcs) {
         found.notes = repairs;

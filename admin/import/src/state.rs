@@ -13,6 +13,7 @@ use std::iter::successors;
 use std::time::{Duration, Instant};
 
 use admin_ops::shared::edit::{KINDS, pair, xml_id};
+use admin_ops::syntax::xml_file::WITH_FOREIGN_ID;
 use anyhow::{Context, bail, ensure};
 use application_compose::Source;
 use cib_xml::{Doc, Node, NodeId};
@@ -26,8 +27,6 @@ use warnings::Skipped;
 const REPLICAS_MAX: u32 = 1000;
 /// Time limit for applying a file. Typical files take a fraction of a second.
 const TIME_MAX: Duration = Duration::from_secs(30);
-/// Elements whose id refers to another element, a user or a node.
-const FOREIGN: [&str; 6] = ["acl_target", "acl_user", "node", "obj_ref", "resource_ref", "role"];
 /// Constraint attributes that reference resources.
 pub(super) const REFERENCES: [&str; 4] = ["rsc", "with-rsc", "first", "then"];
 
@@ -39,6 +38,10 @@ pub struct ImportState {
     first_new: usize,
     /// `None` without a cluster.
     pub(super) info: Option<Info>,
+    /// Whether the CIB is in a file, to which nodes can be added freely.
+    pub is_file: bool,
+    /// Whether the input was XML. That may have been saved from a cluster, with the state of its agents.
+    pub is_xml: bool,
     /// Whether a definition replaces an existing one. False for create commands.
     pub(super) replaces: bool,
     started: Instant,
@@ -89,6 +92,8 @@ impl ImportState {
             doc,
             configuration,
             info,
+            is_file: false,
+            is_xml: false,
             replaces: true,
             started: Instant::now(),
             line: 0,
@@ -232,7 +237,7 @@ impl ImportState {
         let configuration = self.doc.node(self.configuration);
         self.doc.elements_with_id(id).find(|node| {
             node.attr("id") == Some(id)
-                && !FOREIGN.contains(&node.name())
+                && !WITH_FOREIGN_ID.contains(&node.name())
                 && node.is_within(configuration)
         })
     }
@@ -448,7 +453,7 @@ pub(super) fn resources_of(constraint: Node<'_>) -> impl Iterator<Item = &str> {
 }
 
 /// Names of an element's optional settings, excluding child resources.
-fn settings(element: Node<'_>) -> BTreeSet<String> {
+pub(super) fn settings(element: Node<'_>) -> BTreeSet<String> {
     const OPTIONAL: [&str; 5] =
         ["description", "influence", "node-attribute", "resource-discovery", "role"];
     let parts = element.children().filter(|child| !KINDS.contains(&child.name()));

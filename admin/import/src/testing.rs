@@ -6,7 +6,7 @@ use crm_api::Info;
 use super::state::ImportState;
 
 /// Two nodes, a group with two members, a standalone resource, a constraint, a fencing level and defaults.
-const CLUSTER: &str = r#"<cib validate-with="pacemaker-3.9" admin_epoch="0" epoch="1" num_updates="0"><configuration>
+pub(super) const CLUSTER: &str = r#"<cib validate-with="pacemaker-3.9" admin_epoch="0" epoch="1" num_updates="0"><configuration>
 <crm_config/><nodes><node id="1" uname="alpha"/><node id="2" uname="beta"/></nodes><resources>
 <group id="shop"><primitive id="files" class="ocf" provider="x" type="y"/>
 <primitive id="db" class="ocf" provider="x" type="y"><instance_attributes id="web-instance_attributes">
@@ -44,7 +44,7 @@ impl Imported {
     }
 
     #[track_caller]
-    fn onto(cib: &Doc, read: Read, text: &str) -> Imported {
+    pub(super) fn onto(cib: &Doc, read: Read, text: &str) -> Imported {
         let imported =
             Imported::new(ImportState::in_cluster(cib, Info::default()), Some(cib), read, text);
         assert_eq!(admin_ops::writing::preview::schema_problems(&imported.doc), [""; 0], "{text}");

@@ -7,3 +7,4 @@ pub mod diff;
 pub mod entry;
 pub mod replace;
 pub mod text;
+pub mod xml_file;

@@ -13,6 +13,9 @@ pub(crate) struct AgentState {
 }
 
 impl AgentState {
+    /// For a verb without the option.
+    pub(crate) const KEPT: AgentState = AgentState { reset_agent_state: false };
+
     /// Reverts changes to agent state in `after`, unless a reset was requested. Returns one line per reverted
     /// change.
     pub(crate) fn keep(&self, before: &Doc, after: &mut Doc) -> Vec<String> {

@@ -5,37 +5,38 @@
 //! preview, so only what the user has seen is applied.
 
 use std::io::IsTerminal;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use admin_base::exit;
 use admin_ops::ErrorKind;
 use admin_ops::configure::resource::placement::end_of;
 use admin_ops::recovery::expected_data;
-use admin_ops::shared::edit::{delete, difference};
+use admin_ops::shared::edit::{delete, difference, refusal};
 use admin_ops::syntax::replace::with_file;
 use admin_ops::syntax::text;
+use admin_ops::syntax::xml_file::{XmlFile, is_xml};
 use admin_ops::workloads::application::Stored;
-use admin_ops::writing::disruption;
+use admin_ops::writing::{disruption, summary};
 use anyhow::{Context, Error, bail, ensure};
 use application_compose::Source;
 use cib_store::{Version, unconfirmed};
 use cib_xml::Doc;
 
 use crate::agent_state::AgentState;
-use crate::cib::{parse, read};
+use crate::cib::read;
 use crate::outcome::{CHANGES_PENDING, DECLINED};
 use crate::preview::{Outcome, Preview};
 use crate::session::Session;
 use crate::update::Rolling;
 use crate::with_status;
 
-/// Replaces the sections of the configuration that the file contains; other sections and the state
-/// of resource agents are unchanged. Exit status: 0 applied or already up to date, 10 changes pending (dry run),
+/// Replaces the sections of the configuration that the file contains, and so deletes what they lack; 'systole
+/// import' only adds. Other sections and the state of resource agents are unchanged. Exit status: 0 applied or already up to date, 10 changes pending (dry run),
 /// 11 declined.
 #[derive(clap::Args)]
 #[command(mut_arg("rolling", |arg| arg.conflicts_with("confirm_within")))]
 pub(crate) struct Args {
-    /// File with a CIB, or its <configuration>, containing the sections to replace, or with a complete
+    /// File with a CIB, a <configuration>, one section, one element to add or replace, or a complete
     /// configuration in text format (see 'systole config'); `-` for standard input
     file: PathBuf,
     #[command(flatten)]
@@ -67,22 +68,62 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     }
 
     let before = session.cib()?;
-    let is_xml = file.trim_start().starts_with('<');
-    let after = if is_xml {
-        with_file(&before, &parse(&args.file, &file)?)
-            .map_err(|error| with_status(error, exit::DATAERR))
-    } else {
-        text::parse(&before, &file).map_err(|error| with_status(error, exit::CONFIG))
+    let context = || format!("{} cannot be applied", args.file.display());
+    let xml = if is_xml(&file) { Some(read_xml(&file).with_context(context)?) } else { None };
+    let after = match xml.as_ref().and_then(|xml| xml.roots().next()) {
+        Some(root) => with_file(&before, &Doc::from_node(root))
+            .map_err(|error| with_status(error, exit::DATAERR)),
+        None => text::parse(&before, &file).map_err(|error| with_status(error, exit::CONFIG)),
     };
-    let mut after = after.with_context(|| format!("{} cannot be applied", args.file.display()))?;
+    let mut after = after.with_context(context)?;
+    let mut notes = Notes::on_saved_configuration(&before, &mut after, &args.agent_state);
 
-    admin_ops::operate::update::keep_digests(&before, &mut after);
-    let warnings = expected_data::describe(&before, &after);
-    let left_alone = args.agent_state.keep(&before, &mut after);
+    // This comes first, because it also explains most refusals.
+    if let Some(warning) = deletion_warning(&before, &after, &args.file) {
+        session.warn(&warning);
+        if session.json {
+            notes.warnings.insert(0, warning);
+        }
+    }
+    if let Some(xml) = &xml {
+        xml.validate(&after).with_context(|| format!("nothing was changed: {}", context()))?;
+    }
 
-    let notes = Notes { left_alone, warnings, ..Notes::default() };
     let rolling = if args.rolling.rolling { Some(&args.rolling) } else { None };
     preview_and_change(session, &before, &after, &args.asking, notes, rolling)
+}
+
+/// Parses a file that has one outermost element.
+fn read_xml(text: &str) -> anyhow::Result<XmlFile<'_>> {
+    let file = XmlFile::parse(text).map_err(|error| with_status(error, exit::DATAERR))?;
+    if let Some(second) = file.roots().nth(1) {
+        let reason = format!(
+            "{}: a second outermost element; 'systole import' adds any number of them. To replace several \
+             sections, enclose them in <configuration>",
+            file.place(second)
+        );
+        return Err(refusal(exit::DATAERR, reason));
+    }
+    Ok(file)
+}
+
+/// Names the entries that a file deletes by not having them.
+fn deletion_warning(before: &Doc, after: &Doc, file: &Path) -> Option<String> {
+    const NAMES_MAX: usize = 10;
+
+    let mut names = summary::deleted(before, after);
+    if names.is_empty() {
+        return None;
+    }
+    if names.len() > NAMES_MAX {
+        let more = names.split_off(NAMES_MAX).len();
+        names.push(format!("and {more} more"));
+    }
+    Some(format!(
+        "this deletes what {} does not mention: {}; 'systole import' adds and updates without deleting",
+        file.display(),
+        names.join(", ")
+    ))
 }
 
 /// Like [`change_cib`], for a configuration that may predate the current agent state.
@@ -120,6 +161,20 @@ pub(crate) struct Notes {
     pub(crate) warnings: Vec<String>,
     /// An application whose secrets must be stored first.
     pub(crate) application: Option<Source>,
+}
+
+impl Notes {
+    /// Keeps the state in `after` that a file from an earlier time or another cluster must not bring back.
+    pub(crate) fn on_saved_configuration(
+        before: &Doc,
+        after: &mut Doc,
+        agent_state: &AgentState,
+    ) -> Notes {
+        admin_ops::operate::update::keep_digests(before, after);
+        let warnings = expected_data::describe(before, after);
+        let left_alone = agent_state.keep(before, after);
+        Notes { left_alone, warnings, ..Notes::default() }
+    }
 }
 
 /// Previews the change from `before` to `after`, asks for confirmation, and applies it, as a rolling update if

@@ -11,12 +11,12 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ),
     (
         "Change the configuration",
-        &["apply", "edit", "confirm", "history", "config", "property", "cib"],
+        &["import", "apply", "edit", "confirm", "history", "config", "property", "cib"],
     ),
     ("Set up a cluster", &["demo", "cluster", "stonith", "sbd", "quorum", "keygen", "web"]),
     ("Manage access, alerts and sites", &["acl", "secret", "alert", "tag", "ticket"]),
     ("Examine one subject", &["readiness", "verify", "doctor", "membership", "support-bundle"]),
-    ("Move from Pacemaker", &["import", "compare", "takeover"]),
+    ("Move from Pacemaker", &["compare", "takeover"]),
     ("Daemons and manuals", &["daemon", "remote", "witness", "completion", "man"]),
 ];
 

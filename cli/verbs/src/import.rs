@@ -1,25 +1,27 @@
-//! `systole import`: imports another program's configuration.
+//! `systole import`: adds XML, or another program's configuration.
 
 use std::path::PathBuf;
 
 use admin_import::ImportState;
 use admin_ops::workloads::application;
+use admin_ops::writing::needs::Authority;
 use application_compose::{Options as ComposeOptions, Purpose, Source};
 use cib_xml::{Doc, Style};
 use clap::ValueEnum;
 
+use crate::agent_state::AgentState;
 use crate::apply::{ConfirmOptions, Notes, preview_and_change};
 use crate::cib::as_json;
 use crate::session::Session;
 use crate::{print_json, warn};
 
-/// Adds the contents of the file to the configuration, after previewing the effects. A definition replaces
-/// the one with the same name; pcs and crm commands behave as in those tools. Exit status: 0 imported or
+/// Adds the contents of the file to the configuration, after previewing the effects. Nothing is deleted. A
+/// definition replaces the one with the same id; pcs and crm commands behave as in those tools. Exit status: 0 imported or
 /// already up to date, 10 changes pending (dry run), 11 declined.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A Compose file, the output of 'crm configure show' or 'pcs config', or a script with 'pcs' or
-    /// 'crm configure' commands; `-` for standard input
+    /// XML (elements, sections or a whole CIB), a Compose file, the output of 'crm configure show' or 'pcs config',
+    /// or a script with 'pcs' or 'crm configure' commands; `-` for standard input
     file: PathBuf,
     /// Input format (default: detected from the content)
     #[arg(long, value_enum)]
@@ -123,12 +125,18 @@ pub(crate) fn print(args: &Args, json: bool) -> anyhow::Result<()> {
 
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let before = session.cib()?;
-    let mut found = read(args, ImportState::in_cluster(&before, session.info()?))?;
+    let mut target = ImportState::in_cluster(&before, session.info()?);
+    target.is_file = !session.is_live();
+
+    let mut found = read(args, target)?;
     let mut after = found.finish(Some(&before))?;
     found.notes.iter().for_each(|note| session.warn(note));
 
     let notes = match found.application.take() {
         Some(source) => notes_on_application(session, source, &before, &mut after)?,
+        None if found.is_xml => {
+            Notes::on_saved_configuration(&before, &mut after, &AgentState::KEPT)
+        }
         None => Notes::default(),
     };
     let status = preview_and_change(session, &before, &after, &args.asking, notes, None)?;
@@ -146,6 +154,8 @@ fn notes_on_application(
     after: &mut Doc,
 ) -> anyhow::Result<Notes> {
     application::ensure_supported(session)?;
+    session.authority = Authority::OfApplication(source.name.clone());
+
     let warnings = application::data_left_behind(before, after, &source);
     let mut notes = Notes { changes: source.changes.clone(), warnings, ..Notes::default() };
 

@@ -270,7 +270,7 @@ enum Noun {
     /// Deploy and operate applications from Compose files
     #[command(subcommand)]
     App(app::Verb),
-    /// Import resources from a Compose file, or from a crm or pcs configuration
+    /// Add resources and constraints from XML, a Compose file, or a crm or pcs configuration
     Import(import::Args),
     /// Show configuration changes and their effects; undo them
     History(history::Args),

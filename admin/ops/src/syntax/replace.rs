@@ -12,6 +12,11 @@ use crm_procedures::registry::is_record;
 pub const CLUSTER_MAINTAINED_OPTIONS: [&str; 4] =
     ["have-watchdog", "dc-version", "cluster-infrastructure", "cluster-name"];
 
+/// Whether a block of cluster options is a record that the cluster maintains, and no file can set.
+pub fn is_maintained_block(block: Node<'_>) -> bool {
+    is_record(workloads_list::ALL, block) || unconfirmed::is_holder(block)
+}
+
 /// The CIB that results from applying `file`: a CIB, a configuration, a section, or one element of a section.
 ///
 /// # Errors
@@ -34,6 +39,9 @@ pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
             doc.detach(old);
         }
         doc.attach(configuration, new, before);
+        if section.name() == "nodes" {
+            keep_members(&mut doc, new);
+        }
         if section.name() == "crm_config" {
             keep_maintained_options(&mut doc, live, new);
             keep_unconfirmed(&mut doc, live, new);
@@ -42,6 +50,18 @@ pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
     }
     marks::copy_missing_marks(&mut doc, live);
     Ok(doc)
+}
+
+/// The cluster would add its members again at once. A file from another cluster may have other ids for their names,
+/// which would make second nodes of them.
+fn keep_members(doc: &mut Doc, nodes: NodeId) {
+    for (id, name) in crm_health::preview::members(doc) {
+        let namesake = doc.node(nodes).children().find(|node| node.attr("uname") == Some(&name));
+        if let Some(namesake) = namesake.map(Node::id) {
+            doc.set_attr(namesake, "id", &id);
+        }
+    }
+    crm_health::preview::restore_members(doc);
 }
 
 /// Keeps the live state of a change that awaits confirmation; the file may be older.

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::Role;
-use cib_xml::Doc;
+use cib_xml::{Doc, Node};
 
+use crate::shared::edit::KINDS;
 use crate::state::status::view_of;
 use crate::syntax::text;
 use crate::writing::preview;
@@ -25,6 +26,41 @@ pub fn entries(before: &Doc, after: &Doc) -> Vec<String> {
         lines.push("Updated the CIB.".to_owned());
     }
     lines
+}
+
+/// The ids of the resources, constraints and other entries that a change deletes, and the names of such options.
+pub fn deleted(before: &Doc, after: &Doc) -> Vec<String> {
+    let kept = BTreeSet::from_iter(named_entries(after));
+    let gone = named_entries(before).into_iter().filter(|entry| !kept.contains(entry));
+    gone.map(|(_, name)| name.to_owned()).collect()
+}
+
+/// The section and the name of each entry. The cluster itself restores the entries of its nodes.
+fn named_entries(cib: &Doc) -> Vec<(&str, &str)> {
+    let mut all = Vec::new();
+    for section in cib.root().children_named("configuration").flat_map(Node::children) {
+        let names: Vec<&str> = match section.name() {
+            "nodes" => Vec::new(),
+            "resources" => {
+                let is_resource = |element: &Node<'_>| {
+                    element.name() == "template" || KINDS.contains(&element.name())
+                };
+                section
+                    .descendants()
+                    .filter(is_resource)
+                    .filter_map(|resource| resource.attr("id"))
+                    .collect()
+            }
+            "crm_config" | "rsc_defaults" | "op_defaults" => section
+                .children()
+                .flat_map(Node::children)
+                .filter_map(|pair| pair.attr("name"))
+                .collect(),
+            _ => section.children().filter_map(|entry| entry.attr("id")).collect(),
+        };
+        all.extend(names.into_iter().map(|name| (section.name(), name)));
+    }
+    all
 }
 
 fn entries_by_name(cib: &Doc) -> BTreeMap<String, String> {

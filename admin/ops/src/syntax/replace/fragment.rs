@@ -3,19 +3,7 @@
 use anyhow::{Context, bail};
 use cib_xml::{Doc, Node};
 
-/// The section for each kind of element.
-const SECTIONS: [(&str, &[&str]); 10] = [
-    ("resources", &["primitive", "group", "clone", "master", "bundle", "template"]),
-    ("constraints", &["rsc_location", "rsc_colocation", "rsc_order", "rsc_ticket"]),
-    ("fencing-topology", &["fencing-level"]),
-    ("tags", &["tag"]),
-    ("acls", &["acl_role", "acl_target", "acl_group"]),
-    ("alerts", &["alert"]),
-    ("crm_config", &["cluster_property_set"]),
-    ("nodes", &[]),
-    ("rsc_defaults", &[]),
-    ("op_defaults", &[]),
-];
+use crate::syntax::xml_file::SECTIONS;
 
 /// A `<configuration>` with the section that results from the fragment. An element replaces the one of its kind
 /// with the same id, or is appended.
