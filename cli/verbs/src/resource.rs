@@ -239,6 +239,9 @@ pub(crate) enum Verb {
         /// Only on this node
         #[arg(long)]
         node: Option<String>,
+        /// The cause of failed starts is repaired: 'check' no longer counts them against the node
+        #[arg(long)]
+        repaired: bool,
     },
     /// Put resources into a group, to be started in this order
     Group {
@@ -484,7 +487,12 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
         }
         Verb::Ban { id, node, limits } => ban(session, id, node, &limits),
         Verb::Clear { id } => session.command(&Command::Resource(id, ResourceAction::Clear)),
-        Verb::Cleanup { ids, all, node } => clean_up(session, &ids, all, node),
+        Verb::Cleanup { ids, all, node, repaired } => {
+            if repaired {
+                resource::declare_repaired(session, &ids, node.clone())?;
+            }
+            clean_up(session, &ids, all, node)
+        }
         Verb::Group { group, ids, position } => session.change_as(&|cib| {
             position.apply(cib, resource::group(cib, &group, &ids)?, &group, &ids)
         }),
@@ -597,6 +605,12 @@ fn clean_up(
 ) -> anyhow::Result<()> {
     let resources = if ids.is_empty() { "all resources".to_owned() } else { ids.join(", ") };
     let nodes = node.clone().unwrap_or_else(|| "all nodes".to_owned());
+
+    // Otherwise only resources that have failed are probed, and those do not migrate.
+    if all || !ids.is_empty() {
+        let names = Vec::from_iter(resource::tracked_names(&session.cib()?, ids)?);
+        session.await_probes(&names)?;
+    }
 
     if all {
         resource::refresh_all(session, node)?;

@@ -17,9 +17,10 @@ use admin_ops::judge::verify;
 use admin_ops::operate::command::Command;
 use admin_ops::shared::edit::{each, refusal, refused, without_secrets};
 use admin_ops::state::settle;
-use admin_ops::writing::disruption::DisruptionPolicy;
+use admin_ops::writing::disruption::{self, DisruptionPolicy};
+use admin_ops::writing::needs::{self, Authority};
 use admin_ops::writing::transaction::{Plan, Transaction};
-use admin_ops::writing::{preview, summary};
+use admin_ops::writing::{preview, summary, trial};
 use admin_ops::{Cluster, ErrorKind};
 use anyhow::{Context, bail};
 use cib_model::HIDDEN;
@@ -47,6 +48,8 @@ pub(crate) struct Session {
     pub(crate) json: bool,
     /// Accept invalid changes.
     pub(crate) force: bool,
+    /// Whose needs the command may change.
+    pub(crate) authority: Authority,
     /// CIB file used instead of the running cluster.
     pub(crate) file: Option<PathBuf>,
     /// Whether each change is checked and reported; not in a batch, whose caller checks the result as a whole.
@@ -131,6 +134,7 @@ impl Session {
             cluster,
             json,
             force: false,
+            authority: Authority::General,
             file: None,
             checks_changes: true,
             reports: false,
@@ -336,12 +340,12 @@ impl Session {
     }
 
     /// Refuses a change that cannot work, unless it is forced. Returns the warnings that it adds.
-    pub(crate) fn check(&self, before: &Doc, after: &Doc) -> anyhow::Result<Vec<String>> {
+    pub(crate) fn check(&mut self, before: &Doc, after: &Doc) -> anyhow::Result<Vec<String>> {
         self.check_as(Writer::Native, before, after)
     }
 
     pub(crate) fn check_as(
-        &self,
+        &mut self,
         writer: Writer,
         before: &Doc,
         after: &Doc,
@@ -353,7 +357,15 @@ impl Session {
             audit::surroundings(before, None, Vec::new())
         };
 
-        let review = Change { before, after, writer, agents: &Installed, surroundings }.review();
+        let mut review =
+            Change { before, after, writer, agents: &Installed, surroundings }.review();
+        let authority =
+            if writer == Writer::Native { &self.authority } else { &Authority::Overriding };
+        needs::add_breaches(&mut review, before, after, authority);
+        if writer == Writer::Native {
+            trial::add_objections(&mut review, &mut self.cluster, before, after)?;
+        }
+
         let Some(reasons) = review.refusal("\n") else { return Ok(review.warning_texts()) };
         let reason =
             format!("{reasons}\nnothing was changed; use --force to make the change anyway");
@@ -382,6 +394,12 @@ impl Session {
             self.before = Some(before.clone());
         }
         Ok(before)
+    }
+
+    /// Waits, or refuses, while one of the resources with these names migrates. Without names, any resource counts.
+    pub(crate) fn await_probes(&mut self, names: &[String]) -> anyhow::Result<()> {
+        let consent = self.consent(self.wait.unwrap_or_default());
+        disruption::await_probes(&mut self.cluster, names, consent)
     }
 
     /// Changes the CIB without checks or warnings.

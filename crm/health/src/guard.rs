@@ -1,9 +1,10 @@
 //! The part of planned work that needs the scheduler: what is running, and whether a disruption is safe.
 //!
-//! There is one check, whichever command or procedure asks. It covers holds, disruption limits and the copies
-//! of replicated services, and for a node that goes down also quorum and failover readiness.
+//! There is one check, whichever command or procedure asks. It covers holds, disruption limits, live
+//! migrations and the copies of replicated services, and for a node that goes down also quorum and failover readiness.
 
 mod check;
+mod migrations;
 mod observe;
 
 use cib_model::update::Service;
@@ -13,7 +14,7 @@ use crm_procedures::{Facts, Workloads, record, update};
 
 use self::check::Checker;
 
-pub use check::{Verdict, check_change, check_without_reasons, may_object};
+pub use check::{Verdict, check_change, check_probes, check_without_reasons, may_object};
 pub use observe::observe;
 
 /// Makes one round of the DC's decisions.

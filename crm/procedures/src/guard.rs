@@ -62,6 +62,8 @@ pub enum Rule {
     Replication,
     /// A service would have nowhere to run, or lose a part of itself.
     Outage,
+    /// A live migration has begun, and would become a restart.
+    Migration,
 }
 
 impl Objection {
@@ -78,7 +80,7 @@ impl Objection {
     pub fn may_pass(&self) -> bool {
         match self.rule {
             Rule::Claim | Rule::Membership | Rule::Rebooting => true,
-            Rule::Hold | Rule::Replication => true,
+            Rule::Hold | Rule::Replication | Rule::Migration => true,
             Rule::Limit { may_pass } | Rule::Copies { may_pass } => may_pass,
             Rule::Node | Rule::Outage => false,
         }
@@ -86,7 +88,7 @@ impl Objection {
 
     /// Whether it usually passes within seconds, so that a procedure waits without being told to.
     pub fn is_brief(&self) -> bool {
-        matches!(self.rule, Rule::Membership | Rule::Replication)
+        matches!(self.rule, Rule::Membership | Rule::Replication | Rule::Migration)
     }
 }
 
@@ -103,6 +105,9 @@ pub fn listed(objections: &[Objection]) -> String {
 /// The objections, and the way to override them if there is one.
 pub fn refusal(objections: &[Objection]) -> String {
     let mut text = listed(objections);
+    if objections.iter().all(|objection| objection.rule == Rule::Migration) {
+        text += "; repeat the command once the migration has ended, or with --wait";
+    }
     if objections.iter().all(Objection::yields_to_force) {
         text += "; use --force on the command line to override";
     }

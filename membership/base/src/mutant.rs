@@ -107,6 +107,10 @@ mutants! {
     ForecastDeadWitness = "forecast-dead-witness",
     /// The forecast lets a node without quorum keep its resources, although its watchdog resets it.
     ForecastWithoutReset = "forecast-without-reset",
+    /// A preview plans without the members that a change has removed from the configuration.
+    PreviewWithoutMembers = "preview-without-members",
+    /// A change may redirect a live migration that has begun.
+    MigrationUnguarded = "migration-unguarded",
     /// A node promises its reset within the timeout of its watchdog, although it feeds that for longer.
     ShortPromise = "short-watchdog-promise",
     /// The witness votes for every partition.

@@ -541,6 +541,27 @@ pub fn clean_up(
     Ok(())
 }
 
+/// Says that the causes of failed starts are gone, so that the forecast no longer holds them against the nodes. Without
+/// `ids`, that goes for all resources.
+///
+/// # Errors
+/// If a resource is unknown, or the cluster rejects the request.
+pub fn declare_repaired(
+    cluster: &mut Cluster,
+    ids: &[String],
+    node: Option<String>,
+) -> anyhow::Result<()> {
+    cluster.require_protocol(crm_api::inquiry::SINCE)?;
+    if ids.is_empty() {
+        return cluster.ask(Request::ForgetFailedStarts { node, resource: None }).map(drop);
+    }
+
+    for name in tracked_names(&cluster.cib()?, ids.iter())? {
+        cluster.ask(Request::ForgetFailedStarts { node: node.clone(), resource: Some(name) })?;
+    }
+    Ok(())
+}
+
 /// Clears all failures, and probes all resources again.
 ///
 /// # Errors
@@ -597,7 +618,7 @@ fn failed_resources(view: &Overview, node_index: usize) -> BTreeSet<&str> {
 }
 
 /// The [`executor_names`] of resources, all of which must be configured or still tracked.
-pub(crate) fn tracked_names(
+pub fn tracked_names(
     cib: &Doc,
     ids: impl IntoIterator<Item = impl AsRef<str>>,
 ) -> anyhow::Result<BTreeSet<String>> {

@@ -20,7 +20,7 @@ use crate::configure::resource::{self, find, set_meta, set_target_role};
 use crate::fence::fence_preview;
 use crate::shared::edit::NOTHING;
 use crate::state::{node, status};
-use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::disruption::{self, DisruptionPolicy};
 use crate::writing::preview::Changed;
 use crate::writing::transaction::{Transaction, version};
 use crate::{Cluster, ErrorKind};
@@ -372,6 +372,13 @@ fn clean_up(
     let (cib, applied) = (transaction.read(cluster)?, !transaction.dry_run);
     let mut warnings = Vec::new();
     if applied {
+        if id.is_some() {
+            disruption::await_probes(
+                cluster,
+                &Vec::from_iter(resource::tracked_names(&cib, id)?),
+                transaction.policy,
+            )?;
+        }
         resource::clean_up(cluster, id, node.cloned())?;
     } else {
         resource::tracked_names(&cib, id)?;

@@ -13,6 +13,9 @@ use cib_xml::{Doc, Node};
 use common_text::command;
 use crm_api::{Idle, Request};
 use crm_attributes::{Change, Update};
+use crm_procedures::edit;
+use crm_procedures::kinds::NEVER;
+use crm_procedures::pause::Pause;
 use crm_scheduler::DELETING;
 use crm_scheduler::overview::{Overview, RscView};
 
@@ -92,10 +95,36 @@ fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
 
 /// The preview warning about the resources that a change stops before it deletes them.
 pub fn warning(before: &Doc, after: &Doc) -> Option<String> {
-    let ids = Vec::from_iter(stopped_first(before, after)).join(", ");
-    (!ids.is_empty()).then(|| {
-        format!("the deletion first stops {ids}, which temporarily stops all dependent resources")
-    })
+    let stopped = stopped_first(before, after);
+    if stopped.is_empty() {
+        return None;
+    }
+
+    let ids = Vec::from_iter(stopped.iter().map(String::as_str)).join(", ");
+    let dependents = match interrupted_dependents(before, after, &stopped) {
+        names if names.is_empty() => "all dependent resources".to_owned(),
+        names => Vec::from_iter(names).join(", "),
+    };
+    Some(format!("the deletion first stops {ids}, which temporarily stops {dependents}"))
+}
+
+/// The resources that outlast the change, but that are interrupted while those with these ids are stopped.
+fn interrupted_dependents(
+    before: &Doc,
+    after: &Doc,
+    stopped: &BTreeSet<String>,
+) -> BTreeSet<String> {
+    let pauses =
+        stopped.iter().filter_map(|id| Some(Pause::of(edit::resource(before, id)?, NEVER).begin));
+    let Ok(stopping) = self::after(before, &edit::all(pauses)) else { return BTreeSet::new() };
+
+    let plan = crm_health::preview::plan(&stopping, Date::now().time());
+    let changes = plan.summary().iter().filter(|change| change.interrupts());
+    let names = changes.filter_map(|change| change.resource.as_deref()).map(cib_model::base_name);
+    let outlasts = |name: &&str| {
+        edit::resource(after, cib_model::container::bundle_of(name).unwrap_or(name)).is_some()
+    };
+    names.filter(outlasts).map(str::to_owned).collect()
 }
 
 fn updates(ids: &BTreeSet<String>, change: &Change) -> Vec<Update> {

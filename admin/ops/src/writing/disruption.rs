@@ -1,4 +1,4 @@
-//! Checks planned changes against holds, disruption limits and the copies of replicated services.
+//! Checks planned changes against holds, disruption limits, live migrations and the copies of replicated services.
 //!
 //! [`crm_health::guard`] finds the violations, each an [`Objection`]. This module gives it its input, and acts on the
 //! result: a [`DisruptionPolicy`] says whether to wait, refuse or go on. There are three kinds of check:
@@ -25,8 +25,8 @@ use crate::{Cluster, ErrorKind};
 
 /// Interval between checks while a change waits for a hold or limit.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a change waits for a standby to catch up, even if the user has not asked to wait. That is enough for a
-/// standby that has just started, and keeps the refusal prompt if one is broken.
+/// How long a change waits for a standby to catch up or a migration to end, even if the user has not asked to wait. That
+/// is enough for a standby that has just started or a small machine, and keeps the refusal prompt otherwise.
 const BRIEF_WAIT: Duration = Duration::from_secs(5);
 /// Maximum attempts of a conditional write.
 const ATTEMPTS_MAX: u32 = 50;
@@ -79,7 +79,10 @@ impl Waiter {
         let DisruptionPolicy::Wait { mut max_wait, on_wait } = self.policy else {
             return Err(refusal(objections));
         };
-        if objections.iter().all(|objection| objection.rule == Rule::Replication) {
+        if objections
+            .iter()
+            .all(|objection| matches!(objection.rule, Rule::Replication | Rule::Migration))
+        {
             max_wait = max_wait.max(BRIEF_WAIT);
         }
 
@@ -137,6 +140,36 @@ pub(crate) fn check(cluster: &mut Cluster, before: &Doc, after: &Doc) -> anyhow:
     }
     let facts = facts::with_cib(cluster, before.clone())?;
     Ok(crm_health::guard::check_change(workloads_list::ALL, facts, after))
+}
+
+/// Waits until the resources with these names, or without any all, may be probed again.
+///
+/// # Errors
+/// If one of them is still migrating when the `policy` allows no more waiting.
+pub fn await_probes(
+    cluster: &mut Cluster,
+    names: &[String],
+    policy: DisruptionPolicy,
+) -> anyhow::Result<()> {
+    if policy.is_forced() || !cluster.is_live() {
+        return Ok(());
+    }
+
+    let is_meant =
+        |id: &str| names.is_empty() || names.iter().any(|name| cib_model::base_name(name) == id);
+    let mut waiter = Waiter::new(policy);
+    loop {
+        let cib = cluster.cib()?;
+        if !needs_check(&cib) {
+            return Ok(());
+        }
+        let facts = facts::with_cib(cluster, cib)?;
+        let found = crm_health::guard::check_probes(workloads_list::ALL, facts, is_meant);
+        if found.is_empty() {
+            return Ok(());
+        }
+        waiter.wait_or_refuse(&found)?;
+    }
 }
 
 /// Whether a change of this CIB can meet an objection that this user is able to find.

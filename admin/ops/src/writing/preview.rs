@@ -1,18 +1,19 @@
 //! Previews a configuration change without sending it: the differences, the warnings that it adds, and the actions that
 //! the scheduler would plan for the result.
 
+use admin_base::dates::Date;
 use admin_base::rules::{Agents, Review};
 use anyhow::bail;
 use cib_store::Version;
 use cib_xml::Doc;
 use crm_readiness::Verdict;
-use crm_scheduler::{PlanFlags, explain, schedule_model};
+use crm_scheduler::explain;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::Cluster;
 pub use crate::shared::edit::after;
 use crate::syntax::diff::between;
-use crate::{Cluster, model_of};
 
 /// The predicted effects of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -72,16 +73,15 @@ pub fn differences(before: &Doc, after: &Doc) -> Vec<String> {
     between(before, &after)
 }
 
-/// A CIB's schema violations.
+/// A CIB's schema violations. They name no lines, because the user has never seen the text of this CIB.
 pub fn schema_problems(doc: &Doc) -> Vec<String> {
-    cib_schema::validate(doc).iter().map(ToString::to_string).collect()
+    let problems = cib_schema::validate(doc).into_iter();
+    problems.map(|problem| format!("{}: {}", problem.path, problem.message)).collect()
 }
 
 /// The actions that the cluster would take for the CIB `after`.
 pub fn effects(after: &Doc) -> Vec<String> {
-    let (model, now) = model_of(after.clone());
-    let plan = schedule_model(model, now, PlanFlags::for_explanation(), 0);
-    explain::effects(&plan)
+    explain::effects(&crm_health::preview::plan(after, Date::now().time()))
 }
 
 /// A warning for each service that the CIB `after` would start on a node that has failed a readiness check for it.
@@ -90,12 +90,15 @@ pub fn effects(after: &Doc) -> Vec<String> {
 /// As [`Cluster::ask`].
 pub fn doubtful_starts(cluster: &mut Cluster, after: &Doc) -> anyhow::Result<Vec<String>> {
     let results = cluster.failover_checks()?.unwrap_or_default();
-    // Avoid the scheduler's run if no check has failed.
+    // Avoid the scheduler's run if no check and no start has failed.
     let mut verdicts = results.values().flat_map(|node| node.verdicts.values());
-    if !verdicts.any(|verdict| matches!(verdict, Verdict::Failed(_))) {
+    let records = results.values().flat_map(|node| &node.starts).flat_map(|starts| starts.values());
+    let has_failed_start =
+        records.flat_map(|own| own.values()).any(|start| start.failure.is_some());
+    if !has_failed_start && !verdicts.any(|verdict| matches!(verdict, Verdict::Failed(_))) {
         return Ok(Vec::new());
     }
 
-    let (model, _) = model_of(after.clone());
+    let model = crm_health::preview::model(after, Date::now().time());
     Ok(crm_health::failover::doubtful_starts(model, &results))
 }

@@ -17,6 +17,7 @@ use crm_scheduler::{Change, PlanFlags, disruption, schedule_model};
 use crm_service::{Mode, Service};
 use membership_base::mutant::{Mutant, mutant};
 
+use super::migrations;
 use crate::failover::Candidate;
 use crate::readiness::stranded;
 use crate::services;
@@ -35,7 +36,9 @@ pub struct Verdict {
 
 /// Whether a change of this CIB can meet an objection. If not, the facts need not be collected.
 pub fn may_object(workloads: Workloads, cib: &Doc) -> bool {
-    disruption::is_guarded(cib) || !workloads.services(cib).is_empty()
+    disruption::is_guarded(cib)
+        || !workloads.services(cib).is_empty()
+        || migrations::are_possible(cib)
 }
 
 /// Checks an operator's change from the CIB in `facts` to `after`.
@@ -43,8 +46,28 @@ pub fn check_change(workloads: Workloads, mut facts: Facts, after: &Doc) -> Verd
     if mutant(Mutant::BlindGuard) {
         facts.reports.clear();
     }
-    let after = Arc::new(Model::from_doc(&Arc::new(after.clone()), facts.now));
+    let after = crate::preview::model(after, facts.now);
     Checker::new(workloads, facts).check_model(&after)
+}
+
+/// Checks that the resources that `is_meant` accepts may be probed again. That erases their history, which is all that
+/// tells a migration from a resource that runs twice.
+pub fn check_probes(
+    workloads: Workloads,
+    facts: Facts,
+    is_meant: impl Fn(&str) -> bool,
+) -> Vec<Objection> {
+    let cluster = Checker::new(workloads, facts);
+    let plan = cluster.plan(&cluster.model);
+
+    let mut found = Vec::new();
+    for (id, description) in migrations::in_flight(&cluster.view, &plan) {
+        if is_meant(base_name(id)) {
+            let reason = format!("{description}, and would be shut down if it were probed now");
+            found.push(Objection::new(Rule::Migration, reason));
+        }
+    }
+    found
 }
 
 /// As [`check_change`], for a user who may not see all of the facts.
@@ -119,12 +142,18 @@ impl Checker {
     fn check_model(&self, after: &Arc<Model>) -> Verdict {
         let mut verdict =
             Verdict { objections: self.check_protections(after), reduces_copies: false };
-        if self.services.is_empty() {
+        if self.services.is_empty() && !migrations::are_possible(&self.facts.cib) {
             return verdict;
         }
 
         let anyway = self.plan(&self.model);
+        let migrations = migrations::in_flight(&self.view, &anyway);
+        if self.services.is_empty() && migrations.is_empty() {
+            return verdict;
+        }
+
         let planned = self.plan(after);
+        verdict.objections.extend(migrations::objections(&migrations, &anyway, &planned));
         for service in &self.services {
             let stopped = stopped_servers(&planned, &service.id);
             let is_affected = !stopped.is_subset(&stopped_servers(&anyway, &service.id));
@@ -137,10 +166,40 @@ impl Checker {
                 verdict.objections.extend(self.check_copies(service, &stopped));
             }
             if ends_term(&planned, service) && !ends_term(&anyway, service) {
-                verdict.objections.extend(loss_with_primary(service));
+                let successor = promoted_node(&planned, &service.id);
+                verdict.objections.extend(loss_with_primary(service, successor));
+                verdict.objections.extend(self.check_backlog(service, successor, &stopped));
             }
         }
         verdict
+    }
+
+    /// Whether writes would pause for a replay after a change of the primary: for that of the successor, or of a standby
+    /// that its commits need, which connects to it only afterwards.
+    fn check_backlog(
+        &self,
+        service: &Service,
+        successor: Option<&str>,
+        stopped: &BTreeSet<&str>,
+    ) -> Option<Objection> {
+        let successor = successor?;
+        let remaining = &self.servers(service) - stopped;
+        let behind = service.nodes_where(|member| member.backlog.is_some());
+
+        let node = if behind.contains(successor) {
+            successor
+        } else if service.servers_among(&(&remaining - &behind)) < service.needed {
+            *behind.intersection(&remaining).find(|node| service.counts_for_commits(node))?
+        } else {
+            return None;
+        };
+
+        let backlog = service.members[node].backlog.as_ref()?;
+        let reason = format!(
+            "with another primary, {} accepts no writes until {node} has replayed {backlog}",
+            service.title()
+        );
+        Some(Objection::new(Rule::Replication, reason))
     }
 
     /// Holds and disruption limits.
@@ -237,7 +296,7 @@ impl Checker {
             objections.extend(self.check_copies(service, &[node].into()));
         }
         if interruption == Interruption::Switchover {
-            objections.extend(loss_with_primary(service));
+            objections.extend(loss_with_primary(service, None));
         }
         objections
     }
@@ -357,11 +416,26 @@ fn protection(objection: &disruption::Objection) -> Objection {
     Objection::new(rule, objection.to_string())
 }
 
-fn loss_with_primary(service: &Service) -> Option<Objection> {
+/// Without a `successor`, only what would be lost with any counts.
+fn loss_with_primary(service: &Service, successor: Option<&str>) -> Option<Objection> {
     let Service { id, noun, lost_with_primary, .. } = service;
-    let reason =
-        format!("with another primary, the {noun} {id} loses {}", lost_with_primary.as_ref()?);
+    let of_successor = successor.and_then(|node| service.members.get(node)?.would_lose.as_ref());
+    let loss = of_successor.or(lost_with_primary.as_ref())?;
+
+    let reason = format!(
+        "with another primary, the {noun} {id} loses {loss} ('systole check' has the remedies)"
+    );
     Some(Objection::new(Rule::Outage, reason))
+}
+
+/// The node on which a plan promotes an instance of a service.
+fn promoted_node<'a>(plan: &'a [Change], id: &str) -> Option<&'a str> {
+    let promotion = plan.iter().find(|change| {
+        change.resource.as_deref().map(base_name) == Some(id)
+            && !change.blocked
+            && change.roles.1 == Role::Promoted
+    })?;
+    promotion.to.as_deref().or(promotion.from.as_deref())
 }
 
 /// Whether a plan demotes or stops a service's primary.
