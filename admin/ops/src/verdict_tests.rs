@@ -844,7 +844,7 @@ fn a_pinned_service_is_down_because_of_its_own_node() {
         crate::shared::edit::after(&cib, &crm_procedures::edit::standby(&cib, "n3", true)).unwrap();
     let outage = Status::of(&facts(settled(standby, &[], &[]))).health.problems.remove(0);
     assert_eq!(outage.steps[0].command, ["systole", "node", "unstandby", "n3"]);
-    assert!(outage.cause.contains("(n3: "), "{outage}");
+    assert!(outage.cause.contains("on n3: the node is in standby"), "{outage}");
 }
 
 fn in_standby(state: ClusterState, node: &str) -> ClusterState {

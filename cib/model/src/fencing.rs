@@ -47,6 +47,14 @@ pub struct FenceDevice {
     pub banned: BTreeSet<String>,
 }
 
+/// What the monitor of a device's resource says about how the device wants to be asked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FenceMonitor {
+    /// `None` if the operator has set `fencing-verify-interval`, which then applies to every device.
+    pub interval: Option<Duration>,
+    pub timeout: Option<Duration>,
+}
+
 /// One `<fencing-level>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FenceLevel {
@@ -109,6 +117,10 @@ impl fmt::Display for NamePattern {
 pub struct Fencing {
     /// Devices not configured as stopped, in configuration order.
     pub devices: Vec<FenceDevice>,
+    /// The devices that are configured as stopped.
+    pub disabled: Vec<FenceDevice>,
+    /// By the id of the device, if it has a recurring monitor.
+    pub monitors: BTreeMap<String, FenceMonitor>,
     /// Ids of watchdog devices that are unused because `fencing-watchdog-timeout` is not set.
     pub unused_watchdogs: Vec<String>,
     /// In the order of the CIB.
@@ -146,6 +158,11 @@ pub fn fencing_on(cib: Node<'_>, now: Time, node: Option<&str>) -> Fencing {
         }
         if let Some(def) = ResourceDef::read(&reader, node) {
             add_devices(&def, &mut vec![("", &defaults)], &context, &mut out);
+        }
+    }
+    if options.raw("fencing-verify-interval").is_some() {
+        for monitor in out.monitors.values_mut() {
+            monitor.interval = None;
         }
     }
     match options.watchdog_timeout() {
@@ -298,35 +315,49 @@ fn add_devices<'a>(
     if def.kind == ResourceKind::Primitive && def.class.as_deref() == Some(CLASS) {
         let mut meta = Attrs::new();
         outer.iter().rev().for_each(|(_, blocks)| blocks.unpack(&input, &mut meta, &mut None));
-        if !meta.get("target-role").is_some_and(|role| eq_ci(role, "stopped")) {
-            let (mut common, mut own) = (Attrs::new(), Attrs::new());
-            def.params.unpack(&input, &mut common, &mut None);
-            let on_node = RuleInput {
-                now: input.now,
-                node_attrs: context.node,
-                agent,
-                ..RuleInput::default()
-            };
-            def.params.unpack(&on_node, &mut own, &mut None);
-            // Combining one block's address with another's outlets would power off the wrong node and report
-            // a successful fence.
-            let own = if have_same_targets(&own, &common) { &own } else { &common };
-            let common = common.iter().filter(|(name, _)| is_for_cluster(name));
-            let params = common.chain(own.iter().filter(|(name, _)| !is_for_cluster(name)));
-            // The first entry holds the resource defaults.
-            let ids: Vec<&str> = outer.iter().skip(1).map(|(id, _)| *id).collect();
+        let (mut common, mut own) = (Attrs::new(), Attrs::new());
+        def.params.unpack(&input, &mut common, &mut None);
+        let on_node =
+            RuleInput { now: input.now, node_attrs: context.node, agent, ..RuleInput::default() };
+        def.params.unpack(&on_node, &mut own, &mut None);
+        // Combining one block's address with another's outlets would power off the wrong node and report
+        // a successful fence.
+        let own = if have_same_targets(&own, &common) { &own } else { &common };
+        let common = common.iter().filter(|(name, _)| is_for_cluster(name));
+        let params = common.chain(own.iter().filter(|(name, _)| !is_for_cluster(name)));
+        // The first entry holds the resource defaults.
+        let ids: Vec<&str> = outer.iter().skip(1).map(|(id, _)| *id).collect();
+        let device = FenceDevice {
+            id: def.id.to_string(),
+            agent: def.agent.as_deref().unwrap_or_default().to_owned(),
+            params: params.map(|(n, v)| (n.to_string(), v.to_string())).collect(),
+            unfences: meta.get("provides").is_some_and(|what| eq_ci(what, "unfencing")),
+            banned: context.bans.of(&ids),
+        };
+
+        if meta.get("target-role").is_some_and(|role| eq_ci(role, "stopped")) {
+            out.disabled.push(device);
+        } else {
             out.has_rules |= def.params.have_rules() || context.bans.have_rules(&ids);
-            out.devices.push(FenceDevice {
-                id: def.id.to_string(),
-                agent: def.agent.as_deref().unwrap_or_default().to_owned(),
-                params: params.map(|(n, v)| (n.to_string(), v.to_string())).collect(),
-                unfences: meta.get("provides").is_some_and(|what| eq_ci(what, "unfencing")),
-                banned: context.bans.of(&ids),
-            });
+            out.monitors.extend(monitor_of(def).map(|monitor| (device.id.clone(), monitor)));
+            out.devices.push(device);
         }
     }
     def.children.iter().for_each(|child| add_devices(child, outer, context, out));
     outer.pop();
+}
+
+/// The most frequent monitor of a device.
+fn monitor_of(def: &ResourceDef) -> Option<FenceMonitor> {
+    let monitors =
+        def.ops.iter().filter(|op| &*op.name == "monitor" && op.interval_ms > 0 && !op.disabled());
+    let op = monitors.min_by_key(|op| op.interval_ms)?;
+    let timeout_ms = op.timeout.as_deref().and_then(crate::text::parse_ms);
+
+    Some(FenceMonitor {
+        interval: Some(Duration::from_millis(op.interval_ms.into())),
+        timeout: timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis),
+    })
 }
 
 fn level(node: Node<'_>) -> Option<FenceLevel> {

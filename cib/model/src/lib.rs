@@ -71,8 +71,8 @@ pub use duration::misread_duration;
 pub use exit::exit_status_text;
 pub use fence_agent::FenceAgent;
 pub use fencing::{
-    FenceDevice, FenceLevel, FenceTarget, Fencing, NamePattern, WATCHDOG_AGENT, WATCHDOG_DEVICE,
-    fencing, fencing_on, preserves_devices_and_alerts,
+    FenceDevice, FenceLevel, FenceMonitor, FenceTarget, Fencing, NamePattern, WATCHDOG_AGENT,
+    WATCHDOG_DEVICE, fencing, fencing_on, preserves_devices_and_alerts,
 };
 pub use maintained::{
     AttributeEdit, MaintainedChange, RecordedNode, RemoteNode, TransientAttribute,

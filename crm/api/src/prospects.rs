@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crm_fencer::prospect::Prospect;
+use crm_fencer::prospect::{DeviceDetails, Prospect};
 use crm_graph::Turn;
 use membership_base::NodeId;
 use membership_qdevice::wire::Algorithm;
@@ -14,6 +14,9 @@ use crate::Membership;
 
 /// The first version of the protocol that has [`crate::Request::Prospects`].
 pub const SINCE: u8 = 8;
+
+/// The first version of the protocol whose answer can have the [`Details`].
+pub const DETAILS_SINCE: u8 = 9;
 
 /// The settings of ring and quorum that are in effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +47,51 @@ pub struct Prospects {
     /// The nodes that have lost their SBD disks, and so are reset unless theirs is the only partition with quorum.
     pub without_disks: Vec<String>,
     pub fences: BTreeMap<String, Prospect>,
+    /// This and the following field are sent as [`Details`], because the encoding of this struct is released.
+    #[serde(skip)]
+    pub throttle: Throttle,
+    /// The fence devices that have not been tried yet since an operator has asked for that.
+    #[serde(skip)]
+    pub rechecked_devices: Vec<String>,
+}
+
+/// How many operations the DC lets run at once on each node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Throttle {
+    /// By node. A node that is not listed has no limit.
+    pub limits: BTreeMap<String, u32>,
+    /// An operation that runs for longer no longer counts.
+    pub counts_for: Duration,
+}
+
+/// The parts of the [`Prospects`] that their own encoding lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Details {
+    throttle: Throttle,
+    rechecked_devices: Vec<String>,
+    /// By node.
+    devices: BTreeMap<String, Vec<DeviceDetails>>,
+}
+
+impl Prospects {
+    pub fn details(&self) -> Details {
+        let devices = self.fences.iter().map(|(node, prospect)| (node.clone(), prospect.details()));
+        Details {
+            throttle: self.throttle.clone(),
+            rechecked_devices: self.rechecked_devices.clone(),
+            devices: devices.collect(),
+        }
+    }
+
+    pub fn set_details(&mut self, details: Details) {
+        self.throttle = details.throttle;
+        self.rechecked_devices = details.rechecked_devices;
+        for (node, devices) in details.devices {
+            if let Some(prospect) = self.fences.get_mut(&node) {
+                prospect.set_details(devices);
+            }
+        }
+    }
 }
 
 impl Voting {

@@ -35,6 +35,8 @@ use crate::missing_nodes::MissingNodes;
 use crate::outages::Absences;
 use crate::pending::{PendingOperation, PendingOperations};
 use crate::plan_throttle::{Cause, PlanThrottle};
+
+pub(crate) use self::dispatch::limit_of;
 use crate::post_notify::PostNotifications;
 use crate::precedence::Proposal;
 use crate::retries::Retries;

@@ -356,6 +356,16 @@ impl Controller {
         self.cluster.precedence.turn()
     }
 
+    /// How many operations the DC would let run at once on a node; `None` for no limit.
+    pub fn action_limit(&self, node: &str) -> Option<usize> {
+        crate::dc::limit_of(&self.cluster, node, false)
+    }
+
+    /// For how long an operation counts towards [`Controller::action_limit`].
+    pub fn counts_as_busy_for(&self) -> Duration {
+        crate::pending::COUNTS_AS_BUSY_FOR
+    }
+
     /// The watchdog of a node.
     pub fn watchdog(&self, node: NodeId) -> WatchdogOf {
         self.cluster.announcements.watchdog_of(node)

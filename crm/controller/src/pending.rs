@@ -17,7 +17,7 @@ use crate::history::Tag;
 
 /// An operation that runs longer than this is mostly waiting. It no longer counts towards its node's limit,
 /// so that slow starts do not delay the recovery of other resources.
-const COUNTS_AS_BUSY_FOR: Duration = Duration::from_secs(5);
+pub(crate) const COUNTS_AS_BUSY_FOR: Duration = Duration::from_secs(5);
 
 /// The DC's record of an in-flight operation.
 #[derive(Clone, Debug)]

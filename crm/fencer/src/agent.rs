@@ -1,5 +1,7 @@
 //! Fence agent names and locations.
 
+use crate::kinds::DeviceKind;
+
 /// Directories searched for fence agents.
 pub const AGENT_DIRS: [&str; 3] = ["/usr/sbin", "/sbin", "/usr/local/sbin"];
 
@@ -24,22 +26,6 @@ pub(crate) const RESERVATIONS: [&str; 3] = ["fence_mpath", "fence_scsi", "fence_
 
 /// Agents that write to an SBD slot. Their `status` reports the last message rather than the node's state.
 pub const SBD: [&str; 3] = ["external/sbd", "fence_sbd", "fence_systole_sbd"];
-
-/// Further agents for BMCs of a single host, which ignore the plug.
-const OTHER_BMCS: [&str; 12] = [
-    "fence_alom",
-    "fence_amt",
-    "fence_amt_ws",
-    "fence_drac",
-    "fence_ilo",
-    "fence_ilo2",
-    "fence_ilo_ssh",
-    "fence_ilo3_ssh",
-    "fence_ilo4_ssh",
-    "fence_ilo5_ssh",
-    "fence_rsa",
-    "fence_rsb",
-];
 
 /// Whether `name` is a valid fence agent name. The name is used as a path component.
 pub fn is_agent_name(name: &str) -> bool {
@@ -66,7 +52,7 @@ pub(crate) fn built_in_for_bmc(agent: &str) -> Option<&'static str> {
 
 /// Whether the agent controls the BMC of a single host.
 pub fn is_bmc_agent(agent: &str) -> bool {
-    built_in_for_bmc(agent).is_some() || OTHER_BMCS.contains(&agent)
+    DeviceKind::of_agent(agent) == DeviceKind::Bmc
 }
 
 /// Whether this is a call of `fence_sbd` that relies on `SBD_DEVICE`, as crmsh configures it. The stock agent

@@ -80,6 +80,15 @@ fn fragile(what: String, why: impl Into<String>) -> Finding {
     Finding::new(Class::Doubtful, what).because(why).with_code(Code::FencingFragile)
 }
 
+/// How virtual machines get a fence that does not need their hypervisor. A watchdog is none, because it stops while
+/// its machine is paused.
+pub fn remedy_for_hypervisor_loss() -> Remedy {
+    Remedy::repair(
+        "add a fencing level with a shared disk (fence_scsi), or let the platform restart the machine on another \
+         hypervisor",
+    )
+}
+
 /// A drill is one sample of a healthy host, so allow half as much again.
 fn margin_for(power_off: Duration) -> Duration {
     power_off + power_off / 2
@@ -149,6 +158,14 @@ impl Audit {
         if ways.is_empty() {
             let why = self.config.without_method(target, &self.agents);
             let why = format!("{why}; if the node fails, its resources will not be recovered");
+            if let Some(id) = self.config.disabled_for(target) {
+                let enable = command!("systole resource enable {}", id);
+                return Some(
+                    unsafe_fencing(cannot_be_fenced, why)
+                        .with_remedy(Remedy::run("run", enable.into())),
+                );
+            }
+
             let create = command!("systole stonith create");
             let remedy = Remedy::repair(format!(
                 "create a device for it with {create}, or add it to the pcmk_host_list or pcmk_host_map of an \

@@ -7,12 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cib_model::{
-    FenceAgent, FenceDevice, FenceLevel as Level, FenceTarget as Target, Fencing, WATCHDOG_AGENT,
+    FenceAgent, FenceDevice, FenceLevel as Level, FenceMonitor, FenceTarget as Target, Fencing,
+    WATCHDOG_AGENT,
 };
 use crm_graph::FenceAction;
 use membership_base::Rng;
 
 use crate::agent::{SYSTEM_UUID, built_in_for_bmc, is_bmc_agent};
+use crate::kinds::DeviceKind;
 
 /// Maximum number of attempts of one action on one node.
 const TRIES_MAX: u32 = 100;
@@ -72,6 +74,10 @@ pub(crate) struct Delay {
 pub struct Configuration {
     /// By id.
     pub devices: BTreeMap<String, Device>,
+    /// The devices that the operator has disabled.
+    pub disabled: Vec<Device>,
+    /// See [`Fencing::monitors`].
+    pub monitors: BTreeMap<String, FenceMonitor>,
     /// See [`Fencing::unused_watchdogs`].
     pub unused_watchdogs: Vec<String>,
     /// The nodes for which a watchdog device would fail, each with the reason. The CIB does not have this.
@@ -84,14 +90,23 @@ pub struct Configuration {
 
 impl From<Fencing> for Configuration {
     fn from(fencing: Fencing) -> Configuration {
-        let Fencing { devices, unused_watchdogs, levels, node_attributes, .. } = fencing;
-        let device = |device| {
-            let FenceDevice { id, agent, params, unfences, banned } = device;
-            (id.clone(), Device { id, agent, params, unfences, banned })
+        let device = |FenceDevice { id, agent, params, unfences, banned }| Device {
+            id,
+            agent,
+            params,
+            unfences,
+            banned,
         };
-        let devices = devices.into_iter().map(device).collect();
-        let without_watchdog = BTreeMap::new();
-        Configuration { devices, unused_watchdogs, without_watchdog, levels, node_attributes }
+        let devices = fencing.devices.into_iter().map(device);
+        Configuration {
+            devices: devices.map(|device| (device.id.clone(), device)).collect(),
+            disabled: fencing.disabled.into_iter().map(device).collect(),
+            monitors: fencing.monitors,
+            unused_watchdogs: fencing.unused_watchdogs,
+            without_watchdog: BTreeMap::new(),
+            levels: fencing.levels,
+            node_attributes: fencing.node_attributes,
+        }
     }
 }
 
@@ -196,6 +211,13 @@ impl Configuration {
 }
 
 impl Device {
+    pub(crate) fn kind(&self) -> DeviceKind {
+        match DeviceKind::of_agent(&self.agent) {
+            DeviceKind::Unknown if self.unfences => DeviceKind::Storage,
+            kind => kind,
+        }
+    }
+
     pub(crate) fn param(&self, name: &str) -> Option<&str> {
         self.params.get(name).map(String::as_str)
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use cib_model::FenceAgent;
+use cib_model::{FenceAgent, FenceLevel as Level};
 use crm_graph::FenceAction;
 
 use crate::device::{Agents, Configuration, Device};
@@ -34,8 +34,25 @@ impl Configuration {
         devices.into_iter().map(|device| vec![device]).collect()
     }
 
+    /// A disabled device that would otherwise fence `target`.
+    pub fn disabled_for(&self, target: &str) -> Option<&str> {
+        let levels = self.levels_for(target);
+        let is_needed = |device: &&Device| {
+            let is_in_level =
+                |levels: &Vec<Level>| levels.iter().any(|level| level.devices.contains(&device.id));
+            device.can_fence(None)
+                && device.covers(target, None) != Some(false)
+                && levels.as_ref().is_none_or(is_in_level)
+        };
+        self.disabled.iter().find(is_needed).map(|device| device.id.as_str())
+    }
+
     /// Explains why `target` has no fencing method.
     pub(crate) fn without_method(&self, target: &str, agents: &Agents) -> String {
+        if let Some(id) = self.disabled_for(target) {
+            return format!("its fence device {id} is disabled");
+        }
+
         let flaws = self.usable_levels(target, agents).map(|(_, flaws)| flaws.join("; "));
         let reason = match self.devices.values().any(Device::listens_for_dumps) {
             true => {

@@ -6,20 +6,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cib_model::WATCHDOG_AGENT;
 use membership_base::Rng;
 use membership_base::mutant::{Mutant, mutant};
 use serde::{Deserialize, Serialize};
 
 use crate::Fencer;
-use crate::agent::{SBD, is_bmc_agent};
+use crate::agent::{IPMI, SBD, built_in_for_bmc};
 use crate::device::{Agents, Configuration, Device};
+use crate::kinds::DeviceKind;
 use crate::power::Wait;
 use crate::race::{Race, Schedule, wait_in_agent};
 use crate::readiness::{Evidence, Ready};
 
 /// The default of `power_wait` in the agents for BMCs.
 const POWER_WAIT: Duration = Duration::from_secs(2);
+
+/// How long one attempt of the built-in agents waits for a BMC that does not answer, without `login_timeout`.
+const IPMI_SILENCE: Duration = Duration::from_secs(5);
+const REDFISH_SILENCE: Duration = Duration::from_secs(15);
 
 /// How one node would be fenced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,11 +49,48 @@ struct DeviceProspect {
     random_delay: Duration,
     /// The wait after its command; for a watchdog, after the loss.
     wait: Duration,
+    /// The encoding of this struct is released, so these are sent beside it: see [`Prospect::details`].
+    #[serde(skip)]
+    details: DeviceDetails,
 }
 
+/// What a daemon of release 0.5.0 does not tell about a device.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceDetails {
+    kind: DeviceKind,
+    /// `None` if the daemon has not sent any details.
+    agent: Option<String>,
+    /// Its attempts to fence, if the device does not answer.
+    failure: Attempts,
+    /// For the first device of a method: the listeners for crash dumps that are tried before the method.
+    listeners: Vec<Attempts>,
+}
+
+/// One member's attempts with a device, if they fail.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Attempts {
+    /// When the agent gives up by itself, if that is known.
+    ends_after: Option<Duration>,
+    /// The device's own timeout, which replaces `fencing-timeout`.
+    timeout: Option<Duration>,
+}
+
+impl Attempts {
+    fn of(device: &Device, ends_after: Option<Duration>) -> Attempts {
+        let timeout_ms = device.timeout_ms("off").max(device.timeout_ms("reboot"));
+        Attempts { ends_after, timeout: timeout_ms.map(Duration::from_millis) }
+    }
+
+    fn take(&self, request: &Request<'_>) -> Duration {
+        let timeout = self.timeout.unwrap_or(request.timeout);
+        self.ends_after.map_or(timeout, |time| time.min(timeout))
+    }
+}
+
+/// The [`DeviceKind`] as far as release 0.5.0 knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Kind {
-    /// It loses power together with its host.
+    /// It fails together with its host, as a BMC does.
     Bmc,
     Watchdog,
     Other,
@@ -61,7 +102,7 @@ pub enum Power {
     On,
     /// Its devices work, and read it as off.
     Off,
-    /// Its BMC has no power either.
+    /// Its BMC has no power either. For a virtual machine, its hypervisor has none.
     Lost,
 }
 
@@ -84,6 +125,8 @@ pub struct Request<'a> {
     pub race: Option<(Race, &'a Prospect)>,
     /// How long the fence of the node's last drill has taken.
     pub measured: Option<Duration>,
+    /// `fencing-timeout`.
+    pub timeout: Duration,
 }
 
 /// A fence that would succeed.
@@ -91,15 +134,26 @@ pub struct Request<'a> {
 pub struct Confirmation {
     pub commanded_at: Duration,
     pub at: Duration,
-    /// An earlier method or another member fails first, which takes an unknown time.
+    /// Another member, or a method that is not verified, may fail first, which takes an unknown time.
     pub may_be_later: bool,
-    pub is_verified: bool,
+    /// The time includes the timeout of a method that fails, and that may fail at once.
+    pub may_be_sooner: bool,
+    pub doubt: Option<Doubt>,
+}
+
+/// Why a fence that should succeed may still fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Doubt {
+    Unverified,
+    /// The device may fail together with the node's host: see [`Prospect::unknown_agent`].
+    UnknownAgent,
 }
 
 impl Confirmation {
     /// Of a fence whose method is not known.
     pub fn guessed(at: Duration, is_verified: bool) -> Confirmation {
-        Confirmation { commanded_at: at, at, may_be_later: true, is_verified }
+        let doubt = if is_verified { None } else { Some(Doubt::Unverified) };
+        Confirmation { commanded_at: at, at, may_be_later: true, may_be_sooner: false, doubt }
     }
 }
 
@@ -111,6 +165,16 @@ pub enum FailureCause {
     Broken,
     /// A BMC would work if it had power.
     Unpowered,
+    /// A device would work if the machine's hypervisor did.
+    HypervisorLost,
+}
+
+/// What a device or a method would do in a fence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Effect {
+    Works,
+    MayWork(Doubt),
+    Fails,
 }
 
 #[doc(hidden)]
@@ -118,14 +182,12 @@ pub use FailureCause as Hindrance;
 
 impl DeviceProspect {
     fn of(device: &Device, node: &str) -> DeviceProspect {
-        let kind = if device.agent == WATCHDOG_AGENT {
-            Kind::Watchdog
-        } else if is_bmc_agent(&device.agent) {
-            Kind::Bmc
-        } else {
-            Kind::Other
+        let kind = match device.kind() {
+            DeviceKind::Watchdog => Kind::Watchdog,
+            kind if kind.fails_with_host() == Some(true) => Kind::Bmc,
+            _ => Kind::Other,
         };
-        let usual_wait = if kind == Kind::Bmc { POWER_WAIT } else { Duration::ZERO };
+        let usual_wait = if device.kind() == DeviceKind::Bmc { POWER_WAIT } else { Duration::ZERO };
         let delay = device.delay(node, &mut Rng::new(0));
 
         DeviceProspect {
@@ -136,6 +198,12 @@ impl DeviceProspect {
             delay: delay.base + wait_in_agent(device),
             random_delay: delay.max - delay.base,
             wait: device.agent_seconds("power_wait").unwrap_or(usual_wait),
+            details: DeviceDetails {
+                kind: device.kind(),
+                agent: Some(device.agent.clone()),
+                failure: Attempts::of(device, None),
+                listeners: Vec::new(),
+            },
         }
     }
 
@@ -146,8 +214,7 @@ impl DeviceProspect {
         loss.survivors.iter().any(may_use) && !loss.survivors.iter().all(may_use)
     }
 
-    /// `None` if the device would fail; otherwise whether its success is verified.
-    fn works(&self, loss: &Loss<'_>) -> Option<bool> {
+    fn effect(&self, loss: &Loss<'_>) -> Effect {
         let is_useless = match self.kind {
             Kind::Bmc => loss.power == Power::Lost && !mutant(Mutant::ForecastPoweredBmc),
             Kind::Watchdog => loss.alone_since.is_none(),
@@ -157,14 +224,65 @@ impl DeviceProspect {
             members.iter().any(|name| loss.survivors.contains(&**name))
         };
 
-        if is_useless {
-            None
+        if is_useless || !(any_survives(&self.users) || any_survives(&self.unverified_users)) {
+            Effect::Fails
+        } else if loss.power == Power::Lost && self.has_unknown_agent() {
+            Effect::MayWork(Doubt::UnknownAgent)
         } else if any_survives(&self.users) {
-            Some(true)
+            Effect::Works
         } else {
-            any_survives(&self.unverified_users).then_some(false)
+            Effect::MayWork(Doubt::Unverified)
         }
     }
+
+    fn has_unknown_agent(&self) -> bool {
+        self.kind == Kind::Other && self.details.kind.fails_with_host().is_none()
+    }
+}
+
+/// A method needs all of its devices.
+fn effect_of(method: &[DeviceProspect], loss: &Loss<'_>) -> Effect {
+    method.iter().map(|device| device.effect(loss)).max().unwrap_or(Effect::Works)
+}
+
+/// The time until a method has failed, and the next one is tried.
+fn time_to_fail(method: &[DeviceProspect], loss: &Loss<'_>, request: &Request<'_>) -> Duration {
+    let mut time = Duration::ZERO;
+    for device in method {
+        time += device.delay + device.random_delay;
+        if device.effect(loss) == Effect::Fails {
+            return time + device.details.failure.take(request);
+        }
+        time += device.wait;
+    }
+    time
+}
+
+/// Describes each method, with the listeners for crash dumps that precede it.
+fn describe_methods(
+    (config, agents): (&Configuration, &Agents),
+    node: &str,
+    ways: Vec<Vec<&Device>>,
+    describe: impl Fn(&Device) -> DeviceProspect,
+) -> Vec<Vec<DeviceProspect>> {
+    let mut levels = Vec::new();
+    if config.devices.values().any(Device::listens_for_dumps) {
+        levels = config.levels_in_order(node, agents);
+    }
+    let mut levels = levels.into_iter();
+
+    let mut methods = Vec::new();
+    for way in ways {
+        let mut method = Vec::from_iter(way.iter().map(|device| describe(device)));
+        let earlier = levels.by_ref().take_while(|level| *level != way).flatten();
+        for listener in earlier.filter(|device| device.listens_for_dumps()) {
+            if let Some(first) = method.first_mut() {
+                first.details.listeners.push(Attempts::of(listener, Some(wait_in_agent(listener))));
+            }
+        }
+        methods.push(method);
+    }
+    methods
 }
 
 impl Prospect {
@@ -182,12 +300,30 @@ impl Prospect {
             }
         };
 
-        let ways = config.ways(node, &agents, |_| true).into_iter();
+        let ways = config.ways(node, &agents, |_| true);
         Prospect {
-            methods: ways.map(|way| way.into_iter().map(describe).collect()).collect(),
+            methods: describe_methods((config, &agents), node, ways, describe),
             state: Some(state),
             schedule: config.schedule(node, &agents, Duration::ZERO),
         }
+    }
+
+    /// Those of all devices, in the order of the methods.
+    pub fn details(&self) -> Vec<DeviceDetails> {
+        self.methods.iter().flatten().map(|device| device.details.clone()).collect()
+    }
+
+    /// Restores the [details](Prospect::details) after decoding.
+    pub fn set_details(&mut self, details: Vec<DeviceDetails>) {
+        for (device, details) in self.methods.iter_mut().flatten().zip(details) {
+            device.details = details;
+        }
+    }
+
+    /// An agent of which it is not known whether its device fails together with the node's host.
+    pub fn unknown_agent(&self) -> Option<&str> {
+        let mut devices = self.methods.iter().flatten();
+        devices.find(|device| device.has_unknown_agent())?.details.agent.as_deref()
     }
 
     /// Whether a device would end the grace period.
@@ -197,7 +333,8 @@ impl Prospect {
 
     /// The method whose devices would read the node as off.
     fn reading(&self, loss: &Loss<'_>) -> Option<&Vec<DeviceProspect>> {
-        let reads = |device: &DeviceProspect| device.is_believed && device.works(loss).is_some();
+        let reads =
+            |device: &DeviceProspect| device.is_believed && device.effect(loss) != Effect::Fails;
         self.methods.iter().find(|method| loss.power == Power::Off && method.iter().all(reads))
     }
 
@@ -228,44 +365,81 @@ impl Prospect {
             };
         }
 
-        let begins_at = request.at + self.requested_delay(loss, request);
-        let mut found = Vec::new();
-        for (position, method) in self.methods.iter().enumerate() {
-            let verdicts: Option<Vec<bool>> =
-                method.iter().map(|device| device.works(loss)).collect();
-            let Some(verdicts) = verdicts else { continue };
-            let is_verified = !verdicts.contains(&false);
-
-            let confirmation = match (&method[..], loss.alone_since) {
-                // The wait for a watchdog runs beside the other methods.
-                ([watchdog], Some(since)) if watchdog.kind == Kind::Watchdog => {
-                    let at = request.at.max(since + watchdog.wait);
-                    Confirmation { commanded_at: at, at, may_be_later: false, is_verified }
-                }
-                _ => {
-                    let (commanded_at, at) = command_times(method, begins_at, request);
-                    Confirmation { commanded_at, at, may_be_later: position > 0, is_verified }
-                }
-            };
-            found.push(confirmation);
-        }
-
-        // The first success counts. If that method is not verified, a slower one that is ensures the result.
-        let is_verified = found.iter().any(|one| one.is_verified);
-        let Some(first) = found.into_iter().min_by_key(|one| (one.may_be_later, one.at)) else {
+        let found = self.confirmations(loss, request);
+        let Some(first) = found.iter().copied().min_by_key(|one| one.at) else {
             return Err(self.failure_cause(loss));
         };
+
+        // The first success counts. If that method is in doubt, a slower one that is not ensures the result.
+        let mut effects = self.methods.iter().map(|method| effect_of(method, loss));
+        let doubt = if effects.any(|effect| effect == Effect::Works) { None } else { first.doubt };
         let fails_for_some = self.methods[0].iter().any(|device| device.fails_for_some(loss));
-        let may_be_later = first.may_be_later || !first.is_verified || fails_for_some;
-        Ok(Confirmation { may_be_later, is_verified, ..first })
+        Ok(Confirmation { may_be_later: first.doubt.is_some() || fails_for_some, doubt, ..first })
+    }
+
+    /// The success of the first method that does not fail, and that of the watchdog, which is awaited beside it.
+    fn confirmations(&self, loss: &Loss<'_>, request: &Request<'_>) -> Vec<Confirmation> {
+        let writes_no_dump = self.is_read_as_off(loss);
+        let mut begins_at = request.at + self.requested_delay(loss, request);
+        let mut may_be_sooner = false;
+
+        let mut by_devices = None;
+        let mut by_watchdog = None;
+        for method in &self.methods {
+            let effect = effect_of(method, loss);
+            let doubt = if let Effect::MayWork(doubt) = effect { Some(doubt) } else { None };
+
+            if let [watchdog] = &method[..]
+                && watchdog.kind == Kind::Watchdog
+            {
+                if effect != Effect::Fails
+                    && let Some(since) = loss.alone_since
+                {
+                    let at = request.at.max(since + watchdog.wait);
+                    by_watchdog = Some(Confirmation { doubt, ..Confirmation::guessed(at, true) });
+                }
+                continue;
+            }
+
+            if !writes_no_dump {
+                let listeners = method.iter().flat_map(|device| &device.details.listeners);
+                begins_at += listeners.map(|listener| listener.take(request)).sum::<Duration>();
+            }
+            if effect == Effect::Fails {
+                begins_at += time_to_fail(method, loss, request);
+                may_be_sooner = true;
+            } else if by_devices.is_none() {
+                let (commanded_at, at) = command_times(method, begins_at, request);
+                by_devices = Some(Confirmation {
+                    commanded_at,
+                    at,
+                    may_be_later: false,
+                    may_be_sooner,
+                    doubt,
+                });
+            }
+        }
+
+        // A method behind one that fails may still come before the watchdog.
+        if let Some(watchdog) = &mut by_watchdog {
+            watchdog.may_be_sooner = by_devices.is_some_and(|devices| devices.may_be_sooner);
+        }
+        by_devices.into_iter().chain(by_watchdog).collect()
     }
 
     fn failure_cause(&self, loss: &Loss<'_>) -> FailureCause {
         let with_power = Loss { power: Power::Off, ..*loss };
-        let works = |method: &Vec<DeviceProspect>| {
-            method.iter().all(|one| one.works(&with_power).is_some())
+        let mut methods = self.methods.iter();
+        let Some(method) = methods.find(|method| effect_of(method, &with_power) != Effect::Fails)
+        else {
+            return FailureCause::Broken;
         };
-        if self.methods.iter().any(works) { FailureCause::Unpowered } else { FailureCause::Broken }
+
+        if method.iter().any(|device| device.details.kind == DeviceKind::Hypervisor) {
+            FailureCause::HypervisorLost
+        } else {
+            FailureCause::Unpowered
+        }
     }
 
     /// The priority delay and the race's. See [`Fencer::is_out_of_race`] for what ends them.
@@ -315,9 +489,13 @@ impl Fencer {
         let all = self.judge_nodes(|evidence, node| {
             let describe =
                 |device: &Device| self.device_prospect(evidence, device, node, watchdog_wait(node));
-            let ways = evidence.ways(node).into_iter();
             let prospect = Prospect {
-                methods: ways.map(|way| way.into_iter().map(describe).collect()).collect(),
+                methods: describe_methods(
+                    (&self.config, &self.agents),
+                    node,
+                    evidence.ways(node),
+                    describe,
+                ),
                 state: Some(evidence.readiness(node).state),
                 schedule: self.config.schedule(node, &self.agents, Duration::ZERO),
             };
@@ -336,6 +514,16 @@ impl Fencer {
         let mut prospect = DeviceProspect::of(device, node);
         prospect.is_believed = self.trust.reading_takes(&device.id, node).is_some()
             && self.ends_wait(device, Wait::GracePeriod);
+
+        if evidence.refusal(device, node).is_some() {
+            prospect.details.failure.ends_after = Some(Duration::ZERO);
+        } else if device.has_built_in_bmc_agent(self.agents.get(&device.agent)) {
+            let is_ipmi = built_in_for_bmc(&device.agent) == Some(IPMI);
+            let usual = if is_ipmi { IPMI_SILENCE } else { REDFISH_SILENCE };
+            let silence = device.agent_seconds("login_timeout").unwrap_or_default().max(usual);
+            let tries = device.tries("off").max(device.tries("reboot"));
+            prospect.details.failure.ends_after = Some(silence * tries);
+        }
 
         if prospect.kind == Kind::Watchdog {
             prospect.wait = watchdog_wait;

@@ -153,7 +153,7 @@ impl Configuration {
     }
 
     /// Like `ways`, but with the crash dump listeners. A device that must be queried is assumed to cover the node.
-    fn levels_in_order(&self, target: &str, agents: &Agents) -> Vec<Vec<&Device>> {
+    pub(crate) fn levels_in_order(&self, target: &str, agents: &Agents) -> Vec<Vec<&Device>> {
         if let Some((levels, _)) = self.usable_levels(target, agents) {
             let devices =
                 |ids: &[String]| ids.iter().filter_map(|id| self.devices.get(id)).collect();

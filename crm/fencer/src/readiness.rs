@@ -164,7 +164,8 @@ impl fmt::Display for Verdict {
             "Check the power, the network, the agent and the parameters of the device, such as its \
              password ('systole resource update')"
         } else {
-            "Add a fence device ('systole stonith create'), or correct the host lists and fencing levels"
+            "Enable or add a fence device ('systole stonith create'), or correct the host lists and \
+             fencing levels"
         };
         match state {
             Ready::Unknown => write!(f, "{node}: {them} fence devices have not been verified yet"),
@@ -289,7 +290,7 @@ impl Evidence<'_> {
     }
 
     /// Why the fencer does not use a device for a node.
-    fn refusal(&self, device: &Device, node: &str) -> Option<&String> {
+    pub(crate) fn refusal(&self, device: &Device, node: &str) -> Option<&String> {
         self.refusals.get(node)?.get(&device.id)
     }
 

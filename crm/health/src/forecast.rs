@@ -7,8 +7,10 @@
 //! 3. the scheduler, for the plan that the DC would get (`plans`);
 //! 4. the fencer's prospects, whether and when each fence of that plan succeeds (`fences`).
 //!
-//! It then follows the plan's actions (`execution`), and sees which services are served in the end (`side`). Nodes
-//! that are cut off still run, so the same is done for them, and the side that fences first wins. If both sides
+//! It then follows the plan's actions (`execution`), and sees which services are served in the end (`side`). An
+//! outage or a doubt passes on to the services that depend on it (`inheritance`).
+//!
+//! Nodes that are cut off still run, so the same is done for them, and the side that fences first wins. If both sides
 //! reach the witness, the members' own rule and the witness's algorithm first say which one is cut off (`ties`).
 //!
 //! It assumes that nothing else fails meanwhile, and that no lost node returns.
@@ -17,7 +19,10 @@ mod causes;
 mod data;
 mod execution;
 mod fences;
+mod inheritance;
+mod notes;
 mod outcome;
+mod placement;
 mod plans;
 mod side;
 mod sites;
@@ -33,10 +38,12 @@ use std::time::Duration;
 use crm_fencer::prospect::Power;
 use crm_scheduler::Change;
 
-pub use self::causes::reason_against;
 pub(crate) use self::causes::remedy_for_quorum;
 pub use self::execution::Durations;
+use self::inheritance::Inheritance;
 pub use self::outcome::{Cause, Delay, Need, Outcome};
+pub(crate) use self::placement::Placement;
+pub use self::placement::reason_against;
 use self::side::Side;
 use crate::failover::Survey;
 use crate::state::ClusterState;
@@ -124,6 +131,7 @@ pub struct Forecast<'a> {
     fences: fences::Fences<'a>,
     durations: Durations,
     serving: side::Serving<'a>,
+    inheritance: OnceCell<Inheritance<'a>>,
     plans: RefCell<BTreeMap<plans::Key, Rc<plans::Planned>>>,
     plans_left: Cell<usize>,
     /// `None` inside if no effort was left to plan them.
@@ -144,6 +152,7 @@ impl<'a> Forecast<'a> {
             durations: Durations::of(view),
             serving: side::Serving::of(cluster, &survey),
             survey,
+            inheritance: OnceCell::new(),
             plans: RefCell::default(),
             stakes: OnceCell::new(),
             plans_left: Cell::new(effort.0 / (view.resources.len() * view.nodes.len()).max(1)),
@@ -256,6 +265,10 @@ impl<'a> Forecast<'a> {
             (None, Some(_)) => cut_off.beside(self, rest),
             _ => rest.beside(self, cut_off),
         }
+    }
+
+    fn inheritance(&self) -> &Inheritance<'a> {
+        self.inheritance.get_or_init(|| Inheritance::of(&self.survey))
     }
 
     fn may_fence(&self, partition: &votes::Partition) -> bool {

@@ -10,17 +10,20 @@
 //! | the same, for the loss of each resource's own node | [`failover`] |
 //! | whether a node would serve a client | [`serving`] |
 //! | what alert agents are told | [`alerts`] |
+//! | what a change of the configuration would do | [`preview`] |
 //! | whether a disruption is safe | [`guard`] |
 
 #![forbid(unsafe_code)]
 
 pub mod alerts;
+mod dependencies;
 pub mod failover;
 pub mod fates;
 pub mod forecast;
 pub mod guard;
 mod names;
 pub mod outage;
+pub mod preview;
 pub mod procedure;
 pub mod readiness;
 mod replicated;

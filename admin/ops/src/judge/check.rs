@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use admin_base::rules::{self, Finding, Installed};
+use common_text::command;
 use crm_health::ClusterState;
 use crm_health::forecast::table::Table;
 use crm_health::forecast::{Effort, Forecast};
 use crm_health::readiness::risks;
 use crm_health::status::Status;
 use crm_health::status::health::causes;
-use crm_service::{Code, Problem, Severity};
+use crm_service::{Code, Problem, Remedy, Severity};
 use serde::Serialize;
 
 use crate::Cluster;
@@ -51,11 +52,13 @@ struct Input<'a> {
 ///
 /// # Errors
 /// If ACLs restrict the user; others as [`Cluster::ask`].
-pub fn run(cluster: &mut Cluster, host: Host) -> anyhow::Result<Report> {
+pub fn run(cluster: &mut Cluster, mut host: Host) -> anyhow::Result<Report> {
     let state = readiness::read(cluster)?;
     let fence_readiness = state.fence_readiness.clone();
     let surroundings = if state.is_live {
-        verify::on_this_host(&state.cib, fence_readiness)
+        let (surroundings, silent) = verify::on_all_hosts(cluster, &state.cib, fence_readiness)?;
+        host.problems.extend(silent);
+        surroundings
     } else {
         audit::surroundings(&state.cib, None, fence_readiness)
     };
@@ -79,6 +82,9 @@ impl Report {
         // The health and the rules both have the scheduler's errors.
         let mut seen = BTreeSet::new();
         problems.retain(|problem| seen.insert((problem.code, problem.cause.clone())));
+        if !cluster.is_live {
+            join_unmonitored(&mut problems);
+        }
         problems.sort_by_key(|problem| Reverse(problem.severity));
         causes::link_with_standbys(cluster, &status, &mut problems);
         problems.sort_by_key(|problem| Reverse(problem.severity));
@@ -95,6 +101,32 @@ impl Report {
     }
 }
 
+/// A file from another cluster often lacks dozens of monitors, which would bury its other problems.
+fn join_unmonitored(problems: &mut Vec<Problem>) {
+    let is_unmonitored = |problem: &Problem| problem.code == Code::ResourceUnmonitored;
+    let unmonitored = problems.iter().filter(|problem| is_unmonitored(problem));
+    let ids =
+        BTreeSet::from_iter(unmonitored.filter_map(|problem| problem.subject.resource.clone()));
+    if ids.len() < 2 {
+        return;
+    }
+
+    let cause = format!(
+        "{} resources lack a monitor, so their failures would not be noticed: {}",
+        ids.len(),
+        Vec::from_iter(ids).join(", ")
+    );
+    let add = command!("systole resource op add RESOURCE monitor interval=10s");
+    let text = format!(
+        "For each, run {add}. A promoted instance needs a second monitor, with role=Promoted"
+    );
+    let steps = problems
+        .extract_if(.., |problem| is_unmonitored(problem))
+        .flat_map(|problem| problem.steps);
+    let remedy = Remedy { text, steps: steps.collect() };
+    problems.push(Problem::new(Code::ResourceUnmonitored, cause, remedy));
+}
+
 /// The health, except its count of idle settings, which [`configuration`] lists. A file need not have a state.
 fn present(input: &Input<'_>) -> Vec<Problem> {
     let is_omitted = |code| matches!(code, Code::SettingIgnored | Code::StateUnavailable);
@@ -107,7 +139,12 @@ fn failover(input: &Input<'_>) -> Vec<Problem> {
 }
 
 fn host(input: &Input<'_>) -> Vec<Problem> {
-    input.host.problems.iter().map(|problem| problem.clone().on(&input.cluster.info.name)).collect()
+    input.host.problems.iter().map(|problem| located(problem.clone(), input.cluster)).collect()
+}
+
+/// A problem of a host that names no node is about this one.
+fn located(problem: Problem, cluster: &ClusterState) -> Problem {
+    if problem.subject.nodes.is_empty() { problem.on(&cluster.info.name) } else { problem }
 }
 
 fn configuration(Input { cluster, known, findings, .. }: &Input<'_>) -> Vec<Problem> {
@@ -126,7 +163,7 @@ fn configuration(Input { cluster, known, findings, .. }: &Input<'_>) -> Vec<Prob
 
         let mut problem = finding.problem();
         if finding.code == Code::HostProblem {
-            problem = problem.on(&cluster.info.name);
+            problem = located(problem, cluster);
         }
 
         // These have one remedy, so the first stands for all. Its subject tells it from other findings.

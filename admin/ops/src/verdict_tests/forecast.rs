@@ -1,5 +1,8 @@
 //! The forecast for states that the simulator does not have: databases with their election, and the table.
 
+mod notes;
+mod times;
+
 use crm_api::Membership;
 use crm_fencer::{Readiness, Ready};
 use crm_health::forecast::table::Table;
@@ -116,10 +119,14 @@ fn a_missing_node_leaves_everything_unknown() {
 
 /// Two nodes with BMCs and a witness.
 fn pair(entries: &str) -> ClusterState {
-    let cib = replaced(&cluster(2, entries), "fence_x", "fence_ipmilan");
+    pair_of(replaced(&cluster(2, entries), "fence_x", "fence_ipmilan"), &[])
+}
+
+/// Two nodes and a witness. `missing` is as for [`checked`].
+fn pair_of(cib: cib_xml::Doc, missing: &[&str]) -> ClusterState {
     changed(facts(cib), |facts| {
         facts.info.nodes.truncate(2);
-        facts.checks = Some(checked(&facts.cib, &[]));
+        facts.checks = Some(checked(&facts.cib, missing));
         for (_, node, _) in &facts.info.nodes {
             let node = node.clone();
             facts.fence_readiness.push(Readiness {

@@ -343,7 +343,7 @@ impl Dc {
 }
 
 /// A node's limit of concurrent connection attempts, or of other operations.
-fn limit_of(cluster: &Cluster, node: &str, of_connections: bool) -> Option<usize> {
+pub(crate) fn limit_of(cluster: &Cluster, node: &str, of_connections: bool) -> Option<usize> {
     let member = cluster.node_id(node);
     let load = member.and_then(|id| cluster.loads.get(&id).copied());
     if of_connections {

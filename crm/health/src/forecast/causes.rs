@@ -1,21 +1,18 @@
 //! Why a service would not be served, and what to do about that beforehand.
 
+use cib_model::{INFINITY, base_name, parse_score};
 use crm_fencer::prospect::FailureCause;
-use crm_scheduler::explain::Obstacles;
-use crm_scheduler::overview::Overview;
+use crm_scheduler::overview::{NodeView, Overview};
 use crm_service::{Command, Remedy};
 
 use super::Forecast;
 use super::outcome::{Cause, Need, Outcome};
 use super::side::{Course, Side};
 use super::votes::Partition;
+use crate::failover::Candidate;
 use crate::failover::promotion::{self, Occasion};
-use crate::failover::{Ban, Candidate};
 use crate::services::lineage;
 use crate::state::ClusterState;
-
-/// Maximum number of distinct reasons in a cause.
-const REASONS_MAX: usize = 3;
 
 fn run(lead: &str, words: &[&str]) -> Remedy {
     Remedy::run(lead, Command::of_workload(words, None))
@@ -47,6 +44,21 @@ pub(super) fn unverified(node: &str) -> Cause {
     let remedy =
         Remedy::wait("Wait for the verification, or enable it with fencing-verify-interval");
     Cause::new(Need::Fence, format!("the fence devices of {node} are not verified"), remedy)
+}
+
+/// `agent` is `None` if the daemon is of an earlier release, which does not name it.
+pub(super) fn unknown_agent(agent: Option<&str>) -> Cause {
+    let Some(agent) = agent else {
+        let reason =
+            "the daemon does not say whether the fence device works without the node's power";
+        return Cause::new(Need::Power, reason, Remedy::repair("Upgrade and restart the daemon"));
+    };
+
+    let reason =
+        format!("it is not known whether the device of {agent} works without the node's power");
+    let remedy =
+        "If it is a BMC or a hypervisor, add a fencing level with a switched PDU or a shared disk";
+    Cause::new(Need::Power, reason, Remedy::repair(remedy))
 }
 
 pub(super) fn race() -> Cause {
@@ -109,7 +121,18 @@ pub(super) fn unfenced(
                 "its BMC would be off too, and nothing else can prove that the node is down";
             Cause::new(Need::Power, reason, remedy_for_power(forecast))
         }
+        Some(FailureCause::HypervisorLost) => {
+            let reason =
+                "its hypervisor would be off too, and nothing else can prove that the node is down";
+            Cause::new(Need::Power, reason, crm_fencer::remedy_for_hypervisor_loss())
+        }
         Some(FailureCause::NoMethod) => {
+            if let Some(id) = forecast.fences.config().disabled_for(node) {
+                let reason = format!("the fence device {id} is disabled");
+                let remedy = run("To enable it, run", &["resource", "enable", id]);
+                return Cause::new(Need::Device, reason, remedy).defect_if(true);
+            }
+
             let remedy = Remedy::repair("Add a fence device with 'systole stonith create'");
             Cause::new(Need::Device, format!("no fence device covers {node}"), remedy)
                 .defect_if(true)
@@ -141,7 +164,8 @@ pub(super) fn doubt_about_node(forecast: &Forecast<'_>, at: usize, node: &str) -
     let (_, state) = forecast.survey.states(at).iter().find(|(name, _)| name == node)?;
     let Candidate::Unknown(why) = state else { return None };
     let remedy = run("For the checks of each node, run", &["readiness"]);
-    forecast.cluster.is_live.then(|| Cause::new(Need::Node, format!("on {node}: {why}"), remedy))
+    let cause = Cause::new(Need::Node, format!("on {node}: {why}"), remedy);
+    forecast.cluster.is_live.then(|| cause.about(forecast.survey.services[at].name))
 }
 
 /// The outcome for a service that a side does not serve in the end. Of several causes, the most lasting one counts.
@@ -153,7 +177,6 @@ pub(super) fn of_outage(
 ) -> Outcome {
     let view = &forecast.cluster.view;
     let service = &forecast.survey.services[at];
-    let lost = &side.partition.lost;
 
     let mut placed = service.placed.iter().map(|ix| &view.resources[*ix]);
     if course.has_lost_instance && !placed.any(|rsc| rsc.managed) {
@@ -169,13 +192,9 @@ pub(super) fn of_outage(
         return Outcome::StaysDown(Cause::new(Need::Fence, reason, remedy));
     }
 
-    let states = forecast.survey.states(at);
-    let is_possible = |(name, state): &(String, Candidate)| {
-        !lost.contains(name)
-            && !matches!(state, Candidate::NotReady { .. } | Candidate::Excluded(_))
-    };
-    if !states.is_empty() && !states.iter().any(is_possible) {
-        return Outcome::StaysDown(no_node(forecast, side, at, None));
+    let placement = side.placement(forecast);
+    if placement.is_ruled_out(at) {
+        return Outcome::StaysDown(placement.cause(at, None));
     }
 
     if !forecast.may_fence(&side.partition) {
@@ -191,17 +210,11 @@ pub(super) fn of_outage(
     }
 
     let mut related = std::iter::once(at).chain(forecast.survey.prerequisites.of(at));
-    if let Some(clone) = related.find(|other| may_get_score(forecast, side, *other)) {
-        let name = forecast.survey.services[clone].name;
-        let reason = format!("no other instance of {name} is eligible for promotion yet");
-        return Outcome::Unknown(Cause::new(
-            Need::Score,
-            reason,
-            run("For its scores, run", &["explain", name]),
-        ));
+    if let Some(outcome) = related.find_map(|other| without_score(forecast, side, other)) {
+        return outcome;
     }
 
-    Outcome::StaysDown(no_node(forecast, side, at, planned.obstacles(forecast, at)))
+    Outcome::StaysDown(placement.cause(at, planned.obstacles(forecast, at)))
 }
 
 fn unmanaged(view: &Overview, instance: usize) -> Cause {
@@ -222,146 +235,58 @@ fn unmanaged(view: &Overview, instance: usize) -> Cause {
     Cause::new(Need::Management, format!("{name} is not managed"), remedy)
 }
 
-/// Many agents set a promotion score only after the promoted instance is gone.
-fn may_get_score(forecast: &Forecast<'_>, side: &Side, at: usize) -> bool {
+/// The outcome for a service that has lost its promoted instance, and for what needs that, if the plan promotes no
+/// other instance although no constraint prevents it.
+fn without_score(forecast: &Forecast<'_>, side: &Side, at: usize) -> Option<Outcome> {
     let view = &forecast.cluster.view;
     let service = &forecast.survey.services[at];
     let is_lost = |node: usize| {
         let host = view.nodes[node].host.unwrap_or(node);
         side.partition.lost.contains(&*view.nodes[host].name)
     };
+    if !forecast.survey.promoted_on(at).is_some_and(is_lost) {
+        return None;
+    }
 
     let mut changes = side.planned.iter().flat_map(|planned| planned.changes.iter());
     let is_promoted = changes.any(|change| {
         change.roles.1 == cib_model::Role::Promoted
             && change.resource.as_deref().and_then(|id| forecast.serving.service_of(id)) == Some(at)
     });
-    if is_promoted || !forecast.survey.promoted_on(at).is_some_and(is_lost) {
-        return false;
+    if is_promoted {
+        return None;
     }
 
     let id = &view.resources[service.instances[0]].def.id;
     let barred = promotion::barred(view, id, Occasion::Failover);
-    service
-        .nodes
-        .iter()
-        .any(|node| !is_lost(*node) && !barred.contains_key(&*view.nodes[*node].name))
+    let left = service.nodes.iter().filter(|node| !is_lost(**node)).map(|node| &view.nodes[*node]);
+    let standbys = Vec::from_iter(left.filter(|node| !barred.contains_key(&*node.name)));
+    if standbys.is_empty() {
+        return None;
+    }
+
+    // Many agents set a score only after the promoted instance is gone, but -INFINITY is their refusal. For a
+    // workload of our own, its election has the last word.
+    let name = service.name;
+    let is_refused = forecast.cluster.service(id).is_none()
+        && standbys.iter().all(|node| refuses_promotion(node, id));
+    if !is_refused {
+        let reason = format!("no other instance of {name} is eligible for promotion yet");
+        let remedy = run("For its scores, run", &["explain", name]);
+        return Some(Outcome::Unknown(Cause::new(Need::Score, reason, remedy)));
+    }
+
+    let nodes = Vec::from_iter(standbys.iter().map(|node| node.name.to_string()));
+    let nodes = crate::names::joined(&nodes, "and");
+    let reason = format!("the agent of {name} refuses a promotion on {nodes} (score -INFINITY)");
+    let remedy =
+        run("Repair the standby, such as its replication. For its scores, run", &["explain", name]);
+    Some(Outcome::StaysDown(Cause::new(Need::Score, reason, remedy).defect_if(true)))
 }
 
-/// No node may or can run the service.
-fn no_node(
-    forecast: &Forecast<'_>,
-    side: &Side,
-    at: usize,
-    obstacles: Option<&Obstacles>,
-) -> Cause {
-    let bans = side.planned.as_ref().map_or(&[][..], |planned| &planned.bans);
-    let is_lost = |node: &str| side.partition.lost.contains(node);
-    let mut candidates = forecast.survey.states(at).to_vec();
-    if let Some(obstacles) = obstacles {
-        add_obstacles(&mut candidates, obstacles, bans);
-    }
-
-    let reason =
-        match obstacles {
-            Some(obstacles) => reason_against(obstacles, bans, is_lost),
-            None => {
-                let against = candidates.iter().filter(|(node, _)| !is_lost(node));
-                cannot_run(against.filter_map(|(node, state)| {
-                    Some((node.clone(), state.objection()?.to_owned()))
-                }))
-            }
-        };
-    let fallback = if candidates.iter().all(|(node, _)| is_lost(node)) {
-        "no other node is up"
-    } else {
-        "no node is allowed to run it"
-    };
-
-    let defect = candidates.iter().find_map(|(node, state)| match state {
-        Candidate::NotReady { remedy, .. } => Some(format!("On {node}, {remedy}, and run")),
-        _ => None,
-    });
-    let remedy = match &defect {
-        Some(lead) => Remedy::after_repair(lead, Command::Recheck),
-        None => remedy_for_restriction(forecast, side, at),
-    };
-
-    let cause = Cause::new(Need::Node, reason.unwrap_or_else(|| fallback.to_owned()), remedy);
-    Cause { candidates, ..cause.defect_if(defect.is_some()) }
-}
-
-/// Operators usually mean to undo a standby, a ban or a move, so those come first.
-fn remedy_for_restriction(forecast: &Forecast<'_>, side: &Side, at: usize) -> Remedy {
-    let view = &forecast.cluster.view;
-    let service = &forecast.survey.services[at];
-
-    let is_temporary = |location: &usize| view.locations[*location].id.starts_with("cli-");
-    let mut lineage = lineage(view, service.instances[0]).map(|ix| &view.resources[ix]);
-    if let Some(rsc) = lineage.find(|rsc| rsc.locations.iter().any(is_temporary)) {
-        return run("To remove its bans and moves, run", &["resource", "clear", &rsc.def.id]);
-    }
-
-    let mut survivors =
-        view.nodes.iter().filter(|node| side.partition.members.contains(&*node.name));
-    match survivors.find(|node| node.standby && !node.fail_standby) {
-        Some(node) => Remedy::run(
-            "To end the standby, run",
-            Command::Unstandby { node: node.name.to_string() },
-        ),
-        None => run(
-            "Allow another node to run it. For its constraints, run",
-            &["explain", service.name],
-        ),
-    }
-}
-
-/// Adds the scheduler's reasons against the nodes that seemed possible.
-fn add_obstacles(candidates: &mut [(String, Candidate)], obstacles: &Obstacles, bans: &[Ban]) {
-    for (node, state) in candidates {
-        if !matches!(state, Candidate::Ready | Candidate::Unknown(_)) {
-            continue;
-        }
-
-        let own = obstacles.nodes.iter().find(|(name, _)| name == node).map(|(_, text)| text);
-        let text = own.or(obstacles.causes.first());
-        let reason = Ban::explain(bans, text.map_or("a resource that it needs cannot run", |t| t));
-        *state = if obstacles.full.contains(node) {
-            let remedy = "add capacity, or lower the resources' utilization".to_owned();
-            Candidate::NotReady { reason, remedy }
-        } else {
-            Candidate::Excluded(reason)
-        };
-    }
-}
-
-/// The scheduler's reasons for leaving a resource stopped, as one clause. It omits the nodes that are `obvious`.
-pub fn reason_against(
-    obstacles: &Obstacles,
-    bans: &[Ban],
-    is_obvious: impl Fn(&str) -> bool,
-) -> Option<String> {
-    let Obstacles { causes, nodes, .. } = obstacles;
-    if !causes.is_empty() {
-        return Some(causes[..causes.len().min(REASONS_MAX)].join("; "));
-    }
-
-    let against = nodes.iter().filter(|(node, _)| !is_obvious(node));
-    cannot_run(against.map(|(node, text)| (node.clone(), Ban::explain(bans, text))))
-}
-
-fn cannot_run(reasons: impl Iterator<Item = (String, String)>) -> Option<String> {
-    let mut against: Vec<(String, Vec<String>)> = Vec::new();
-    for (node, text) in reasons {
-        match against.iter_mut().find(|(known, _)| *known == text) {
-            Some((_, nodes)) => nodes.push(node),
-            None => against.push((text, vec![node])),
-        }
-    }
-
-    let clause = |(text, nodes): &(String, Vec<String>)| {
-        format!("on {}: {text}", crate::names::joined(nodes, "and"))
-    };
-    let clauses: Vec<String> = against.iter().take(REASONS_MAX).map(clause).collect();
-    (!clauses.is_empty()).then(|| format!("it cannot run {}", clauses.join(", nor ")))
+fn refuses_promotion(node: &NodeView, id: &str) -> bool {
+    let is_score =
+        |name: &str| name.strip_prefix("master-").is_some_and(|own| base_name(own) == id);
+    let mut scores = node.attrs.iter().filter(|(name, _)| is_score(name));
+    scores.any(|(_, value)| parse_score(value).is_some_and(|score| score <= -INFINITY))
 }

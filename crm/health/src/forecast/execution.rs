@@ -1,9 +1,11 @@
 //! Follows a transition: which actions would be executed, and when each would end.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::time::Duration;
 
 use cib_model::base_name;
+use crm_api::prospects::Throttle;
 use crm_graph::{Action, ActionKind, Transition};
 use crm_scheduler::overview::Overview;
 
@@ -75,7 +77,7 @@ impl Durations {
         let mut begin = Delay::default();
         let mut last = None;
         for transition in transitions {
-            let ends = self.execute(transition, begin, |_| None, unmeasured);
+            let ends = self.execute(transition, &Throttle::default(), begin, |_| None, unmeasured);
             for (action, end) in ends {
                 let End::Done { after, .. } = end else { continue };
                 if after.total() > begin.total() {
@@ -89,15 +91,101 @@ impl Durations {
         last
     }
 
-    /// The actions in an order in which they could be executed, each with its end. An action begins as soon as its inputs
-    /// have ended. `fence_for` has the end of those that are a fence, or stand for one.
+    /// The actions in an order in which they could be executed, each with its end. An action begins once its inputs
+    /// have ended, and its node and the cluster have room for it. `fence_for` has the end of those that are a fence, or
+    /// stand for one.
     pub(super) fn execute<'t>(
         &self,
         transition: &'t Transition,
+        throttle: &Throttle,
         begin: Delay,
         fence_for: impl Fn(&'t Action) -> Option<End<'t>>,
         unmeasured: &mut BTreeSet<String>,
     ) -> Vec<(&'t Action, End<'t>)> {
+        let mut run = Run::new(transition, throttle, begin);
+        loop {
+            while let Some(at) = run.ready.pop() {
+                let action = &transition.synapses[at].action;
+                if let Some(fenced) = fence_for(action) {
+                    run.end(at, run.begins[at].and(fenced));
+                    continue;
+                }
+
+                let End::Done { after, .. } = &mut run.begins[at] else {
+                    run.end(at, run.begins[at]);
+                    continue;
+                };
+                match self.time_of(action) {
+                    Ok(time) if !time.is_zero() => {
+                        run.enqueue(at, time);
+                        continue;
+                    }
+                    Ok(_) => {}
+                    Err(id) => {
+                        after.is_minimum = true;
+                        unmeasured.insert(format!("{} of {id}", action.operation));
+                    }
+                }
+                run.end(at, run.begins[at]);
+            }
+
+            run.start_operations();
+            if !run.advance() {
+                return run.ends;
+            }
+        }
+    }
+
+    /// The measured time of an action, or else the id of its resource.
+    fn time_of<'t>(&self, action: &'t Action) -> Result<Duration, &'t str> {
+        let operation = &*action.operation;
+        let Some(id) = agent_of(action) else { return Ok(Duration::ZERO) };
+        if matches!(operation, "monitor" | "cancel" | "notify") {
+            return Ok(Duration::ZERO);
+        }
+        self.0.get(id).and_then(|known| known.get(operation)).copied().ok_or(id)
+    }
+}
+
+/// A transition while it is followed. Actions are given by their positions, and times count from the failure.
+struct Run<'t, 'l> {
+    transition: &'t Transition,
+    throttle: &'l Throttle,
+    now: Duration,
+    followers: Vec<Vec<usize>>,
+    open_inputs: Vec<usize>,
+    /// The end of waiting for the inputs that have ended so far.
+    begins: Vec<End<'t>>,
+    /// The actions whose last input has just ended.
+    ready: Vec<usize>,
+    nodes: BTreeMap<&'t str, NodeQueue>,
+    /// The operations in flight, which count towards `batch-limit`.
+    running: usize,
+    events: BinaryHeap<Reverse<(Duration, Event<'t>)>>,
+    ends: Vec<(&'t Action, End<'t>)>,
+}
+
+#[derive(Default)]
+struct NodeQueue {
+    /// The operations that count towards the node's limit.
+    busy: u32,
+    /// In the order in which the DC starts them: by priority, and then by position. Each has its time.
+    waiting: BTreeSet<(Reverse<i32>, usize, Duration)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Event<'t> {
+    /// An action has ended, and its followers may begin. It has the index of its entry in [`Run::ends`].
+    Ended {
+        at: usize,
+        entry: usize,
+    },
+    LeavesBatch,
+    LeavesNode(&'t str),
+}
+
+impl<'t, 'l> Run<'t, 'l> {
+    fn new(transition: &'t Transition, throttle: &'l Throttle, begin: Delay) -> Run<'t, 'l> {
         let synapses = &transition.synapses;
         let places: BTreeMap<u32, usize> =
             synapses.iter().enumerate().map(|(at, synapse)| (synapse.action.id, at)).collect();
@@ -111,51 +199,100 @@ impl Durations {
             }
         }
 
-        let mut begins = vec![End::after(begin); synapses.len()];
-        let mut ready: VecDeque<usize> =
-            (0..synapses.len()).filter(|at| open_inputs[*at] == 0).collect();
-        let mut ends = Vec::with_capacity(synapses.len());
-        while let Some(at) = ready.pop_front() {
-            let action = &synapses[at].action;
-            let end = match fence_for(action) {
-                Some(fenced) => begins[at].and(fenced),
-                None => self.end_of(action, begins[at], unmeasured),
-            };
-            ends.push((action, end));
-
-            for &follower in &followers[at] {
-                begins[follower] = begins[follower].and(end);
-                open_inputs[follower] -= 1;
-                if open_inputs[follower] == 0 {
-                    ready.push_back(follower);
-                }
-            }
+        Run {
+            transition,
+            throttle,
+            now: begin.total(),
+            ready: (0..synapses.len()).rev().filter(|at| open_inputs[*at] == 0).collect(),
+            followers,
+            open_inputs,
+            begins: vec![End::after(begin); synapses.len()],
+            nodes: BTreeMap::new(),
+            running: 0,
+            events: BinaryHeap::new(),
+            ends: Vec::with_capacity(synapses.len()),
         }
-        ends
     }
 
-    fn end_of<'t>(
-        &self,
-        action: &Action,
-        begin: End<'t>,
-        unmeasured: &mut BTreeSet<String>,
-    ) -> End<'t> {
-        let operation = &*action.operation;
-        let (End::Done { mut after, unverified }, Some(id)) = (begin, agent_of(action)) else {
-            return begin;
-        };
-        if matches!(operation, "monitor" | "cancel" | "notify") {
-            return begin;
-        }
+    /// Records how an action ends. Its followers learn that when the time has come.
+    fn end(&mut self, at: usize, end: End<'t>) {
+        let entry = self.ends.len();
+        self.ends.push((&self.transition.synapses[at].action, end));
 
-        match self.0.get(id).and_then(|known| known.get(operation)) {
-            Some(time) => after.operations += *time,
-            None => {
-                after.is_minimum = true;
-                unmeasured.insert(format!("{operation} of {id}"));
+        match end {
+            End::Done { after, .. } if after.total() > self.now => {
+                self.events.push(Reverse((after.total(), Event::Ended { at, entry })));
+            }
+            End::Done { .. } | End::Stuck(_) => self.release_followers(at, end),
+        }
+    }
+
+    fn release_followers(&mut self, at: usize, end: End<'t>) {
+        for follower in std::mem::take(&mut self.followers[at]) {
+            self.begins[follower] = self.begins[follower].and(end);
+            self.open_inputs[follower] -= 1;
+            if self.open_inputs[follower] == 0 {
+                self.ready.push(follower);
             }
         }
-        End::Done { after, unverified }
+    }
+
+    fn enqueue(&mut self, at: usize, time: Duration) {
+        let synapse = &self.transition.synapses[at];
+        let node = synapse.action.on_node.as_deref().unwrap_or_default();
+        self.nodes.entry(node).or_default().waiting.insert((Reverse(synapse.priority), at, time));
+    }
+
+    /// Starts the waiting operations for which there is room.
+    fn start_operations(&mut self) {
+        while let Some((node, at, time)) = self.take_operation() {
+            let mut end = self.begins[at];
+            if let End::Done { after, .. } = &mut end {
+                after.operations += self.now.saturating_sub(after.total()) + time;
+            }
+            self.end(at, end);
+
+            self.running += 1;
+            self.events.push(Reverse((self.now + time, Event::LeavesBatch)));
+            let counts_for = time.min(self.throttle.counts_for);
+            self.events.push(Reverse((self.now + counts_for, Event::LeavesNode(node))));
+        }
+    }
+
+    fn take_operation(&mut self) -> Option<(&'t str, usize, Duration)> {
+        let batch_limit = usize::try_from(self.transition.batch_limit).unwrap_or(0);
+        if batch_limit > 0 && self.running >= batch_limit {
+            return None;
+        }
+
+        let limits = &self.throttle.limits;
+        let can_start = |node: &str, queue: &NodeQueue| {
+            !queue.waiting.is_empty() && limits.get(node).is_none_or(|limit| queue.busy < *limit)
+        };
+        let queues = self.nodes.iter_mut().filter(|(node, queue)| can_start(node, queue));
+        let (node, queue) = queues.min_by_key(|(_, queue)| queue.waiting.first().copied())?;
+
+        let (_, at, time) = queue.waiting.pop_first()?;
+        queue.busy += 1;
+        Some((*node, at, time))
+    }
+
+    /// Moves on to the next moment at which something ends. Returns `false` if there is none.
+    fn advance(&mut self) -> bool {
+        let Some(Reverse((next, _))) = self.events.peek() else { return false };
+        self.now = *next;
+
+        while let Some(Reverse((time, event))) = self.events.peek().copied()
+            && time == self.now
+        {
+            self.events.pop();
+            match event {
+                Event::Ended { at, entry } => self.release_followers(at, self.ends[entry].1),
+                Event::LeavesBatch => self.running -= 1,
+                Event::LeavesNode(node) => self.nodes.entry(node).or_default().busy -= 1,
+            }
+        }
+        true
     }
 }
 

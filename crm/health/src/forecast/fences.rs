@@ -1,10 +1,11 @@
 //! When a partition would act, and whether its fences would succeed.
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crm_api::prospects::Prospects;
+use crm_api::prospects::{Prospects, Throttle};
 use crm_fencer::prospect::{Confirmation, FailureCause, Loss, Prospect, Request};
 use crm_fencer::{Configuration, Race, Ready};
 use crm_graph::Action;
@@ -21,6 +22,7 @@ pub(super) type FenceResult = Result<Confirmation, FailureCause>;
 pub(super) struct Fences<'a> {
     cluster: &'a ClusterState,
     prospects: Cow<'a, Prospects>,
+    config: OnceCell<Configuration>,
 }
 
 /// When a partition detects a failure and reacts to it. Times count from the failure.
@@ -40,7 +42,20 @@ impl<'a> Fences<'a> {
             Some(prospects) => Cow::Borrowed(prospects),
             None => Cow::Owned(assumed(cluster, votes)),
         };
-        Fences { cluster, prospects }
+        Fences { cluster, prospects, config: OnceCell::new() }
+    }
+
+    pub(super) fn throttle(&self) -> &Throttle {
+        &self.prospects.throttle
+    }
+
+    /// The devices and levels in the CIB.
+    pub(super) fn config(&self) -> &Configuration {
+        self.config.get_or_init(|| configuration(self.cluster))
+    }
+
+    pub(super) fn unknown_agent(&self, node: &str) -> Option<&str> {
+        self.prospects.fences.get(node)?.unknown_agent()
     }
 
     pub(super) fn are_enabled(&self) -> bool {
@@ -96,8 +111,14 @@ impl<'a> Fences<'a> {
         };
 
         let delay = delay_of(planned, "CRM_meta_priority_fencing_delay");
-        let mut request =
-            Request { at: detection.plan_at, delay, race: None, measured: self.drilled(target) };
+        let timeout_ms = self.cluster.model.options.duration_ms("fencing-timeout");
+        let mut request = Request {
+            at: detection.plan_at,
+            delay,
+            race: None,
+            measured: self.drilled(target),
+            timeout: Duration::from_millis(timeout_ms.into()),
+        };
         if !partition.standing.is_sole
             && let Some(rival) = votes.id_of(target)
             && let Some(survivor) = survivors.first()
@@ -144,9 +165,13 @@ fn delay_of(planned: Option<&Action>, name: &str) -> Duration {
     Duration::from_secs(seconds.unwrap_or(0))
 }
 
+fn configuration(cluster: &ClusterState) -> Configuration {
+    Configuration::from(cib_model::fencing(cluster.cib.root(), cluster.now))
+}
+
 /// The methods in the CIB, without timers. In a file they are taken to work; otherwise verification decides.
 fn assumed(cluster: &ClusterState, votes: &Votes) -> Prospects {
-    let config = Configuration::from(cib_model::fencing(cluster.cib.root(), cluster.now));
+    let config = configuration(cluster);
     let members = Vec::from_iter(votes.members());
 
     let mut fences = BTreeMap::new();

@@ -25,10 +25,12 @@ pub struct Delay {
     /// Until the recovery begins: the ring, the witness and the grace period.
     pub detection: Duration,
     pub fencing: Duration,
-    /// The agents, as far as they have been measured.
+    /// The agents, as far as they have been measured, and the waits for the limits on parallel operations.
     pub operations: Duration,
     /// Some step takes an unknown time.
     pub is_minimum: bool,
+    /// Some step counts with its timeout, and may end sooner.
+    pub is_maximum: bool,
 }
 
 /// Why a service is not recovered, or may not be.
@@ -42,6 +44,10 @@ pub struct Cause {
     pub remedy: Rc<Remedy>,
     /// For [`Need::Node`]: the state of each node, with the scheduler's reasons against it.
     pub candidates: Vec<(String, Candidate)>,
+    /// The service that the reason is about, if it does not name it.
+    pub(super) service: Option<Rc<str>>,
+    /// The cause of a service that this one depends on, if it has none of its own.
+    pub(super) origin: Option<Rc<Cause>>,
 }
 
 /// The part of a recovery that a [`Cause`] concerns.
@@ -132,6 +138,43 @@ impl Cause {
             reason: reason.into(),
             remedy: Rc::new(remedy),
             candidates: Vec::new(),
+            service: None,
+            origin: None,
+        }
+    }
+
+    #[must_use]
+    pub(super) fn about(self, service: &str) -> Cause {
+        Cause { service: Some(service.into()), ..self }
+    }
+
+    /// This cause, as that of a service which depends on the one that has it.
+    pub(super) fn for_dependent(&self) -> Cause {
+        let root = self.root();
+        let reason = match &root.service {
+            Some(service) => root.reason_for(service).into(),
+            None => Rc::clone(&root.reason),
+        };
+        Cause {
+            need: root.need,
+            is_defect: false,
+            reason,
+            remedy: Rc::clone(&root.remedy),
+            candidates: Vec::new(),
+            service: None,
+            origin: Some(Rc::new(root.clone())),
+        }
+    }
+
+    pub(super) fn root(&self) -> &Cause {
+        self.origin.as_deref().unwrap_or(self)
+    }
+
+    /// The reason, with the names of the services that it is about.
+    pub(super) fn reason_for(&self, names: &str) -> String {
+        match self.reason.strip_prefix("it ") {
+            Some(predicate) => format!("{names} {predicate}"),
+            None => format!("for {names}, {}", self.reason),
         }
     }
 

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use cib_model::{Blocks, Constraint, Location, LocationTarget, Model, NodeDef, NodeType};
-use crm_graph::Transition;
+use cib_model::{
+    Blocks, Constraint, Location, LocationTarget, Model, NodeDef, NodeState, NodeType,
+};
+use crm_graph::{Action, ActionKind, Synapse, Transition};
 use crm_scheduler::explain::{Obstacles, obstacles};
 use crm_scheduler::overview::{NodeSort, NodeView};
 use crm_scheduler::{Change, PlanFlags, schedule_model};
@@ -16,12 +18,17 @@ use super::data::{self, Effect};
 use super::votes::Partition;
 use crate::failover::Ban;
 
+/// Maximum number of plans that follow the first one because agents set node attributes.
+const LATER_PLANS_MAX: usize = 3;
+
 /// The lost nodes, and whether the others have quorum.
 pub(super) type Key = (BTreeSet<String>, bool);
 
 pub(super) struct Planned {
     pub(super) transition: Transition,
     pub(super) changes: Rc<[Change]>,
+    /// The DC would plan a part of it only once an agent has set a node attribute.
+    pub(super) takes_several_transitions: bool,
     /// By the index of a replicated service.
     pub(super) data: BTreeMap<usize, Effect>,
     /// What the scheduler was told beyond the CIB.
@@ -68,15 +75,52 @@ impl Forecast<'_> {
         }
         self.bar_promotions(&data, &mut bans, &mut model);
 
-        let model = Arc::new(model);
-        let plan = schedule_model(Arc::clone(&model), model.now, PlanFlags::for_live_cluster(), 0);
-        let changes = plan.summary().into();
-        let transition = plan.into_transition();
+        let mut model = Arc::new(model);
+        let (mut transition, mut changes) = schedule(&model);
+        let mut takes_several_transitions = false;
 
-        let planned =
-            Rc::new(Planned { transition, changes, data, bans, model, obstacles: OnceCell::new() });
+        // Location rules may follow the attributes that the planned operations set.
+        let mut attributes = BTreeMap::new();
+        for _ in 0..LATER_PLANS_MAX {
+            let mut new = attributes_after(&transition, &partition.lost);
+            new.retain(|key, value| attributes.get(key) != Some(value));
+            if new.is_empty() {
+                break;
+            }
+
+            for ((node, name), value) in &new {
+                self.set_transient(Arc::make_mut(&mut model), node, (name, value));
+            }
+            attributes.extend(new);
+
+            let earlier_actions = transition.synapses.len();
+            (transition, changes) = schedule(&model);
+            takes_several_transitions |= transition.synapses.len() != earlier_actions;
+        }
+
+        let obstacles = OnceCell::new();
+        let planned = Rc::new(Planned {
+            transition,
+            changes,
+            takes_several_transitions,
+            data,
+            bans,
+            model,
+            obstacles,
+        });
         self.plans.borrow_mut().insert(key, Rc::clone(&planned));
         Some(planned)
+    }
+
+    fn set_transient(&self, model: &mut Model, node: &str, pair: (&str, &str)) {
+        let Some(node) = self.cluster.view.nodes.iter().find(|known| *known.name == *node) else {
+            return;
+        };
+        for state in model.node_states.iter_mut().filter(|state| is_state_of(state, node)) {
+            // The first block that has a name decides.
+            let known = state.transient.take().unwrap_or_default();
+            state.transient = Some(Blocks([Blocks::of(&[pair]).0, known.0].concat()));
+        }
     }
 
     fn effects_on_data(&self, lost: &BTreeSet<String>) -> BTreeMap<usize, Effect> {
@@ -141,9 +185,57 @@ impl Forecast<'_> {
     }
 }
 
+fn schedule(model: &Arc<Model>) -> (Transition, Rc<[Change]>) {
+    let plan = schedule_model(Arc::clone(model), model.now, PlanFlags::for_live_cluster(), 0);
+    let changes = plan.summary().into();
+    (plan.into_transition(), changes)
+}
+
+/// The values that `ocf:pacemaker:attribute` sets in a transition, by node and name.
+fn attributes_after(
+    transition: &Transition,
+    lost: &BTreeSet<String>,
+) -> BTreeMap<(String, String), String> {
+    let mut found = BTreeMap::new();
+    for Synapse { action, .. } in &transition.synapses {
+        let Some((node, name)) = attribute_of(action) else { continue };
+        if lost.contains(node) {
+            continue;
+        }
+
+        // After a restart the value is that of the start.
+        let key = (node.to_owned(), name);
+        if &*action.operation == "start" {
+            found.insert(key, action.attribute("active_value").unwrap_or("1").to_owned());
+        } else if &*action.operation == "stop" {
+            found
+                .entry(key)
+                .or_insert(action.attribute("inactive_value").unwrap_or("0").to_owned());
+        }
+    }
+    found
+}
+
+/// The node and the attribute's name, for an operation of `ocf:pacemaker:attribute`.
+fn attribute_of(action: &Action) -> Option<(&str, String)> {
+    let resource = action.resource.as_ref()?;
+    let agent = (&*resource.class, resource.provider.as_deref(), &*resource.agent);
+    if action.kind != ActionKind::Resource || agent != ("ocf", Some("pacemaker"), "attribute") {
+        return None;
+    }
+
+    let name =
+        action.attribute("name").map_or_else(|| format!("opa-{}", resource.id), str::to_owned);
+    Some((action.on_node.as_deref()?, name))
+}
+
+fn is_state_of(state: &NodeState, node: &NodeView) -> bool {
+    state.id.as_ref() == Some(&node.id) || state.name.as_ref() == Some(&node.name)
+}
+
 fn mark_as_lost(model: &mut Model, node: &NodeView) {
     for state in &mut model.node_states {
-        if state.id.as_ref() == Some(&node.id) || state.name.as_ref() == Some(&node.name) {
+        if is_state_of(state, node) {
             state.in_ccm = Some("false".into());
             state.crmd = Some("offline".into());
             state.join = Some("down".into());

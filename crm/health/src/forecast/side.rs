@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cib_model::{ResourceKind, Role, base_name};
-use crm_fencer::prospect::{Confirmation, Power};
+use crm_fencer::prospect::{Confirmation, Doubt, Power};
 use crm_graph::{Action, ActionKind};
 use crm_scheduler::overview::{NodeSort, NodeView};
 use membership_base::mutant::{Mutant, mutant};
@@ -13,7 +13,9 @@ use membership_base::mutant::{Mutant, mutant};
 use super::data::Effect;
 use super::execution::End;
 use super::fences::{DetectionTimes, FenceResult};
+use super::inheritance::Fates;
 use super::outcome::{Cause, Delay, Need, Outcome};
+use super::placement::Placement;
 use super::plans::Planned;
 use super::votes::Partition;
 use super::{Failure, Fate, Forecast, Kind, Outlook, causes};
@@ -86,7 +88,7 @@ pub(super) struct Side {
     pub(super) planned: Option<Rc<Planned>>,
     /// The fence of each lost node and of any other target, and whether the plan has it.
     fences: BTreeMap<String, (FenceResult, bool)>,
-    fates: BTreeMap<usize, (Outcome, Option<String>)>,
+    fates: Fates,
     unmeasured: BTreeSet<String>,
 }
 
@@ -138,7 +140,25 @@ impl Side {
             side.fates.insert(*at, fate);
         }
         side.add_effects_on_data(forecast);
+        side.pass_on_to_dependents(forecast);
         side
+    }
+
+    pub(super) fn placement<'s>(&'s self, forecast: &'s Forecast<'_>) -> Placement<'s> {
+        let bans = self.planned.as_ref().map_or(&[][..], |planned| &planned.bans);
+        Placement { survey: &forecast.survey, lost: &self.partition.lost, bans }
+    }
+
+    fn pass_on_to_dependents(&mut self, forecast: &Forecast<'_>) {
+        if self.fates.values().all(|(outcome, _)| outcome.cause().is_none()) {
+            return;
+        }
+
+        let mut fates = std::mem::take(&mut self.fates);
+        let placement = self.placement(forecast);
+        forecast.inheritance().pass_on_outages(&mut fates, |at| placement.is_ruled_out(at));
+        forecast.inheritance().pass_on_doubts(&mut fates);
+        self.fates = fates;
     }
 
     fn foresee_fences(&mut self, forecast: &Forecast<'_>) {
@@ -199,7 +219,7 @@ impl Side {
     /// The end of a fence, for whatever waits for it.
     fn end_of_fence<'t>(&self, node: &'t str) -> Option<End<'t>> {
         let (result, _) = self.fences.get(node)?;
-        let Ok(Confirmation { at, may_be_later, is_verified, .. }) = *result else {
+        let Ok(Confirmation { at, may_be_later, may_be_sooner, doubt, .. }) = *result else {
             return Some(End::Stuck(node));
         };
 
@@ -208,8 +228,9 @@ impl Side {
             fencing: at.saturating_sub(self.detection.plan_at),
             operations: Duration::ZERO,
             is_minimum: may_be_later,
+            is_maximum: may_be_sooner,
         };
-        Some(End::Done { after, unverified: (!is_verified).then_some(node) })
+        Some(End::Done { after, unverified: doubt.map(|_| node) })
     }
 
     fn follow<'t>(
@@ -229,13 +250,19 @@ impl Side {
             }
         };
         // How soon a remote node is missed depends on its connection.
-        let is_minimum =
+        let loses_remote_node =
             self.partition.lost.iter().any(|node| forecast.votes.id_of(node).is_none());
+        let is_minimum = loses_remote_node || planned.takes_several_transitions;
         let begin = Delay { detection: self.detection.plan_at, is_minimum, ..Delay::default() };
 
         let mut unmeasured = BTreeSet::new();
-        let ends =
-            forecast.durations.execute(&planned.transition, begin, fence_for, &mut unmeasured);
+        let ends = forecast.durations.execute(
+            &planned.transition,
+            forecast.fences.throttle(),
+            begin,
+            fence_for,
+            &mut unmeasured,
+        );
         self.unmeasured = unmeasured;
 
         for (action, end) in ends {
@@ -280,8 +307,19 @@ impl Side {
     fn outcome_of_wait(&self, forecast: &Forecast<'_>, end: End<'_>) -> Outcome {
         match end {
             End::Done { after, unverified: None } => Outcome::Recovered(after),
-            End::Done { unverified: Some(node), .. } => Outcome::Unknown(causes::unverified(node)),
+            End::Done { unverified: Some(node), .. } => {
+                Outcome::Unknown(self.doubt_about_fence(forecast, node))
+            }
             End::Stuck(node) => Outcome::StaysDown(self.why_unfenced(forecast, node)),
+        }
+    }
+
+    fn doubt_about_fence(&self, forecast: &Forecast<'_>, node: &str) -> Cause {
+        match self.fences.get(node) {
+            Some((Ok(Confirmation { doubt: Some(Doubt::UnknownAgent), .. }), _)) => {
+                causes::unknown_agent(forecast.fences.unknown_agent(node))
+            }
+            _ => causes::unverified(node),
         }
     }
 

@@ -1,25 +1,33 @@
 //! The forecast for each single failure, condensed to fit on a screen.
 //!
 //! Nodes share a row if their failure does the same to each service that it affects at all. So "a node is cut off: back
-//! after 11 s" holds for the node that runs the service, and the service stays up if another one is cut off.
+//! after 11 s" holds for the node that runs the service, and the service stays up if another one is cut off. A node whose
+//! failure affects no service has a row of its own, unless all nodes can share one that has no bad news.
+//!
+//! The text may leave out columns, but every service that is not recovered is named: in a column's title, or in a note.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crm_scheduler::overview::NodeSort;
-use crm_service::{Step, sentence};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{Cause, Failure, Forecast, Kind, Need, Outcome, sites};
+pub use super::notes::Note;
+use super::notes::{Draft, Drafts};
+use super::{Delay, Failure, Forecast, Kind, Need, Outcome, sites};
 use crate::names::joined;
-use crate::services::{is_up, outermost};
+use crate::services::{Service, is_up, outermost};
 
 /// The text has at most so many columns side by side, and so many such tables.
 const COLUMNS_MAX: usize = 3;
 const TABLES_MAX: usize = 3;
+/// Further tables are shown only while the text fits on a screen of this height.
+const LINES_MAX: usize = 25;
 /// The names in a heading, beyond which the rest is counted.
 const NAMES_MAX: usize = 2;
+/// The names in a note, beyond which it names the exceptions if they are fewer.
+const LISTED_MAX: usize = 24;
 const HEADING: &str = "If this happened now";
 
 /// What each single failure would do to the running services.
@@ -71,6 +79,8 @@ pub struct Cell {
     pub total_ms: Option<u64>,
     /// Whether some step has not been measured, so that the recovery takes longer.
     pub is_minimum: bool,
+    /// Whether a fencing level that fails counts with its timeout, so that the recovery may be sooner.
+    pub is_maximum: bool,
     /// The position in `causes`, from 0.
     #[schema(value_type = Option<u64>)]
     pub cause: Option<usize>,
@@ -87,19 +97,6 @@ pub enum Verdict {
     StaysDown,
 }
 
-/// Why a service would stay down, lose data, or has no forecast.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
-#[schema(as = ForecastCause)]
-pub struct Note {
-    /// What the recovery lacks.
-    pub need: Need,
-    pub cause: String,
-    /// What to do before the failure.
-    pub remedy: String,
-    /// The remedy as data.
-    pub steps: Vec<Step>,
-}
-
 /// The failure of any one of some nodes or of some sites, with the outcome for each service.
 struct Line {
     kind: Kind,
@@ -109,11 +106,15 @@ struct Line {
 }
 
 /// What makes two outcomes alike. The times of operations differ for every service, and so do not count.
-type Likeness<'a> = (Verdict, u64, Option<&'a str>);
+type Likeness<'a> = (Verdict, u64, Option<(Need, &'a str)>);
 
 fn likeness(outcome: &Outcome) -> Likeness<'_> {
     let timers_s = outcome.delay().map_or(0, |delay| whole_seconds(delay.timers()));
-    (Verdict::of(outcome), timers_s, outcome.cause().map(|cause| &*cause.reason))
+    (
+        Verdict::of(outcome),
+        timers_s,
+        outcome.cause().map(|cause| (cause.root().need, &*cause.root().reason)),
+    )
 }
 
 fn whole_seconds(time: std::time::Duration) -> u64 {
@@ -137,6 +138,11 @@ impl Verdict {
 }
 
 impl Line {
+    /// Whether it is about nodes whose failure affects no service.
+    fn is_harmless(&self) -> bool {
+        self.outcomes.iter().all(|outcome| matches!(outcome, Outcome::StaysUp))
+    }
+
     fn is_compatible(&self, other: &Line) -> bool {
         // There are few sites, and the operator wants to know which of them may be lost.
         let agree = |(one, two): (&Outcome, &Outcome)| {
@@ -145,6 +151,7 @@ impl Line {
         };
         self.kind == other.kind
             && self.sites.is_empty() == other.sites.is_empty()
+            && self.is_harmless() == other.is_harmless()
             && self.outcomes.iter().zip(&other.outcomes).all(agree)
     }
 
@@ -191,89 +198,137 @@ impl Table {
     /// Empty unless a node is online.
     pub fn of(forecast: &Forecast<'_>) -> Table {
         let nodes = failing_nodes(forecast);
-        let mut failures = Vec::new();
-        for kind in [Kind::SwitchedOff, Kind::CutOff, Kind::LostPower] {
-            if kind != Kind::CutOff || nodes.len() > 1 {
-                failures.extend(nodes.iter().map(|node| (Failure::new(kind, [node]), None)));
-            }
-        }
-        if forecast.has_witness() {
-            failures.push((Failure { kind: Kind::WitnessLost, nodes: [].into() }, None));
-        }
         let sites = sites::running(forecast, &nodes);
-        for kind in [Kind::CutOff, Kind::LostPower] {
-            failures.extend(sites.iter().map(|site| (site.failure(kind), Some(site.name.clone()))));
-        }
-
-        // Without a witness, the nodes that are split off are simply cut off. The split is listed for each side, so
-        // that its row names both.
-        let members = forecast.members();
-        if forecast.has_witness() && members.len() == 2 {
-            failures.extend(members.iter().map(|node| (Failure::new(Kind::Split, [node]), None)));
-        } else if forecast.has_witness() && sites.len() == 2 {
-            for site in &sites {
-                failures.push((site.failure(Kind::Split), Some(site.name.clone())));
-            }
-        }
-
-        let mut services = Vec::new();
-        let mut lines: Vec<Line> = Vec::new();
-        for (failure, site) in failures {
-            let fates = forecast.after(&failure).fates;
-            services = fates.iter().map(|fate| fate.at).collect();
-            let mut outcomes: Vec<Outcome> = fates.into_iter().map(|fate| fate.outcome).collect();
-            if outcomes.is_empty() {
-                outcomes.push(forecast.for_any_service(&failure));
-            }
-
-            let nodes = if site.is_some() { Vec::new() } else { Vec::from_iter(failure.nodes) };
-            let line = Line { kind: failure.kind, nodes, sites: Vec::from_iter(site), outcomes };
-            match lines.iter_mut().find(|known| known.is_compatible(&line)) {
-                Some(known) => known.absorb(line),
-                None => lines.push(line),
-            }
-        }
-
+        let (services, lines) = lines(forecast, single_failures(forecast, &nodes, &sites));
         let groups = alike_services(&lines);
+        let names = Names { forecast, services: &services };
+
         let caveat = caveat(forecast).or_else(|| sites::caveat(forecast, &sites));
-        let mut table = Table { caveat, ..Table::default() };
-        for group in &groups {
-            let members: Vec<usize> =
-                group.iter().filter_map(|nth| services.get(*nth).copied()).collect();
-            table.columns.push(column(forecast, &members));
-        }
-        let has_times = forecast.has_timers();
-        for line in lines {
-            let mut cells = Vec::new();
-            for group in &groups {
-                let outcomes = group.iter().map(|nth| &line.outcomes[*nth]);
-                let worst =
-                    outcomes.max_by_key(|outcome| outcome.badness()).unwrap_or(&Outcome::StaysUp);
-                cells.push(table.cell(worst, has_times));
-            }
+        let columns = groups.iter().map(|group| names.column(group)).collect();
+        let mut table = Table { caveat, columns, ..Table::default() };
+
+        let mut drafts = Drafts::default();
+        for line in &lines {
+            let cell =
+                |group: &Vec<usize>| Cell::of(line, group, &mut drafts, forecast.has_timers());
             table.rows.push(Row {
                 title: line.title(nodes.len(), sites.len()),
                 failure: line.kind,
-                nodes: line.nodes,
-                sites: line.sites,
-                cells,
+                nodes: line.nodes.clone(),
+                sites: line.sites.clone(),
+                cells: groups.iter().map(cell).collect(),
             });
+        }
+        for draft in &drafts.all {
+            table
+                .causes
+                .push(draft.note(names.ids(&Vec::from_iter(draft.services.iter().copied()))));
+        }
+
+        let shown = groups[table.shown_columns()].iter();
+        let titled = shown
+            .filter(|group| names.known_as(group).len() <= NAMES_MAX)
+            .flatten()
+            .copied()
+            .collect();
+        for (note, draft) in table.causes.iter_mut().zip(&drafts.all) {
+            if !draft.services.is_subset(&titled) {
+                note.listing = Some(names.listing(draft));
+            }
         }
         table
     }
 
-    fn cell(&mut self, outcome: &Outcome, has_times: bool) -> Cell {
-        let cause = outcome.cause().map(|cause| self.position_of(cause));
+    /// The rows that the text and the console show, each with its title. Nodes that may fail in any way without an
+    /// effect have one row for all these ways.
+    pub fn shown_rows(&self) -> Vec<(String, &Row)> {
+        let is_harmless = |row: &Row| {
+            row.sites.is_empty()
+                && matches!(row.failure, Kind::SwitchedOff | Kind::CutOff | Kind::LostPower)
+                && row.cells.iter().all(|cell| cell.outcome == Verdict::StaysUp)
+        };
+        let harmless = Vec::from_iter(self.rows.iter().filter(|row| is_harmless(row)));
+        let are_alike =
+            harmless.len() == 3 && harmless.iter().all(|row| row.nodes == harmless[0].nodes);
+
+        let mut rows = Vec::new();
+        for row in &self.rows {
+            if !are_alike || !is_harmless(row) {
+                rows.push((row.title.clone(), row));
+            } else if row.failure == Kind::LostPower {
+                rows.push((format!("{} fails", abridged(&row.nodes, "or")), row));
+            }
+        }
+        rows
+    }
+
+    /// The columns that the text and the console show.
+    pub fn shown_columns(&self) -> std::ops::Range<usize> {
+        // Each table has a heading and an empty line, and one line says what is left out.
+        let table_lines = self.shown_rows().len() + 2;
+        let other_lines = 2 * self.causes.len() + 2 * usize::from(self.caveat.is_some()) + 1;
+        let tables = (LINES_MAX.saturating_sub(other_lines) / table_lines).clamp(1, TABLES_MAX);
+        0..self.columns.len().min(COLUMNS_MAX * tables)
+    }
+
+    /// The sentences that follow the columns.
+    pub fn remarks(&self) -> Vec<String> {
+        let mut remarks = Vec::new();
+
+        let omitted = self.columns[self.shown_columns().end..].iter();
+        let count: usize = omitted.map(|column| column.services.len()).sum();
+        if count > 0 {
+            let services = if count == 1 { "service has" } else { "services have" };
+            remarks.push(format!(
+                "{count} {services} no column here, but in --json. Any that are not recovered are named below."
+            ));
+        }
+        remarks
+    }
+
+    fn write_columns(&self, f: &mut fmt::Formatter<'_>, columns: &[usize]) -> fmt::Result {
+        let rows = self.shown_rows();
+        let mut lines = vec![vec![HEADING]];
+        lines[0].extend(columns.iter().map(|at| self.columns[*at].title.as_str()));
+        for (title, row) in &rows {
+            let cells = columns.iter().map(|at| row.cells[*at].text.as_str());
+            lines.push(std::iter::once(title.as_str()).chain(cells).collect());
+        }
+
+        let width_of =
+            |nth: usize| lines.iter().map(|line| line[nth].chars().count()).max().unwrap_or(0);
+        for line in &lines {
+            let padded =
+                line.iter().enumerate().map(|(nth, text)| format!("{text:0$}", width_of(nth)));
+            writeln!(f, "{}", Vec::from_iter(padded).join("    ").trim_end())?;
+        }
+        Ok(())
+    }
+}
+
+impl Cell {
+    /// The worst outcome in a line among a group of services.
+    fn of<'o>(line: &'o Line, group: &[usize], drafts: &mut Drafts<'o>, has_times: bool) -> Cell {
+        let mut cause = None;
+        for nth in group {
+            cause = drafts.add(*nth, &line.outcomes[*nth]);
+        }
+
+        let outcomes = || group.iter().map(|nth| &line.outcomes[*nth]);
+        let outcome =
+            outcomes().max_by_key(|outcome| outcome.badness()).unwrap_or(&Outcome::StaysUp);
         let runs_twice = outcome.cause().is_some_and(|cause| cause.need == Need::Exclusion);
-        let delay = outcome.delay().filter(|_| has_times && !runs_twice);
+
+        let mut delay = if has_times && !runs_twice { outcome.delay() } else { None };
+        if let Some(longest) = &mut delay {
+            longest.is_minimum =
+                outcomes().filter_map(Outcome::delay).any(|delay| delay.is_minimum);
+        }
 
         let mut text = match (outcome, delay) {
             (Outcome::StaysUp, _) => "stays up".to_owned(),
             (Outcome::Recovered(_), None) => "recovered".to_owned(),
-            (Outcome::Recovered(_), Some(delay)) => {
-                let more = if delay.is_minimum { " or more" } else { "" };
-                format!("back after {} s{more}", whole_seconds(delay.total()))
-            }
+            (Outcome::Recovered(_), Some(delay)) => back_after(delay),
             (Outcome::RecoveredWithLoss(..), _) if runs_twice => "RUNS TWICE".to_owned(),
             (Outcome::RecoveredWithLoss(..), _) => "MAY LOSE DATA".to_owned(),
             (Outcome::StaysDown(_), _) => "STAYS DOWN".to_owned(),
@@ -289,64 +344,20 @@ impl Table {
             timers_ms: delay.map(|delay| millis(delay.timers())),
             total_ms: delay.map(|delay| millis(delay.total())),
             is_minimum: delay.is_some_and(|delay| delay.is_minimum),
+            is_maximum: delay.is_some_and(|delay| delay.is_maximum),
             cause,
         }
     }
+}
 
-    fn position_of(&mut self, cause: &Cause) -> usize {
-        let note = Note {
-            need: cause.need,
-            cause: sentence(&format!("Because {}", cause.reason)),
-            remedy: sentence(&cause.remedy.text),
-            steps: cause.remedy.steps.clone(),
-        };
-
-        let known = self.causes.iter().position(|known| *known == note);
-        known.unwrap_or_else(|| {
-            self.causes.push(note);
-            self.causes.len() - 1
-        })
-    }
-
-    /// The columns that the text and the console show.
-    pub fn shown_columns(&self) -> std::ops::Range<usize> {
-        0..self.columns.len().min(COLUMNS_MAX * TABLES_MAX)
-    }
-
-    /// The causes that the shown columns refer to, with their numbers.
-    pub fn shown_causes(&self) -> Vec<(usize, &Note)> {
-        let is_shown = |position: &usize| {
-            let mut cells = self.rows.iter().flat_map(|row| &row.cells[self.shown_columns()]);
-            cells.any(|cell| cell.cause == Some(*position))
-        };
-        (0..self.causes.len())
-            .filter(is_shown)
-            .map(|position| (position + 1, &self.causes[position]))
-            .collect()
-    }
-
-    /// The number of services in the other columns.
-    pub fn hidden_services(&self) -> usize {
-        self.columns[self.shown_columns().end..].iter().map(|column| column.services.len()).sum()
-    }
-
-    fn write_columns(&self, f: &mut fmt::Formatter<'_>, columns: &[usize]) -> fmt::Result {
-        let mut lines = vec![vec![HEADING]];
-        lines[0].extend(columns.iter().map(|at| self.columns[*at].title.as_str()));
-        for row in &self.rows {
-            let cells = columns.iter().map(|at| row.cells[*at].text.as_str());
-            lines.push(std::iter::once(row.title.as_str()).chain(cells).collect());
-        }
-
-        let width_of =
-            |nth: usize| lines.iter().map(|line| line[nth].chars().count()).max().unwrap_or(0);
-        for line in &lines {
-            let padded =
-                line.iter().enumerate().map(|(nth, text)| format!("{text:0$}", width_of(nth)));
-            writeln!(f, "{}", Vec::from_iter(padded).join("    ").trim_end())?;
-        }
-        Ok(())
-    }
+fn back_after(delay: Delay) -> String {
+    let precision = match (delay.is_minimum, delay.is_maximum) {
+        (false, false) => "",
+        (true, false) => " or more",
+        (false, true) => " or less",
+        (true, true) => " or so",
+    };
+    format!("back after {} s{precision}", whole_seconds(delay.total()))
 }
 
 impl fmt::Display for Table {
@@ -360,30 +371,103 @@ impl fmt::Display for Table {
             }
             self.write_columns(f, columns)?;
         }
-        if self.hidden_services() > 0 {
-            writeln!(
-                f,
-                "\n{} more services fare no worse; --json lists them.",
-                self.hidden_services()
-            )?;
-        }
 
-        let causes = self.shown_causes();
-        if !causes.is_empty() {
+        let remarks = self.remarks();
+        if !remarks.is_empty() || !self.causes.is_empty() {
             writeln!(f)?;
         }
-        for (number, note) in causes {
+        for remark in remarks {
+            writeln!(f, "{remark}")?;
+        }
+        for (number, note) in (1..).zip(&self.causes) {
             let label = format!("({number})");
-            writeln!(
-                f,
-                "{label} {}\n{:width$} {}",
-                note.cause,
-                "",
-                note.remedy,
-                width = label.len()
-            )?;
+            write!(f, "{label} {}", note.cause)?;
+            if let Some(listing) = &note.listing {
+                write!(f, " {listing}")?;
+            }
+            writeln!(f, "\n{:width$} {}", "", note.remedy, width = label.len())?;
         }
         Ok(())
+    }
+}
+
+/// Each failure with the name of its site, if it is that of a site.
+fn single_failures(
+    forecast: &Forecast<'_>,
+    nodes: &[&str],
+    sites: &[sites::Site],
+) -> Vec<(Failure, Option<String>)> {
+    let mut failures = Vec::new();
+    for kind in [Kind::SwitchedOff, Kind::CutOff, Kind::LostPower] {
+        if kind != Kind::CutOff || nodes.len() > 1 {
+            failures.extend(nodes.iter().map(|node| (Failure::new(kind, [node]), None)));
+        }
+    }
+    if forecast.has_witness() {
+        failures.push((Failure { kind: Kind::WitnessLost, nodes: [].into() }, None));
+    }
+    for kind in [Kind::CutOff, Kind::LostPower] {
+        failures.extend(sites.iter().map(|site| (site.failure(kind), Some(site.name.clone()))));
+    }
+
+    // Without a witness, the nodes that are split off are simply cut off. The split is listed for each side, so
+    // that its row names both.
+    let members = forecast.members();
+    if forecast.has_witness() && members.len() == 2 {
+        failures.extend(members.iter().map(|node| (Failure::new(Kind::Split, [node]), None)));
+    } else if forecast.has_witness() && sites.len() == 2 {
+        for site in sites {
+            failures.push((site.failure(Kind::Split), Some(site.name.clone())));
+        }
+    }
+
+    failures
+}
+
+/// The running services by their indices in the survey, and the lines with the outcomes for them.
+fn lines(
+    forecast: &Forecast<'_>,
+    failures: Vec<(Failure, Option<String>)>,
+) -> (Vec<usize>, Vec<Line>) {
+    let mut services = Vec::new();
+    let mut lines: Vec<Line> = Vec::new();
+    for (failure, site) in failures {
+        let fates = forecast.after(&failure).fates;
+        services = fates.iter().map(|fate| fate.at).collect();
+        let mut outcomes: Vec<Outcome> = fates.into_iter().map(|fate| fate.outcome).collect();
+        if outcomes.is_empty() {
+            outcomes.push(forecast.for_any_service(&failure));
+        }
+
+        let nodes = if site.is_some() { Vec::new() } else { Vec::from_iter(failure.nodes) };
+        let line = Line { kind: failure.kind, nodes, sites: Vec::from_iter(site), outcomes };
+        match lines.iter_mut().find(|known| known.is_compatible(&line)) {
+            Some(known) => known.absorb(line),
+            None => lines.push(line),
+        }
+    }
+
+    for kind in [Kind::SwitchedOff, Kind::CutOff, Kind::LostPower, Kind::Split] {
+        join_good_news(&mut lines, kind);
+    }
+    (services, lines)
+}
+
+/// Joins the harmless nodes with all others, if those share one line in which every service is recovered. The row then
+/// speaks of "a node", and so blames none.
+fn join_good_news(lines: &mut Vec<Line>, kind: Kind) {
+    let positions =
+        (0..lines.len()).filter(|at| lines[*at].kind == kind && lines[*at].sites.is_empty());
+    let [first, second] = Vec::from_iter(positions)[..] else { return };
+
+    let pair = [&lines[first], &lines[second]];
+    let has_bad_news =
+        pair.iter().flat_map(|line| &line.outcomes).any(|outcome| outcome.cause().is_some());
+    // The row of a split names no node.
+    if pair.iter().any(|line| line.is_harmless()) && (!has_bad_news || kind == Kind::Split) {
+        let other = lines.remove(second);
+        lines[first].absorb(other);
+        lines[first].nodes.sort();
     }
 }
 
@@ -433,32 +517,72 @@ fn alike_services(lines: &[Line]) -> Vec<Vec<usize>> {
     groups.into_iter().map(|(_, services)| services).collect()
 }
 
-/// The title uses the names that users know: a group for its members, and a database for its address.
-fn column(forecast: &Forecast<'_>, members: &[usize]) -> Column {
-    let services = members.iter().map(|at| &forecast.survey.services[*at]);
-    let ids: std::collections::BTreeSet<&str> =
-        services.clone().map(|service| service.name).collect();
+/// Names services, which are given by their positions in a line.
+struct Names<'f, 'a> {
+    forecast: &'f Forecast<'a>,
+    /// The index in the survey for each position. Empty while nothing runs.
+    services: &'f [usize],
+}
 
-    let mut names: Vec<String> = Vec::new();
-    for service in services.clone() {
-        let is_part = |whole: &&crm_service::Service| {
-            ids.contains(whole.id.as_str())
-                && (whole.id == service.name || whole.parts.iter().any(|part| part == service.name))
-        };
-        let view = &forecast.cluster.view;
-        let top = &view.resources[service.top];
-        let name = match forecast.cluster.services.iter().find(is_part) {
-            Some(whole) => whole.name.as_ref().unwrap_or(&whole.id),
-            None if top.def.kind == cib_model::ResourceKind::Group => {
-                outermost(view, (service.name, service.instances[0]), &ids)
-            }
-            None => service.name,
-        };
-        if names.last().is_none_or(|last| last != name) {
-            names.push(name.to_owned());
-        }
+impl<'a> Names<'_, 'a> {
+    fn of(&self, positions: &[usize]) -> impl Iterator<Item = &Service<'a>> {
+        positions
+            .iter()
+            .filter_map(|nth| self.services.get(*nth))
+            .map(|at| &self.forecast.survey.services[*at])
     }
 
-    let title = if names.is_empty() { "a service".to_owned() } else { abridged(&names, "and") };
-    Column { title, services: services.map(|service| service.name.to_owned()).collect() }
+    fn ids(&self, positions: &[usize]) -> Vec<String> {
+        self.of(positions).map(|service| service.name.to_owned()).collect()
+    }
+
+    /// The names that users know: a group for its members, and a database for its address.
+    fn known_as(&self, positions: &[usize]) -> Vec<String> {
+        let cluster = self.forecast.cluster;
+        let ids: BTreeSet<&str> = self.of(positions).map(|service| service.name).collect();
+
+        let mut names: Vec<String> = Vec::new();
+        for service in self.of(positions) {
+            let is_part = |whole: &&crm_service::Service| {
+                ids.contains(whole.id.as_str())
+                    && (whole.id == service.name
+                        || whole.parts.iter().any(|part| part == service.name))
+            };
+            let top = &cluster.view.resources[service.top];
+            let name = match cluster.services.iter().find(is_part) {
+                Some(whole) => whole.name.as_ref().unwrap_or(&whole.id),
+                None if top.def.kind == cib_model::ResourceKind::Group => {
+                    outermost(&cluster.view, (service.name, service.instances[0]), &ids)
+                }
+                None => service.name,
+            };
+            if names.last().is_none_or(|last| last != name) {
+                names.push(name.to_owned());
+            }
+        }
+        names
+    }
+
+    fn column(&self, positions: &[usize]) -> Column {
+        let names = self.known_as(positions);
+        let title = if names.is_empty() { "a service".to_owned() } else { abridged(&names, "and") };
+        Column { title, services: self.ids(positions) }
+    }
+
+    /// The services that a note concerns, as a sentence. If those are nearly all, it names the others.
+    fn listing(&self, draft: &Draft<'_>) -> String {
+        let (concerned, spared): (Vec<usize>, Vec<usize>) =
+            (0..self.services.len()).partition(|nth| draft.services.contains(nth));
+        let concerned = self.known_as(&concerned);
+        let spared = self.known_as(&spared);
+
+        let names = if spared.is_empty() {
+            "every service".to_owned()
+        } else if concerned.len() > LISTED_MAX && spared.len() < concerned.len() {
+            format!("every service except {}", joined(&spared, "and"))
+        } else {
+            joined(&concerned, "and")
+        };
+        format!("{}: {names}.", draft.effect)
+    }
 }

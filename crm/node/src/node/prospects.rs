@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crm_api::prospects::{Prospects, Voting};
+use crm_api::prospects::{Prospects, Throttle, Voting};
 use crm_controller::WatchdogOf;
 use membership_base::Instant;
 
@@ -31,13 +31,25 @@ impl Node {
         let watchdog_wait =
             |node: &str| at_least.max(promises.get(node).copied().unwrap_or_default());
 
+        let fences = self.fencer.prospects(watchdog_wait);
+
+        let mut throttle =
+            Throttle { counts_for: self.controller.counts_as_busy_for(), ..Throttle::default() };
+        for node in fences.keys() {
+            if let Some(limit) = self.controller.action_limit(node) {
+                throttle.limits.insert(node.clone(), u32::try_from(limit).unwrap_or(u32::MAX));
+            }
+        }
+
         Prospects {
             grace_period: self.controller.grace_period(),
             is_protected_by_fencing: self.controller.is_protected_by_fencing(),
             turn: self.controller.turn(),
             with_watchdog: promises.keys().map(|name| (*name).to_owned()).collect(),
             without_disks: self.fencer.members_without_disks(),
-            fences: self.fencer.prospects(watchdog_wait),
+            fences,
+            throttle,
+            rechecked_devices: Vec::new(),
         }
     }
 }

@@ -291,7 +291,25 @@ impl<'a> Known<'a> {
         if self.absent.is_empty() && self.with_code(Code::NodeInStandby).is_none() {
             return None;
         }
-        self.unavailability(unbanned_nodes(self.cluster, &top.id).iter().map(|node| &*node.name))
+        let nodes = unbanned_nodes(self.cluster, &top.id);
+        let first = self.unavailability(nodes.iter().map(|node| &*node.name))?;
+
+        // One command ends a standby or a temporary ban, whereas an absent node may take days.
+        let mut present = nodes.iter().filter(|node| self.cluster.is_present(node));
+        if let Some(standby) = present.find_map(|node| self.standby_of(&node.name)) {
+            return Some(standby);
+        }
+        if self.has_temporary_ban(top) { None } else { Some(first) }
+    }
+
+    /// Whether `resource ban` keeps a resource off a node that is online.
+    fn has_temporary_ban(&self, top: &Resource) -> bool {
+        let view = &self.cluster.view;
+        let is_own = |rsc: usize| {
+            self.tops.get(&*view.resources[rsc].def.id).is_some_and(|own| own.id == top.id)
+        };
+        let mut temporary = view.bans.iter().filter(|ban| ban.id.starts_with("cli-"));
+        temporary.any(|ban| is_own(ban.rsc) && self.cluster.is_present(&view.nodes[ban.node]))
     }
 
     /// Whether it is about a replicated service in which nothing is being replicated.

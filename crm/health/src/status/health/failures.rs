@@ -6,20 +6,32 @@ use cib_model::container::RestartLimit;
 use cib_model::{base_name, exit, exit_status_text, not_ready, parse_op_key};
 use common_text::command;
 use crm_procedures::restarts;
+use crm_readiness::Verdict;
 use membership_base::mutant::{Mutant, mutant};
 
 use super::{Code, Command, Problem, Remedy, list, sentence};
+use crate::failover::{Candidate, Survey, recorded};
 use crate::names::NAMES_MAX;
 use crate::state::ClusterState;
 use crate::status::{Note, Resource, ResourceState, Status};
 
-/// The failures that need no cleanup, by primitive and node.
+/// What is known about failures beyond their records, by primitive and node.
 #[derive(Default)]
 pub(super) struct Waits<'a> {
     /// What a host lacks for a primitive that waits for it.
     lacks: BTreeMap<(&'a str, &'a str), &'a str>,
     /// The containers of applications whose failed starts are retried after a pause.
     retries: BTreeSet<(&'a str, &'a str)>,
+    /// What the readiness checks have found on a node where a primitive has failed.
+    defects: BTreeMap<(&'a str, &'a str), Defect>,
+}
+
+/// As `check` has named it before the start was tried.
+#[derive(Clone)]
+struct Defect {
+    node: String,
+    reason: String,
+    remedy: String,
 }
 
 /// One fault of a primitive: the same operation has failed in the same way on these nodes.
@@ -29,6 +41,8 @@ struct Fault<'a> {
     /// What the hosts lack, if the cluster is waiting for them.
     lack: Option<&'a str>,
     is_retried: bool,
+    /// On the first of the nodes.
+    defect: Option<Defect>,
     nodes: Vec<&'a str>,
     latest_s: Option<i64>,
 }
@@ -39,7 +53,19 @@ type Faults<'a> = BTreeMap<&'a str, Vec<Fault<'a>>>;
 impl Fault<'_> {
     fn text(&self) -> String {
         let reason = self.reason.trim_end_matches('.');
-        format!("{} failed on {}: {reason}", self.action, list(&self.nodes))
+        let text = format!("{} failed on {}: {reason}", self.action, list(&self.nodes));
+        match &self.defect {
+            Some(defect) if !reason.contains(&defect.reason) => {
+                format!("{text} ({})", defect.reason)
+            }
+            _ => text,
+        }
+    }
+
+    fn remedy_for_defect(&self, id: &str) -> Option<Remedy> {
+        let Defect { node, remedy, .. } = self.defect.as_ref()?;
+        let lead = format!("On {node}, {remedy}, and run");
+        Some(Remedy::after_repair(&lead, Command::CleanUp { resource: id.to_owned() }))
     }
 
     /// The remedy if the cluster is waiting for the hosts.
@@ -77,6 +103,37 @@ pub(super) fn waits(cluster: &ClusterState) -> Waits<'_> {
                 found.lacks.insert((base_name(id), &node.name), lack);
             } else if let Some(id) = name.strip_prefix(restarts::ATTRIBUTE) {
                 found.retries.insert((base_name(id), &node.name));
+            }
+        }
+    }
+    found.defects = defects(cluster);
+    found
+}
+
+fn defects(cluster: &ClusterState) -> BTreeMap<(&str, &str), Defect> {
+    let view = &cluster.view;
+    let mut found = BTreeMap::new();
+    let Some(checks) = &cluster.checks else { return found };
+    let mut verdicts = checks.values().flat_map(|node| node.verdicts.values());
+    if view.failed.is_empty() || !verdicts.any(|verdict| matches!(verdict, Verdict::Failed(_))) {
+        return found;
+    }
+
+    let survey = Survey::new(view, checks);
+    let recorded = recorded(view);
+    for (at, service) in
+        survey.services.iter().enumerate().filter(|(_, service)| service.nodes.is_empty())
+    {
+        let id = &*view.resources[service.placed[0]].def.id;
+        for node in survey.nodes() {
+            // The failure itself makes a node not ready, which explains nothing.
+            let Some(failure) = recorded.get(&(id, node)) else { continue };
+            let state = survey.candidate(at, node);
+            if state != *failure
+                && let Candidate::NotReady { reason, remedy } = state
+            {
+                let name = &*view.nodes[node].name;
+                found.insert((id, name), Defect { node: name.to_owned(), reason, remedy });
             }
         }
     }
@@ -155,6 +212,7 @@ fn faults<'a>(status: &'a Status, waits: &Waits<'a>) -> Faults<'a> {
                 reason,
                 lack,
                 is_retried,
+                defect: waits.defects.get(&(id, node)).cloned(),
                 nodes: vec![node],
                 latest_s: failure.at_s,
             }),
@@ -214,7 +272,10 @@ fn explain(problem: &mut Problem, resource: &Resource, faults: &mut Faults<'_>) 
         let revival = causes.iter().find_map(|fault| fault.remedy_for_restart_limit(id));
         let provision = causes.iter().find_map(Fault::remedy_for_lack);
         let investigation = causes.iter().find_map(|fault| fault.remedy_for_retry(id));
-        problem.set_remedy(revival.or(provision).or(investigation).unwrap_or_else(repair));
+        let known_repair = causes.iter().find_map(|fault| fault.remedy_for_defect(id));
+        problem.set_remedy(
+            revival.or(provision).or(investigation).or(known_repair).unwrap_or_else(repair),
+        );
     }
 }
 

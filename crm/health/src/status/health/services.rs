@@ -1,6 +1,6 @@
 //! Problems of resources.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::monitor_retries::{self, Tolerated};
 use cib_model::reachability::{self, Unreachable};
@@ -11,14 +11,15 @@ use crm_scheduler::overview::{NodeSort, NodeView};
 use membership_base::mutant::{Mutant, mutant};
 
 use super::{Code, Command, HEADLINES_MAX, Problem, Remedy, list};
-use crate::forecast::Effort;
+use crate::failover::Survey;
+use crate::forecast::{Effort, Placement, reason_against};
 use crate::readiness::stranded;
 use crate::services;
 use crate::state::ClusterState;
 use crate::status::{Instances, Note, Resource, ResourceState, Status};
 
 pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> {
-    let mut found = conditions(status, &scheduler_reasons(cluster, status));
+    let mut found = conditions(status, &hindrances(cluster, status));
     if cluster.view.in_maintenance {
         found.retain(|problem| problem.code != Code::ResourceInMaintenance);
     }
@@ -188,40 +189,63 @@ fn is_refused(status: &Status, id: &str, node: &str) -> bool {
     })
 }
 
-/// Why the first few services that are down cannot start. That takes a plan, so large clusters go without.
-fn scheduler_reasons<'a>(cluster: &ClusterState, status: &'a Status) -> BTreeMap<&'a str, String> {
-    let down = status.resources.iter().flat_map(Resource::down);
-    let ids: Vec<&str> = down.map(|part| part.id.as_str()).take(HEADLINES_MAX).collect();
-    let size = cluster.view.resources.len() * cluster.view.nodes.len();
-
-    // With part of the CIB hidden, the plan would differ from the DC's.
-    let mut reasons = BTreeMap::new();
-    if ids.is_empty() || size > Effort::QUICK.0 || cluster.is_restricted() {
-        return reasons;
-    }
-
-    for (id, Obstacles { causes, nodes, .. }) in obstacles(&cluster.model, cluster.model.now, ids) {
-        // Without a node for it, its dependencies and its bans elsewhere are beside the point.
-        let allowed = unbanned_nodes(cluster, id);
-        let lacks_node = allowed.iter().all(|node| !node.online || node.standby);
-        let against_allowed =
-            nodes.iter().find(|(name, _)| allowed.iter().any(|node| *node.name == **name));
-
-        if lacks_node && let Some((node, reason)) = against_allowed {
-            reasons.insert(id, format!("no node can run it ({node}: {reason})"));
-        } else if let Some(cause) = causes.first() {
-            reasons.insert(id, cause.clone());
-        } else if nodes.len() == cluster.view.nodes.len()
-            && let Some((node, reason)) = nodes.first()
-        {
-            reasons.insert(id, format!("no node can run it ({node}: {reason})"));
-        }
-    }
-    reasons
+/// Why a resource cannot start.
+pub(super) struct Hindrance {
+    reason: String,
+    /// `None` if the reason is one of many that `explain` knows.
+    remedy: Option<Remedy>,
 }
 
-/// The problems that follow from the states of the resources. `reasons` tells why some cannot start.
-pub(super) fn conditions(status: &Status, reasons: &BTreeMap<&str, String>) -> Vec<Problem> {
+/// Why the first few services that are down cannot start. That takes a plan, so large clusters go without.
+fn hindrances<'a>(cluster: &ClusterState, status: &'a Status) -> BTreeMap<&'a str, Hindrance> {
+    let view = &cluster.view;
+    let down = status.resources.iter().flat_map(Resource::down);
+    let ids: Vec<&str> = down.map(|part| part.id.as_str()).take(HEADLINES_MAX).collect();
+    let size = view.resources.len() * view.nodes.len();
+
+    // With part of the CIB hidden, the plan would differ from the DC's.
+    let mut found = BTreeMap::new();
+    let Some(checks) = &cluster.checks else { return found };
+    if ids.is_empty() || size > Effort::QUICK.0 {
+        return found;
+    }
+
+    let survey = Survey::new(view, checks);
+    let gone = view.nodes.iter().filter(|node| !services::is_up(node));
+    let lost = BTreeSet::from_iter(gone.map(|node| node.name.to_string()));
+    let placement = Placement { survey: &survey, lost: &lost, bans: &[] };
+
+    for (id, obstacles) in obstacles(&cluster.model, cluster.model.now, ids) {
+        found.extend(hindrance(&placement, id, &obstacles).map(|hindrance| (id, hindrance)));
+    }
+    found
+}
+
+/// What the forecast has said about the same state, if it is that no node is left for the resource.
+fn hindrance(placement: &Placement<'_>, id: &str, obstacles: &Obstacles) -> Option<Hindrance> {
+    let view = placement.survey.view;
+    let is_part = |service: &services::Service<'_>| {
+        services::lineage(view, service.instances[0]).any(|ix| *view.resources[ix].def.id == *id)
+    };
+    // The first member of a group is the first to start.
+    let service = placement.survey.services.iter().position(is_part);
+
+    // Without a node for it, its dependencies are beside the point.
+    let cause = match (service, obstacles.causes.first()) {
+        (Some(at), _) if placement.is_ruled_out(at) => placement.cause(at, None),
+        (_, Some(cause)) => return Some(Hindrance { reason: cause.clone(), remedy: None }),
+        _ if obstacles.nodes.len() < view.nodes.len() => return None,
+        (Some(at), None) => placement.cause(at, Some(obstacles)),
+        (None, None) => {
+            let reason = reason_against(obstacles, &[], |node| placement.lost.contains(node))?;
+            return Some(Hindrance { reason, remedy: None });
+        }
+    };
+    Some(Hindrance { reason: cause.reason.to_string(), remedy: Some(Remedy::clone(&cause.remedy)) })
+}
+
+/// The problems that follow from the states of the resources.
+pub(super) fn conditions(status: &Status, hindrances: &BTreeMap<&str, Hindrance>) -> Vec<Problem> {
     let mut found = Vec::new();
     for top in &status.resources {
         found.extend(unattended(top));
@@ -233,7 +257,7 @@ pub(super) fn conditions(status: &Status, reasons: &BTreeMap<&str, String>) -> V
 
         let down = top.down();
         for part in &down {
-            found.push(not_running(part, reasons.get(&*part.id)));
+            found.push(not_running(part, hindrances.get(&*part.id)));
         }
         if down.is_empty() {
             found.extend(incomplete(top));
@@ -246,21 +270,25 @@ fn explain(id: &str) -> CommandLine {
     command!("systole explain {}", id)
 }
 
-fn not_running(part: &Resource, obstacle: Option<&String>) -> Problem {
+fn not_running(part: &Resource, hindrance: Option<&Hindrance>) -> Problem {
     let id = &part.id;
     let cause = if part.has_note(Note::Lost) {
         format!("{id} is not known to be running: its node is lost")
     } else if part.has_state(ResourceState::Starting) {
         format!("{id} is not running yet: it is starting")
-    } else if let Some(obstacle) = obstacle {
-        format!("{id} is not running: {obstacle}")
+    } else if let Some(Hindrance { reason, .. }) = hindrance {
+        format!("{id} is not running: {reason}")
     } else {
         format!("{id} is not running")
     };
 
     let code = if part.is_fence_device() { Code::FenceDeviceStopped } else { Code::ServiceDown };
     let is_recovering = part.has_note(Note::Lost) || part.is_transitioning();
-    let remedy = if is_recovering { Remedy::watch(explain(id)) } else { Remedy::see(explain(id)) };
+    let remedy = match hindrance.and_then(|hindrance| hindrance.remedy.clone()) {
+        _ if is_recovering => Remedy::watch(explain(id)),
+        Some(remedy) => remedy,
+        None => Remedy::see(explain(id)),
+    };
     Problem::new(code, cause, remedy).of(id)
 }
 
