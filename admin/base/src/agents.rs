@@ -17,23 +17,6 @@ use crate::devices;
 
 /// Directory of init scripts.
 const INIT: &str = "/etc/init.d";
-/// systemd's unit search path in order of precedence (`systemd.unit(5)`), relative to the root directory.
-/// Generators write the units for Quadlet, `/etc/fstab` and init scripts.
-pub(crate) const UNITS: [&str; 13] = [
-    "etc/systemd/system.control",
-    "run/systemd/system.control",
-    "run/systemd/transient",
-    "run/systemd/generator.early",
-    "etc/systemd/system",
-    "etc/systemd/system.attached",
-    "run/systemd/system",
-    "run/systemd/system.attached",
-    "run/systemd/generator",
-    "usr/local/lib/systemd/system",
-    "usr/lib/systemd/system",
-    "lib/systemd/system",
-    "run/systemd/generator.late",
-];
 
 /// A qualified agent name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,7 +84,7 @@ pub fn other(class: &str) -> Vec<String> {
     let names = match class {
         "lsb" => file_names_in(Path::new(INIT)),
         "stonith" => devices::installed(),
-        "systemd" => UNITS
+        "systemd" => crm_host::UNIT_DIRECTORIES
             .iter()
             .flat_map(|dir| file_names_in(&Path::new("/").join(dir)))
             .filter_map(|name| name.strip_suffix(".service").map(str::to_owned))
@@ -192,7 +175,7 @@ impl Agent {
         names
             .iter()
             .filter(|name| !name.contains('/'))
-            .flat_map(|name| UNITS.map(|dir| root.join(dir).join(name)))
+            .flat_map(|name| crm_host::UNIT_DIRECTORIES.map(|dir| root.join(dir).join(name)))
             .find(|file| file.exists())
     }
 }

@@ -55,7 +55,7 @@ pub const RULES: &[Rule] = &[
     rule("unsupported", pacemaker::unsupported).in_crm_verify().essential(),
     rule("ignored-settings", pacemaker::ignored).in_crm_verify(),
     // What keeps a resource from running
-    rule("addresses", addresses::all).essential(),
+    rule("addresses", addresses::all).essential().asking_nodes(),
     rule("meta-attributes", settings::unknown_meta_attributes).essential(),
     rule("parameters", params::check).essential(),
     rule("bundles", bundles::check).essential(),
@@ -83,7 +83,7 @@ pub const RULES: &[Rule] = &[
     rule("export-order", dangers::exports_after_addresses),
     rule("ticket-order", dangers::tickets_without_order),
     rule("site-names", sites::misspelt),
-    rule("started-at-boot", boot::check).about(Topic::Host),
+    rule("started-at-boot", boot::check).about(Topic::Host).asking_nodes(),
     rule("host-files", values::idle_in_host_files),
     // Fencing
     rule("fencing-disabled", fencing::disabled).about(Topic::Fencing),
@@ -92,6 +92,7 @@ pub const RULES: &[Rule] = &[
     rule("unused-fencing", fencing::unused).about(Topic::Fencing),
     rule("unfenceable", fencing::survivors).about(Topic::Fencing),
     rule("fencing-circles", fencing::circles).about(Topic::Fencing),
+    rule("lone-hypervisors", fencing::lone_hypervisors).about(Topic::Fencing),
     rule("fencing-delays", fencing::delays).about(Topic::Fencing),
     rule("two-nodes", fencing::two_nodes).about(Topic::Fencing),
     rule("untested-watchdogs", fencing::untested_watchdogs).about(Topic::Fencing),
@@ -103,6 +104,8 @@ pub struct Rule {
     pub name: &'static str,
     find: fn(&Input<'_>) -> Vec<Finding>,
     pub topic: Topic,
+    /// Whether it reads [`Surroundings::other_hosts`].
+    pub asks_nodes: bool,
     is_essential: bool,
     is_slow: bool,
 }
@@ -120,7 +123,7 @@ pub enum Topic {
 }
 
 const fn rule(name: &'static str, find: fn(&Input<'_>) -> Vec<Finding>) -> Rule {
-    Rule { name, find, topic: Topic::Other, is_essential: false, is_slow: false }
+    Rule { name, find, topic: Topic::Other, asks_nodes: false, is_essential: false, is_slow: false }
 }
 
 impl Rule {
@@ -130,6 +133,10 @@ impl Rule {
 
     const fn in_crm_verify(self) -> Rule {
         self.about(Topic::Pacemaker)
+    }
+
+    const fn asking_nodes(self) -> Rule {
+        Rule { asks_nodes: true, ..self }
     }
 
     /// Even a restore and `crm_resource` refuse what it finds.

@@ -5,6 +5,7 @@
 pub mod explain;
 pub mod facts;
 pub mod ineffective_settings;
+pub mod inquiry;
 pub mod node;
 pub(crate) mod procedure_list;
 pub mod settle;

@@ -8,11 +8,13 @@
 
 pub mod alone;
 pub mod faults;
+pub mod inquiry;
 pub mod prospects;
 pub mod secret;
 pub mod watchdog;
 pub mod witness;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use cib_store::Operation;
@@ -23,7 +25,7 @@ use membership_base::{NodeId, Versions};
 use serde::{Deserialize, Serialize};
 
 /// Supported protocol versions. See `CONTRIBUTING.md` for how to change a message and when to raise them.
-pub const PROTOCOL: Versions = Versions::new(3, 8);
+pub const PROTOCOL: Versions = Versions::new(3, 9);
 
 /// Error returned when a remote node of a Pacemaker cluster rejects a transaction. Tools match on this text.
 pub const ONLY_ON_CLUSTER_NODES: &str = "this change of the CIB can only be made on a cluster node";
@@ -208,6 +210,21 @@ pub enum Request {
     /// The reasons why local clients of Corosync's libraries would veto this node's leaving now.
     /// Requires protocol version [`prospects::SINCE`].
     Objections,
+    /// As [`Request::Prospects`], with the details that its answer lacks. Requires protocol version
+    /// [`prospects::DETAILS_SINCE`].
+    DetailedProspects,
+    /// Put an [`inquiry::Question`] to the members. This request and the next two require protocol version
+    /// [`inquiry::SINCE`].
+    Inquire(inquiry::Encoded),
+    /// The members' records of starts, which complete [`Request::FailoverChecks`].
+    Starts,
+    /// The operator says that the cause of failed starts is repaired, so that they no longer count against a node.
+    ForgetFailedStarts {
+        /// The node; `None` for all.
+        node: Option<String>,
+        /// The resource's name in the executor; `None` for all.
+        resource: Option<String>,
+    },
 }
 
 /// A tool's command about a procedure: planned work of several steps, which the cluster carries
@@ -324,6 +341,15 @@ pub enum Response {
     Prospects(Option<Box<prospects::Voting>>, prospects::Prospects),
     /// Answer to [`Request::Objections`]. Each text is a clause that a tool can put in a sentence.
     Objections(Vec<String>),
+    /// Answer to [`Request::DetailedProspects`].
+    DetailedProspects(
+        Option<Box<prospects::Voting>>,
+        Box<(prospects::Prospects, prospects::Details)>,
+    ),
+    /// Answer to [`Request::Inquire`]: the [`inquiry::Answer`] of each cluster node that was asked.
+    Answers(Vec<(String, Result<inquiry::Encoded, inquiry::Silence>)>),
+    /// Answer to [`Request::Starts`], by the name of the member that keeps the records.
+    Starts(BTreeMap<String, crm_readiness::Starts>),
 }
 
 /// Whether a change of the CIB would violate a hold or a disruption limit, or endanger the copies

@@ -9,6 +9,7 @@
 
 mod cluster_disks;
 mod effects;
+mod examinations;
 mod feeding;
 mod full_disk;
 mod ignored_settings;
@@ -18,7 +19,6 @@ mod own_bmc;
 mod readiness;
 mod reboot_worker;
 mod requests;
-mod resource_logs;
 mod saved_edits;
 mod slow_steps;
 mod startup;
@@ -30,6 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cib_store::Requester;
+use crm_api::inquiry::Answer;
 use crm_api::{EventKind, Response};
 use crm_logging::{Log, panics};
 use crm_node::{Driver, Input, Node, Query};
@@ -60,6 +61,7 @@ use crate::storage::attributes::AttributeFile;
 use crate::storage::cib::CibFiles;
 use crate::storage::incidents::Incidents;
 use crate::storage::last_standing::LastStandingFile;
+use crate::storage::starts::StartsFile;
 use crate::{Options, ipc};
 use ignored_settings::IgnoredSettings;
 use load::LoadMeter;
@@ -126,6 +128,8 @@ struct Daemon {
     agents: Agents,
     vips: Vips,
     readiness: readiness::ReadinessJobs,
+    starts: StartsFile,
+    examinations: examinations::Examinations,
     remote_nodes: RemoteNodes,
     clock: Clock,
     /// The event queue, through which other tasks and threads reach the loop.
@@ -320,7 +324,7 @@ impl Daemon {
         match incoming {
             // These inputs would be broadcast. They are dropped while the ring has a backlog,
             // because an overflow of its queue would terminate this daemon.
-            Incoming::Node(Input::Incident(_) | Input::ResourceLogRead { .. })
+            Incoming::Node(Input::Incident(_) | Input::Examined(_, Answer::Logs(_)))
                 if self.ring.queue.is_busy() => {}
             Incoming::Node(input) => self.input(input),
             Incoming::Ring(RingEvent::Node(input)) => {

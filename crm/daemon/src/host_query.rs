@@ -1,6 +1,9 @@
 //! Questions about one host. A member answers them for itself, and passes them on to its remote nodes.
 
+use std::time::Duration;
+
 use crm_api::{LogSelection, NodeLog};
+use crm_executor::Operation;
 use crm_logging::Log;
 use crm_readiness::Requirement;
 use crm_runner::ServiceLogs;
@@ -16,6 +19,8 @@ pub(crate) enum HostQuery {
     Check(Requirement),
     /// Answered with a [`NodeLog`].
     Logs(LogSelection),
+    /// Answered with an optional [`crm_executor::Outcome`]. The parameters contain the values of secrets.
+    Probe { operation: Operation, time_left: Duration },
 }
 
 /// Encodes a query or its answer for an XML attribute, which cannot hold every character of a log.

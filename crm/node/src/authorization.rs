@@ -1,9 +1,12 @@
 //! Decides who may make which request. The driver has already authenticated the user.
 
-use cib_model::TransientChanges;
+use std::collections::BTreeSet;
+
+use cib_model::{TransientChanges, container};
 use cib_store::Requester;
 use cib_store::acl::{self, StatePart};
-use cib_xml::Doc;
+use cib_xml::{Doc, Node};
+use crm_api::inquiry::{Call, Question};
 use crm_api::{Request, Response, exit};
 use crm_attributes::{Change, Dampening, Update};
 use crm_procedures::Workloads;
@@ -60,13 +63,23 @@ pub(crate) fn authorize(
         | Request::Ping { .. }
         | Request::Subscribe => Allowed,
         Request::Membership | Request::Cmap { .. } | Request::Absences => unfiltered("membership"),
-        Request::FailoverChecks | Request::RepeatFailoverChecks => unfiltered("failover readiness"),
+        Request::FailoverChecks | Request::RepeatFailoverChecks | Request::Starts => {
+            unfiltered("failover readiness")
+        }
+        // A question needs the same rights as the request that asks nothing else.
+        Request::Inquire(question) => match question.decode() {
+            Some(Question::Watchdog { test }) => {
+                authorize(workloads, cib, who, &Request::Watchdogs { test })
+            }
+            Some(Question::Host(_) | Question::Calls(_)) => acls_if(is_restricted(cib, who)),
+            Some(Question::Log { .. } | Question::ResourceLog(_)) | None => unfiltered("log"),
+        },
         Request::History { .. } => unfiltered("history"),
         Request::Log { .. } => unfiltered("log"),
         Request::ResourceLog(_) => unfiltered("log of a resource"),
         Request::CibProblems => unfiltered("state of the CIB's copies"),
         Request::SharedDisks => unfiltered("shared disks"),
-        Request::Prospects => unfiltered("forecast"),
+        Request::Prospects | Request::DetailedProspects => unfiltered("forecast"),
         Request::Watchdogs { test: None } => unfiltered("watchdogs"),
         Request::Watchdogs { test: Some(_) } => {
             require(is_root, "test watchdogs: root is required")
@@ -81,6 +94,7 @@ pub(crate) fn authorize(
         | Request::ConfirmFenced { .. }
         | Request::ClearFencingHistory { .. }
         | Request::ForgetResource { .. }
+        | Request::ForgetFailedStarts { .. }
         | Request::FailResource { .. }
         | Request::OrderProcedure(_)
         | Request::Alone(_)
@@ -135,10 +149,17 @@ pub(crate) fn check_acls(
         }),
         Request::ClearAttributes { node, .. } => may(Some(node), StatePart::Attributes),
         Request::RefreshAttributes => may(None, StatePart::Attributes),
-        Request::ForgetResource { node, resource: Some(resource) } => {
+        Request::Inquire(question) => {
+            return check_question(cib, who, question.decode().as_ref());
+        }
+        Request::ForgetResource { node, resource: Some(resource) }
+        | Request::ForgetFailedStarts { node, resource: Some(resource) } => {
             may(node.as_deref(), StatePart::Resource(resource))
         }
-        Request::ForgetResource { node, resource: None } => may(node.as_deref(), StatePart::All),
+        Request::ForgetResource { node, resource: None }
+        | Request::ForgetFailedStarts { node, resource: None } => {
+            may(node.as_deref(), StatePart::All)
+        }
         Request::FailResource { node, resource } => may(Some(node), StatePart::Resource(resource)),
         Request::Fence { target, .. }
         | Request::ConfirmFenced { target }
@@ -149,6 +170,29 @@ pub(crate) fn check_acls(
     let what = "make this request: it requires an ACL (acl_permission) that grants write access to the \
         affected part of the status section";
     if is_permitted { Ok(()) } else { Err(denial(who, what)) }
+}
+
+/// A question runs agents as root, or reads the hosts' files. A user who may add resources can have that done anyway,
+/// but gets the secrets of an existing resource only with write access to it.
+fn check_question(cib: &Doc, who: &Requester, question: Option<&Question>) -> Result<(), Response> {
+    let access = acl::access(cib, who);
+    let may_write = |element: Node<'_>| access[element.id().index()] == acl::Access::Write;
+
+    let mut named = BTreeSet::new();
+    if let Some(Question::Calls(calls)) = question {
+        for Call { operation, .. } in calls {
+            let owner = container::secret_owner(&operation.resource, &operation.params);
+            named.insert(cib_model::base_name(owner));
+        }
+    }
+    let is_named = |element: &Node<'_>| element.attr("id").is_some_and(|id| named.contains(id));
+
+    let is_permitted = cib_model::section(cib.root(), "resources")
+        .is_some_and(|all| may_write(all) && all.descendants().filter(is_named).all(may_write));
+    if is_permitted {
+        return Ok(());
+    }
+    Err(denial(who, "examine the nodes: it requires write access to the resources section"))
 }
 
 /// Applies the workloads' rules for node attributes to a CIB change, because the cluster adopts edits of

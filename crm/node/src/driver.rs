@@ -10,6 +10,7 @@ use std::time::Duration;
 use cib_model::Time;
 use cib_store::{Loss, Version, disk};
 use cib_xml::Doc;
+use crm_api::inquiry::{Answer, Question};
 use crm_api::{EventKind, NodeLog, Response, exit, watchdog};
 use crm_controller::{Level, Subject};
 use crm_executor::{Operation, Outcome, StartedWith, Status, code};
@@ -17,7 +18,9 @@ use crm_history::Fact;
 use crm_procedures::job::Job;
 use membership_base::{Guarantee, NodeId};
 
-use crate::{AlertCall, AlertCallId, Effect, Input, LastStanding, Query, ReadinessJob, SecretJob};
+use crate::{
+    AlertCall, AlertCallId, Effect, Input, Inquiry, LastStanding, Query, ReadinessJob, SecretJob,
+};
 
 /// For how many resources a driver reserves disk space to record start parameters; see
 /// [`Driver::force_start_params`].
@@ -190,9 +193,11 @@ pub trait Driver {
     /// into a small message; [`NodeLog::lacks`] reports truncation.
     fn read_log(&mut self, span: (u64, u64)) -> NodeLog;
 
-    /// Reads the logs of resources on this host, then sends [`Input::ResourceLogRead`]. A driver without such
-    /// logs does not reply.
-    fn read_resource_log(&mut self, _asker: NodeId, _selection: crm_api::LogSelection) {}
+    /// Answers a question that takes time, then sends [`Input::Examined`]. The default stays silent.
+    fn examine(&mut self, _inquiry: Box<Inquiry>) {}
+
+    /// Stores the records of starts, in the background. The default stores nothing, so they end with the daemon.
+    fn save_starts(&mut self, _starts: crm_readiness::Starts) {}
 
     /// Asks the clients of Corosync's libraries whether this node may leave, then sends [`Input::Objections`].
     /// It is called only after [`Node::with_library_clients`](crate::Node::with_library_clients).
@@ -283,20 +288,24 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
         Effect::Event(event) => driver.publish(event),
         Effect::Log(level, text) => driver.log(level, text),
         Effect::LogAbout(level, text, subject) => driver.log_about(level, text, subject),
-        Effect::ReadLog { asker, span } => {
-            return Some(Input::LogRead { asker, span, log: driver.read_log(span) });
+        Effect::Examine(inquiry) => {
+            let Question::Log { span } = inquiry.question else {
+                driver.examine(inquiry);
+                return None;
+            };
+            return Some(Input::Examined(inquiry, Answer::Logs(vec![driver.read_log(span)])));
         }
-        Effect::ReadResourceLog { asker, selection } => driver.read_resource_log(asker, selection),
+        Effect::KeepStarts(starts) => driver.save_starts(starts),
         Effect::AskForObjections => driver.ask_for_objections(),
         Effect::LeaveRing => driver.leave_ring(),
         Effect::Synced { view } => driver.synced(view),
         Effect::PoweredOff { ring, nodes } => driver.report_powered_off(ring, nodes),
-        Effect::TestWatchdog { asker, client, device, timeout } => {
+        Effect::TestWatchdog { inquiry, device, timeout } => {
             let state = match driver.test_watchdog(&device, timeout) {
                 Ok(device) => watchdog::State::Usable(device),
                 Err(reason) => watchdog::State::Unusable(reason),
             };
-            return Some(Input::WatchdogTested { asker, client, state });
+            return Some(Input::Examined(inquiry, Answer::Watchdog(state)));
         }
         Effect::RestartHost => driver.restart_host(),
         Effect::End(exit) => driver.end(exit),

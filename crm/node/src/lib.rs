@@ -44,12 +44,12 @@ use cib_model::Time;
 use cib_store::{Requester, Version, disk};
 use cib_xml::Doc;
 use crm_api::secret::{Change, Place};
-use crm_api::{EventKind, NodeLog, Request, Response};
+use crm_api::{EventKind, Request, Response, inquiry};
 use crm_controller::{Level, Subject};
 use crm_executor::{Agent, Operation, Outcome, StartedWith, Suspect};
 use crm_graph::Transition;
 use crm_history::{Fact, Note};
-use crm_readiness::{Check, CheckId, Requirement, Verdict};
+use crm_readiness::{Check, CheckId, Requirement, Starts, Verdict};
 use membership_base::{Delivered, Guarantee, Incarnation, NodeId, View};
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +58,7 @@ pub use crm_alerts::{Call as AlertCall, CallId as AlertCallId};
 pub use crm_controller::Load;
 pub use crm_fencer::AgentFailure;
 pub use driver::{Driver, Exit, RESERVED_RECORDS, execute, unrecorded_start};
-pub use node::{DiskTimeouts, Node, SbdOrder, SbdTerms, SelfFencing};
+pub use node::{DiskTimeouts, Inquiry, Node, SbdOrder, SbdTerms, SelfFencing};
 pub use query::{Answer, Query};
 pub use secret_job::{SecretFiles, SecretJob, fill_in_secrets};
 pub use standing::{LastStanding, Restart};
@@ -132,14 +132,14 @@ enum Message {
         view: u64,
         nodes: Vec<NodeId>,
     },
-    /// Collects the members' logs for a tool.
+    /// A question about logs, while a member runs the previous release.
     Log(node::LogMessage),
     /// Determines whether the cluster is idle, for a tool that waits for that.
     Barrier(node::BarrierMessage),
     Ping(node::PingMessage),
     Readiness(crm_readiness::Message),
     Incident(crm_history::incident::Message),
-    /// Collects the state of the members' watchdogs for a tool.
+    /// A question about watchdogs, while a member runs the previous release.
     Survey(node::SurveyMessage),
     /// See [`crm_api::Request::ExpireWatchdog`].
     ExpireWatchdog {
@@ -150,6 +150,8 @@ enum Message {
     /// From the DC, in a cluster with a witness: where each service runs and could run. After a split, the
     /// members use this to decide which side should yield.
     Stakes(Box<crm_graph::Stakes>),
+    /// A tool's question to the members, or an answer.
+    Inquiry(node::InquiryMessage),
 }
 
 /// The largest message that a node sends, encoded, in bytes. A larger one is refused before it is
@@ -188,8 +190,6 @@ pub enum Input {
     /// The settings of the ring and of quorum have changed. The node uses them only to predict quorum, for
     /// example in the forecast of what a failure would cause.
     Voting(Box<crm_api::prospects::Voting>),
-    /// The result of [`Effect::TestWatchdog`].
-    WatchdogTested { asker: NodeId, client: u64, state: crm_api::watchdog::State },
     /// The ring delivers a message.
     Delivered(Delivered),
     /// One of several links to a node has failed or recovered.
@@ -310,17 +310,8 @@ pub enum Input {
         at_ms: u64,
         change: Change,
     },
-    /// The result of [`Effect::ReadLog`].
-    LogRead {
-        /// The requesting member.
-        asker: NodeId,
-        /// Time range in milliseconds since the epoch.
-        span: (u64, u64),
-        log: NodeLog,
-    },
-    /// One result of [`Effect::ReadResourceLog`]. The logs of remote nodes come first, each with its node's
-    /// name. This host's log comes last, with an empty name.
-    ResourceLogRead { asker: NodeId, selection: crm_api::LogSelection, log: NodeLog },
+    /// The result of [`Effect::Examine`] or [`Effect::TestWatchdog`].
+    Examined(Box<Inquiry>, inquiry::Answer),
     /// A message from this node's replica of the incident log to all members.
     Incident(crm_history::incident::Message),
     /// The load of this host; sent periodically.
@@ -489,19 +480,10 @@ pub enum Effect {
     Log(Level, String),
     /// Log a message tagged with its subject.
     LogAbout(Level, String, Subject),
-    /// Read this host's log, then send [`Input::LogRead`].
-    ReadLog {
-        /// The requesting member.
-        asker: NodeId,
-        /// Time range in milliseconds since the epoch.
-        span: (u64, u64),
-    },
-    /// Read the logs of resources on this host, then send [`Input::ResourceLogRead`].
-    ReadResourceLog {
-        /// The requesting member.
-        asker: NodeId,
-        selection: crm_api::LogSelection,
-    },
+    /// Answer a question about this host with [`Input::Examined`]. Without an answer, the node counts as silent.
+    Examine(Box<Inquiry>),
+    /// Store the records of starts for later daemons on this host; see [`Node::with_recorded_starts`].
+    KeepStarts(Starts),
     /// Ask the clients of Corosync's libraries whether this node may leave, then send [`Input::Objections`].
     AskForObjections,
     /// Leave the ring: the first step after a fatal error. The node's resources are stopped next, and
@@ -517,12 +499,9 @@ pub enum Effect {
         ring: u64,
         nodes: Vec<NodeId>,
     },
-    /// Arm and disarm a watchdog, then send [`Input::WatchdogTested`].
+    /// Arm and disarm a watchdog, then send [`Input::Examined`].
     TestWatchdog {
-        /// The requesting member.
-        asker: NodeId,
-        /// The id of the tool's request on that member.
-        client: u64,
+        inquiry: Box<Inquiry>,
         /// A value of `fencing-watchdog-device`.
         device: String,
         /// The preferred timeout.

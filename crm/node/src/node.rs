@@ -26,9 +26,9 @@ mod fence_waits;
 mod full_stop;
 mod health;
 mod incidents;
+mod inquiries;
 mod jobs;
 mod last_standing;
-mod log;
 mod lost_state;
 mod monitor_retries;
 mod names;
@@ -61,7 +61,6 @@ mod update;
 mod vote_wait;
 mod voting;
 mod watchdog_drill;
-mod watchdog_survey;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -98,11 +97,11 @@ use crate::watchdog::Watchdogs;
 use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
 
 pub(crate) use self::barrier::BarrierMessage;
-pub(crate) use self::log::LogMessage;
+pub use self::inquiries::Inquiry;
+pub(crate) use self::inquiries::{InquiryMessage, LogMessage, SurveyMessage};
 pub(crate) use self::ping::PingMessage;
 pub use self::sbd::{SbdOrder, SbdTerms};
 pub use self::self_fence::{DiskTimeouts, SelfFencing};
-pub(crate) use self::watchdog_survey::SurveyMessage;
 
 /// The node attribute with the feature set of a node, which Pacemaker sets since 3.15.1.
 const FEATURE_SET_ATTRIBUTE: &str = "#feature-set";
@@ -221,9 +220,7 @@ pub struct Node {
     reprobes: Reprobes,
 
     // Requests of tools that wait for other members.
-    surveys: watchdog_survey::Surveys,
-    /// This node's recent log queries to all members.
-    log_queries: BTreeMap<log::Topic, log::LogQuery>,
+    inquiries: inquiries::Inquiries,
     barrier: Barrier,
     pings: Pings,
 
@@ -299,8 +296,7 @@ impl Node {
             procedures: procedures::Procedures::default(),
             watchdogs: Watchdogs::default(),
             self_fence,
-            surveys: watchdog_survey::Surveys::default(),
-            log_queries: BTreeMap::new(),
+            inquiries: inquiries::Inquiries::default(),
             barrier: Barrier::default(),
             pings: Pings::default(),
             observations: Observations::default(),
@@ -368,9 +364,6 @@ impl Node {
             Input::GraceExtension(time) => {
                 self.self_fence.grace_extension = time;
                 self.controller.handle(now, crm_controller::Input::GraceExtension(time));
-            }
-            Input::WatchdogTested { asker, client, state } => {
-                self.answer_survey(asker, client, state);
             }
             Input::LinkOutage { node, link, failed } => self.alert_link(now, node, link, failed),
             Input::Delivered(delivered) => self.delivered(now, delivered),
@@ -451,12 +444,7 @@ impl Node {
             Input::SecretRead { at_ms, change } => {
                 self.with_secrets(now, |secrets, _| secrets.read(at_ms, change))
             }
-            Input::LogRead { asker, span, log } => {
-                self.log_read(asker, log::Topic::Span(span), log)
-            }
-            Input::ResourceLogRead { asker, selection, log } => {
-                self.resource_log_read(asker, selection, log);
-            }
+            Input::Examined(inquiry, answer) => self.examined(now, *inquiry, answer),
             Input::Incident(message) => {
                 if !self.view.members.is_empty() {
                     self.send(Message::Incident(message));
@@ -506,6 +494,9 @@ impl Node {
         if self.only_votes() {
             self.effects.push_back(Effect::End(Exit::Left));
         } else {
+            if let Some(checker) = &mut self.readiness {
+                checker.flush_starts(now);
+            }
             self.controller.handle(now, crm_controller::Input::Shutdown);
         }
     }
@@ -513,10 +504,9 @@ impl Node {
     /// Handles expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         // Tools get their reply regardless of this node's state.
-        self.logs_timeout(now);
         self.barrier_timeout(now);
         self.pings_timeout(now);
-        self.finish_surveys(now);
+        self.finish_inquiries(now);
 
         if self.is_in_emergency() {
             self.executor.handle_timeout(now);
@@ -556,12 +546,8 @@ impl Node {
     /// When [`Node::handle_timeout`] has to be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
         // Only the timers that `handle_timeout` handles in the current state may be reported.
-        let tool_deadlines = [
-            self.logs_deadline(),
-            self.barrier.deadline(),
-            self.pings.deadline(),
-            self.surveys.deadline(),
-        ];
+        let tool_deadlines =
+            [self.barrier.deadline(), self.pings.deadline(), self.inquiries.deadline()];
         let tool_deadline = tool_deadlines.into_iter().flatten().min();
         if self.is_in_emergency() {
             return self.executor.poll_timeout().into_iter().chain(tool_deadline).min();
@@ -764,6 +750,7 @@ impl Node {
         if previous.id != view.id || previous.members != view.members {
             self.barrier.view_changed();
             self.pings_view_changed();
+            self.finish_inquiries(now);
         }
         self.forget_last_standing_unless_alone();
         self.sync_unreported = false;
@@ -887,7 +874,8 @@ impl Node {
                 self.readiness_input(now, crm_readiness::Input::Delivered(sender, message));
             }
             Ok(Message::Name(name)) => self.named(now, sender, name),
-            Ok(Message::Log(message)) => self.log_delivered(sender, message),
+            Ok(Message::Log(message)) => self.log_delivered(now, sender, message),
+            Ok(Message::Inquiry(message)) => self.inquiry_delivered(now, sender, message),
             Ok(Message::Incident(message)) => {
                 let input = incident::Input::Delivered { sender: name, message };
                 self.record(now, Fact::Incident(input));

@@ -17,10 +17,8 @@ impl Message {
             Message::Cib(message) => message.since(),
             Message::Fencer(message) => message.since(),
             Message::Log(message) => message.since(),
-            Message::Barrier(_)
-            | Message::Ping(_)
-            | Message::Readiness(_)
-            | Message::Incident(_) => 12,
+            Message::Readiness(message) => message.since(),
+            Message::Barrier(_) | Message::Ping(_) | Message::Incident(_) => 12,
             Message::Survey(_) | Message::Controller(crm_controller::Message::Watchdogs(_)) => 14,
             Message::Controller(
                 crm_controller::Message::Precedence { .. }
@@ -30,6 +28,7 @@ impl Message {
             )
             | Message::ExpireWatchdog { .. } => 15,
             Message::Requested(_) | Message::Stakes(_) => 16,
+            Message::Inquiry(_) => 17,
             _ => 10,
         }
     }
@@ -50,7 +49,10 @@ impl Message {
                 | Message::Ping(_)
                 | Message::Survey(_)
                 | Message::Stakes(_)
-                | Message::Readiness(crm_readiness::Message::Update { .. })
+                | Message::Inquiry(_)
+                | Message::Readiness(
+                    crm_readiness::Message::Update { .. } | crm_readiness::Message::Starts(_)
+                )
         )
     }
 

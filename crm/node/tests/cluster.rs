@@ -5,6 +5,7 @@ mod access;
 mod authors;
 mod barrier;
 mod edits;
+mod inquiries;
 mod leaving;
 mod log;
 mod names;
@@ -19,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crm_api::inquiry::{Answer, Question};
 use crm_api::secret::{Change, Place, Secret};
 use crm_api::{EventKind, Request, Response, exit};
 use crm_executor::Outcome;
@@ -288,12 +290,19 @@ impl Cluster {
                     let epoch = self.nodes[&id].cib().root().attr("epoch").map(str::to_owned);
                     self.synced.insert(id, (view, epoch));
                 }
-                Effect::ReadLog { asker, span } => {
-                    self.input(id, Input::LogRead { asker, span, log: log::of(id) });
+                Effect::Examine(inquiry) => {
+                    let answer = match &inquiry.question {
+                        Question::Log { .. } => Some(Answer::Logs(vec![log::of(id)])),
+                        Question::Host(_) => Some(Answer::Host(Default::default())),
+                        _ => None,
+                    };
+                    if let Some(answer) = answer {
+                        self.input(id, Input::Examined(inquiry, answer));
+                    }
                 }
-                Effect::TestWatchdog { asker, client, .. } => {
+                Effect::TestWatchdog { inquiry, .. } => {
                     let state = crm_api::watchdog::State::Unusable(format!("{id} has none"));
-                    self.input(id, Input::WatchdogTested { asker, client, state });
+                    self.input(id, Input::Examined(inquiry, Answer::Watchdog(state)));
                 }
                 Effect::History { fact: crm_history::Fact::Requested(request), .. } => {
                     self.requests.push((id, request));

@@ -110,7 +110,8 @@ pub fn decode(value: &str) -> Option<Result<String, String>> {
     serde_json::from_str(value).ok()
 }
 
-/// How a client asks a node whether it could run a service. The action `survey` of a built-in agent answers.
+/// How a client asks a node whether it could run a service, while it or a node has release 0.5.0. Later releases use an
+/// [inquiry](crm_api::inquiry). In both ways, the action `survey` of a built-in agent answers.
 #[derive(Clone, Copy, Debug)]
 pub struct Preflight {
     pub agent: &'static str,

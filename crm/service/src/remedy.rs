@@ -189,7 +189,7 @@ impl fmt::Display for Command {
 }
 
 /// A remedy's text with its steps.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remedy {
     pub text: String,
     pub steps: Vec<Step>,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The cluster protocol: ring frames and everything sent over the ring.
 ///
 /// See `CONTRIBUTING.md` for how to change a message and when to raise these numbers.
-pub const PROTOCOL: Versions = Versions::new(16, 16);
+pub const PROTOCOL: Versions = Versions::new(16, 17);
 
 /// The previous release, which added the lowest version of [`PROTOCOL`].
 const PREVIOUS_RELEASE: &str = "0.5.0";
@@ -32,7 +32,13 @@ macro_rules! features {
 }
 
 // A row is a doc comment with the fallback, followed by `NAME since VERSION;`.
-features! {}
+features! {
+    /// Watchdogs and logs are asked for with the messages in `crm/node/src/node/inquiries/earlier.rs`. To any other
+    /// question, the other members count as silent.
+    INQUIRIES since 17;
+    /// The members keep their records of starts to themselves, so no recovery is shown as proven.
+    START_RECORDS since 17;
+}
 
 /// An inclusive range of supported protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -27,6 +27,39 @@ pub(super) fn all(input: &Input<'_>) -> Vec<Finding> {
     let mut found =
         of_new_claims(input.other.unwrap_or(&Doc::new("cib")), input.cib, &node_address);
     found.extend(needed(input));
+    found.extend(on_other_hosts(input));
+    found
+}
+
+/// The addresses that a change adds, each with its interface. One that is in use already is on some node by design.
+pub(super) fn new_claims(input: &Input<'_>) -> Vec<(IpAddr, Option<String>)> {
+    let Some(before) = input.other else { return Vec::new() };
+    let old = claims(before);
+
+    let new = claims(input.cib).into_iter().filter(|(ip, _)| !old.contains_key(ip));
+    new.map(|(ip, all)| (ip, all.first().and_then(|claim| claim.nic).map(str::to_owned))).collect()
+}
+
+/// New addresses that another node has, or needs as its gateway.
+fn on_other_hosts(input: &Input<'_>) -> Vec<Finding> {
+    let mut by_address: BTreeMap<IpAddr, (&str, &str)> = BTreeMap::new();
+    for (node, answer) in &input.surroundings.other_hosts {
+        for (ip, reason) in &answer.taken {
+            by_address.entry(*ip).or_insert((node, reason));
+        }
+    }
+    if by_address.is_empty() {
+        return Vec::new();
+    }
+
+    let mut found = Vec::new();
+    for (ip, all) in claims(input.cib) {
+        let Some((node, reason)) = by_address.get(&ip) else { continue };
+        for claim in all {
+            let finding = Finding::new(Class::Impossible, format!("on {node}, {reason}"));
+            found.push(finding.in_resource(claim.resource));
+        }
+    }
     found
 }
 

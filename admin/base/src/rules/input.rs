@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use cib_model::{Ignored, Model};
 use cib_xml::{Doc, Node, Style};
+use crm_api::inquiry::{HostAnswer, HostQuestion};
 use crm_fencer::{Audit, Readiness};
 use membership_conf::Config;
 
 use super::agents::{Agents, Answers};
 use super::pacemaker::Validated;
 use super::resources::Resource;
-use super::{KINDS, fencing, params};
+use super::{KINDS, addresses, boot, fencing, params};
 use crate::dates::Date;
 use crate::roles;
 
@@ -31,6 +32,8 @@ pub struct Surroundings {
     pub untested_watchdogs: Vec<String>,
     /// The root directory of this host, if it is a node of the cluster.
     pub host: Option<PathBuf>,
+    /// What the other nodes have answered to [`Input::host_question`], without what holds for this host too.
+    pub other_hosts: Vec<(String, HostAnswer)>,
     /// The settings in this host's files that have no effect.
     pub idle_settings: Vec<String>,
 }
@@ -70,6 +73,25 @@ impl<'a> Input<'a> {
             ignored: OnceCell::new(),
             scope: OnceCell::new(),
             audit: OnceCell::new(),
+        }
+    }
+
+    /// The result of a change. Rules about single resources look only at those that differ from `before`.
+    pub fn after_change(
+        before: &'a Doc,
+        after: &'a Doc,
+        agents: &'a dyn Agents,
+        surroundings: &'a Surroundings,
+    ) -> Input<'a> {
+        Input::with(after, Some(before), Rc::new(Answers::new(agents)), surroundings)
+    }
+
+    /// What the rules need to know about each node, for [`Surroundings::other_hosts`].
+    pub fn host_question(&self) -> HostQuestion {
+        HostQuestion {
+            footprints: boot::wanted(self),
+            claimed: addresses::new_claims(self),
+            published: Vec::new(),
         }
     }
 

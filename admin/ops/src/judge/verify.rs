@@ -3,17 +3,18 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use admin_base::rules::{self, Agents, Finding, Surroundings};
+use admin_base::rules::{self, Agents, Finding, Input, Surroundings, Unasked};
 use cib_xml::Doc;
+use crm_api::inquiry::Silence;
 use crm_fencer::Readiness;
-use crm_service::{Code, Problem};
+use crm_service::{Code, Problem, Remedy};
 use serde::Serialize;
 
 use crate::Cluster;
 use crate::fence::audit;
 use crate::judge::faults::Report;
 use crate::shared::corosync_conf::CONF;
-use crate::state::ineffective_settings;
+use crate::state::{ineffective_settings, inquiry};
 
 /// Problems in the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, utoipa::ToSchema)]
@@ -67,7 +68,8 @@ impl Findings {
         }
 
         // ACLs may deny the results of the devices' verification, which only refine two findings.
-        let surroundings = on_this_host(&cib, cluster.readiness().unwrap_or_default());
+        let fence_readiness = cluster.readiness().unwrap_or_default();
+        let (surroundings, _) = on_all_hosts(cluster, &cib, fence_readiness)?;
         Ok(rules::all(&cib, agents, &surroundings).into())
     }
 
@@ -75,6 +77,30 @@ impl Findings {
     pub fn of_file(cib: &Doc, agents: &dyn Agents) -> Findings {
         rules::all(cib, agents, &audit::surroundings(cib, None, Vec::new())).into()
     }
+}
+
+/// As [`on_this_host`], with what the other nodes know about their hosts. Also returns a notice for each member that has
+/// not answered.
+pub(crate) fn on_all_hosts(
+    cluster: &mut Cluster,
+    cib: &Doc,
+    fence_readiness: Vec<Readiness>,
+) -> anyhow::Result<(Surroundings, Vec<Problem>)> {
+    let mut surroundings = on_this_host(cib, fence_readiness);
+    let question = Input::new(cib, &Unasked, &surroundings).host_question();
+    let hosts = inquiry::hosts(cluster, question)?;
+    if !hosts.answers.is_empty() {
+        surroundings.other_hosts = hosts.others(&cluster.info()?.name);
+    }
+
+    // The health reports the nodes that are offline.
+    let mut notices = Vec::new();
+    for (node, silence) in hosts.silent.iter().filter(|(_, silence)| *silence != Silence::Absent) {
+        let cause = format!("It is not known what {node} starts at boot: {silence}");
+        let remedy = Remedy::repair("Run this command on that node too");
+        notices.push(Problem::new(Code::HostUnchecked, cause, remedy).on(node));
+    }
+    Ok((surroundings, notices))
 }
 
 /// The surroundings of the CIB of the cluster that this host belongs to. A remote node has no `corosync.conf`.

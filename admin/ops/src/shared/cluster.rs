@@ -186,7 +186,7 @@ impl Cluster {
             return Ok(Some(Results::new()));
         }
         match self.request_if_allowed(Request::FailoverChecks) {
-            Ok(Some(Response::FailoverChecks(results))) => Ok(Some(results)),
+            Ok(Some(Response::FailoverChecks(results))) => self.with_starts(results).map(Some),
             Ok(Some(other)) => bail!("unexpected response from the daemon: {other:?}"),
             Ok(None) => Ok(None),
             // This is a remote node, and its cluster runs an older release or Pacemaker.
@@ -195,6 +195,22 @@ impl Cluster {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Adds the members' records of starts. An earlier release has none, also behind a remote node.
+    fn with_starts(&mut self, mut results: Results) -> anyhow::Result<Results> {
+        if results.is_empty() || !self.supports(crm_api::inquiry::SINCE)? {
+            return Ok(results);
+        }
+
+        let mut starts = match self.ask(Request::Starts) {
+            Err(error) if is_unavailable(&error) => return Ok(results),
+            answer => payload!(answer?, Starts),
+        };
+        for (member, own) in &mut results {
+            own.starts = starts.remove(member);
+        }
+        Ok(results)
     }
 
     /// The progress of all procedures, as JSON. `None` for a file, and if the daemon or the cluster behind a
@@ -372,7 +388,10 @@ fn is_read_only(request: &Request) -> bool {
         | Request::Watchdogs { .. }
         | Request::SharedDisks
         | Request::Prospects
+        | Request::DetailedProspects
         | Request::Objections
+        | Request::Inquire(_)
+        | Request::Starts
         | Request::ResourceLog(_)
         | Request::Log { .. } => true,
         _ => false,

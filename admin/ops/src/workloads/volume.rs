@@ -20,7 +20,7 @@ use volume_workload::resources;
 pub use volume_workload::resources::mounted_at;
 pub use volume_workload::size;
 
-pub use self::create::{create, provide, recreate, shortfalls};
+pub use self::create::{create, provide, recreate, rehearse, shortfalls};
 pub use self::status::{Copy, Volume, all, list, show};
 use crate::shared::random;
 use crate::writing::disruption::DisruptionPolicy;

@@ -348,8 +348,12 @@ impl Driver for Daemon {
         self.log.between(span)
     }
 
-    fn read_resource_log(&mut self, asker: NodeId, selection: crm_api::LogSelection) {
-        self.send_resource_log(asker, selection);
+    fn examine(&mut self, inquiry: Box<crm_node::Inquiry>) {
+        self.examine_host(inquiry);
+    }
+
+    fn save_starts(&mut self, starts: crm_readiness::Starts) {
+        self.starts.keep(starts);
     }
 
     fn ask_for_objections(&mut self) {

@@ -40,6 +40,7 @@ use crate::storage::attributes::AttributeFile;
 use crate::storage::incidents::{self, Incidents};
 use crate::storage::last_run;
 use crate::storage::last_standing::LastStandingFile;
+use crate::storage::starts::StartsFile;
 use crate::{Options, environment, ipc};
 
 impl Daemon {
@@ -101,6 +102,8 @@ impl Daemon {
             was_last = None;
         }
 
+        let (starts_file, starts) = StartsFile::open(&options.state_dir);
+
         // Start the threads that watch this host.
         super::saved_edits::watch(options.config.clone(), sender.inputs())
             .context("cannot start a thread")?;
@@ -142,7 +145,7 @@ impl Daemon {
         .with_voting(crate::ring::voting::voting(config, prepared.local, options.on_corosync))
         .with_tie_breaker(has_tie_breaker)
         .with_self_fencing(self_fencing)
-        .with_readiness_checks()
+        .with_recorded_starts(starts)
         .with_system_uuid(&crm_runner::fence::system_uuid());
 
         // Accept tools. Their requests wait until the main loop runs.
@@ -206,6 +209,8 @@ impl Daemon {
             archive,
             reboot_worker: RebootWorker::new(options.run_dir.clone(), options.state_dir.clone()),
             readiness: ReadinessJobs::new(agents.clone(), sender.inputs()),
+            starts: starts_file,
+            examinations: super::examinations::Examinations::default(),
             incidents,
             agents,
             vips,

@@ -1,11 +1,11 @@
-//! Readiness checks and logs of the connected remote nodes.
+//! Readiness checks, trial probes and logs of the connected remote nodes.
 
 use std::time::Duration;
 
 use cib_model::EXIT_REASON_MAX;
 use common_text::shortened;
 use crm_api::{LogSelection, NodeLog};
-use crm_executor::Operation;
+use crm_executor::{Operation, Outcome};
 use crm_readiness::{Requirement, Verdict};
 use crm_runner::{resource, stderr};
 use tokio::sync::oneshot;
@@ -48,6 +48,24 @@ impl RemoteNodes {
                     .to_owned(),
             ),
         }
+    }
+
+    pub(crate) fn is_connected(&self, node: &str) -> bool {
+        self.links().contains_key(node)
+    }
+
+    /// Probes a resource that is not configured yet. `None` if the node does not answer. The caller limits the time.
+    pub(crate) async fn probe(
+        &self,
+        node: &str,
+        mut operation: Operation,
+        time_left: Duration,
+    ) -> Option<Outcome> {
+        let filled = resource::fill_in(&mut operation, &self.secrets, &self.worker).await.ok()?;
+        stderr::name_secrets(&mut operation.params, &filled.hidden);
+
+        let answer = self.ask(node, &HostQuery::Probe { operation, time_left }).await.ok()?;
+        serde_json::from_str(&answer).ok()?
     }
 
     /// The logs of the remote nodes that answer in time.

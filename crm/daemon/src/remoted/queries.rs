@@ -1,7 +1,8 @@
-//! Answers the cluster's readiness checks and requests for logs, outside the main loop.
+//! Answers the cluster's readiness checks, trial probes and requests for logs, outside the main loop.
 
 use std::sync::Arc;
 
+use crm_api::inquiry::CALLS_TIME;
 use crm_logging::Log;
 use crm_readiness::{CHECK_TIMEOUT, Requirement};
 use crm_remote::message::{Answer, Body, Reply};
@@ -20,6 +21,7 @@ const RUNNING_MAX: usize = 16;
 
 pub(super) struct Queries {
     host: HostChecks,
+    agents: Agents,
     log: Log,
     services: ServiceLogs,
     slots: Arc<Semaphore>,
@@ -31,6 +33,7 @@ impl Queries {
     pub(super) fn new(agents: &Agents, log: &Log) -> Queries {
         Queries {
             host: HostChecks::new(agents.clone()),
+            agents: agents.clone(),
             log: log.clone(),
             services: agents.logs.clone(),
             slots: Arc::new(Semaphore::new(RUNNING_MAX)),
@@ -65,6 +68,14 @@ impl Queries {
                 let services = self.services.clone();
                 tasks::spawn(async move {
                     reply(Body::Text(encode(&read_logs(&log, &services, &selection).await)));
+                    drop(slot);
+                });
+            }
+            Ok(HostQuery::Probe { operation, time_left }) => {
+                let agents = self.agents.clone();
+                tasks::spawn(async move {
+                    let outcome = agents.try_out(operation, time_left.min(CALLS_TIME)).await;
+                    reply(Body::Text(encode(&outcome)));
                     drop(slot);
                 });
             }

@@ -141,6 +141,11 @@ impl Node {
                 let on = node.as_deref().unwrap_or("all nodes");
                 action(format!("clean up {what} on {on}"), node, resource.as_deref())
             }
+            Request::ForgetFailedStarts { node, resource } => {
+                let what = resource.as_deref().unwrap_or("all resources");
+                let on = node.as_deref().unwrap_or("all nodes");
+                action(format!("declare {what} repaired on {on}"), node, resource.as_deref())
+            }
             Request::FailResource { node, resource } => {
                 action(format!("treat {resource} on {node} as failed"), [node], Some(resource))
             }
@@ -201,6 +206,9 @@ impl Node {
             | Request::CheckChange(_)
             | Request::SharedDisks
             | Request::Objections
+            | Request::Inquire(_)
+            | Request::Starts
+            | Request::DetailedProspects
             | Request::Prospects => return None,
         })
     }

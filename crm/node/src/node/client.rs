@@ -7,12 +7,12 @@
 //! Throughout this file, `id` is the driver's id for the request, which its reply must carry.
 
 use cib_store::Requester;
+use crm_api::inquiry::Question;
 use crm_api::{EventKind, Info, Request, Response, exit};
 use crm_attributes::Update;
 use membership_base::{Instant, NodeId};
 
 use super::authors::fence_client;
-use super::log::Topic;
 use super::pending_requests::FenceOriginator;
 use super::{Node, Originator};
 use crate::authorization::{self, Authorization, is_restricted};
@@ -122,7 +122,14 @@ impl Node {
                 self.submit_to_store(now, Originator::Client(id), who, operation, force)
             }
             Request::CibProblems => self.reply(id, Response::CibProblems(self.cib_problems())),
-            Request::Watchdogs { test } => self.begin_survey(now, id, test),
+            Request::Watchdogs { test } => self.inquire(now, id, Question::Watchdog { test }),
+            Request::Inquire(question) => match question.decode() {
+                Some(question) => self.inquire(now, id, question),
+                None => {
+                    let reason = "the running daemon is from an older release that does not know this question; restart it";
+                    self.fail(id, exit::PROTOCOL, reason);
+                }
+            },
             Request::SharedDisks => self.reply(id, Response::SharedDisks(self.members_disks())),
             Request::ExpireWatchdog { target } => {
                 self.send(Message::ExpireWatchdog { target });
@@ -186,6 +193,12 @@ impl Node {
                 self.fencer.handle(now, crm_fencer::Input::Forget { target });
                 self.reply_when_delivered(id, Response::Done);
             }
+            Request::DetailedProspects => {
+                let voting = self.voting.clone().map(Box::new);
+                let prospects = self.prospects(now);
+                let details = prospects.details();
+                self.reply(id, Response::DetailedProspects(voting, Box::new((prospects, details))));
+            }
             Request::Prospects => {
                 let voting = self.voting.clone().map(Box::new);
                 self.reply(id, Response::Prospects(voting, self.prospects(now)));
@@ -194,6 +207,10 @@ impl Node {
                 self.reply(id, Response::FailoverChecks(self.readiness_results()))
             }
             Request::RepeatFailoverChecks => self.recheck_readiness(id),
+            Request::Starts => self.reply(id, Response::Starts(self.recorded_starts())),
+            Request::ForgetFailedStarts { node, resource } => {
+                self.forget_failed_starts(id, node, resource);
+            }
             Request::Readiness => self.show(id, who, Response::Readiness(self.fencer.readiness())),
             Request::FencingDevices { target } => {
                 let ids = self.fencer.devices_for(target.as_deref());
@@ -216,9 +233,11 @@ impl Node {
                 self.reply(id, Response::Absences(self.controller.absences().to_vec()));
             }
             Request::Log { from_ms, to_ms } => {
-                self.query_logs(now, id, Topic::Span((from_ms, to_ms)))
+                self.inquire(now, id, Question::Log { span: (from_ms, to_ms) })
             }
-            Request::ResourceLog(selection) => self.query_resource_logs(now, id, selection),
+            Request::ResourceLog(selection) => {
+                self.inquire(now, id, Question::ResourceLog(selection))
+            }
             Request::AwaitIdle { timeout_ms } => self.await_idle(now, id, timeout_ms),
             Request::Ping { node, timeout_ms } => self.ping(now, id, who, node, timeout_ms),
             Request::Objections => self.ask_for_objections(id),
@@ -454,7 +473,7 @@ impl Node {
     ///
     /// A remote node stays known after its definition is deleted: its agents run until its connection has
     /// stopped, and a guest's machine is stopped even later.
-    fn is_known_node(&self, node: &str) -> bool {
+    pub(super) fn is_known_node(&self, node: &str) -> bool {
         let root = self.cib().root();
         self.setup.nodes.values().any(|name| name == node)
             || self.controller.remote_nodes().any(|(name, _)| name == node)
@@ -508,6 +527,7 @@ fn node_names_in(request: &mut Request) -> Vec<&mut String> {
         | Request::ClearFencingHistory { target: Some(node) }
         | Request::FencingDevices { target: Some(node) }
         | Request::ForgetResource { node: Some(node), .. }
+        | Request::ForgetFailedStarts { node: Some(node), .. }
         | Request::FailResource { node, .. }
         | Request::Ping { node, .. } => vec![node],
         _ => Vec::new(),
@@ -538,7 +558,9 @@ fn is_subject_to_backpressure(request: &Request) -> bool {
             | Request::FencingDevices { .. }
             | Request::Readiness
             | Request::FailoverChecks
+            | Request::Starts
             | Request::Prospects
+            | Request::DetailedProspects
             | Request::Info
             | Request::Absences
             | Request::CibProblems

@@ -23,10 +23,17 @@ impl Node {
         let has_failed = outcome.code != code::OK && outcome.status != Status::Cancelled;
         if operation.agent.class == "stonith" && asks_device && has_failed {
             let device = cib_model::base_name(&operation.resource).to_owned();
-            if outcome.code == INSUFFICIENT_PRIVILEGES {
-                let (device, reason) = (device.clone(), outcome.reason.clone());
-                self.fencer.handle(now, crm_fencer::Input::LoginRejected { device, reason });
-            }
+            let reason = outcome.reason.clone();
+            let input = if outcome.code == INSUFFICIENT_PRIVILEGES {
+                crm_fencer::Input::LoginRejected { device: device.clone(), reason }
+            } else {
+                crm_fencer::Input::AgentFailed {
+                    member: report.node.clone(),
+                    device: device.clone(),
+                    reason,
+                }
+            };
+            self.fencer.handle(now, input);
             self.fencer.handle(now, crm_fencer::Input::DeviceFailed { device });
         }
     }
@@ -38,7 +45,12 @@ impl Node {
             return None;
         }
 
-        let reason = self.fencer.pause_of(now, cib_model::base_name(&operation.resource))?;
+        let device = cib_model::base_name(&operation.resource);
+        let reason = if operation.interval_ms > 0 {
+            self.fencer.pause_of_monitor(now, device)?
+        } else {
+            self.fencer.pause_of(now, device)?
+        };
         Some(Outcome::broken(Status::Done, INSUFFICIENT_PRIVILEGES, reason))
     }
 

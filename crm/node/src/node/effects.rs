@@ -185,6 +185,9 @@ impl Node {
         } else if change.config_changed {
             self.reconfigure(now, &change.patch);
         }
+        if change.config_changed {
+            self.forget_starts_of_deleted(now);
+        }
 
         let impact = self.impact_of(&change);
         // Rules of fence devices may depend on node attributes. The DC re-reads the devices with each
@@ -503,6 +506,7 @@ impl Node {
     /// Passes the result of a local resource operation to the controller, after the features that watch results.
     fn operation_finished(&mut self, now: Instant, mut report: Report) {
         let node = self.name().to_owned();
+        self.record_start(now, &node, &report);
         self.renew_report(now, &report.operation);
         self.note_result_for_retries(now, &node, &mut report);
         self.end_tolerated(&node, &report);

@@ -49,7 +49,7 @@ impl Node {
             without_disks: self.fencer.members_without_disks(),
             fences,
             throttle,
-            rechecked_devices: Vec::new(),
+            rechecked_devices: self.fencer.rechecked_devices(now),
         }
     }
 }

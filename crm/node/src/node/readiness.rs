@@ -1,8 +1,12 @@
 //! Connects the readiness checker to the ring, the executor, the driver and the tools.
 
-use crm_api::Response;
-use crm_readiness::{Checker, Effect as E, Input, Results};
-use membership_base::Instant;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_model::container::bundle_of;
+use crm_api::{Response, exit};
+use crm_executor::Report;
+use crm_readiness::{Checker, Effect as E, Input, Results, Starts};
+use membership_base::{Feature, Instant};
 
 use super::Node;
 use crate::{Effect, Message, ReadinessJob};
@@ -13,6 +17,65 @@ impl Node {
     pub fn with_readiness_checks(mut self) -> Node {
         self.readiness = Some(Checker::default());
         self
+    }
+
+    /// Enables the checks, with the records of the last [`Effect::KeepStarts`] on this host.
+    #[must_use]
+    pub fn with_recorded_starts(mut self, starts: Starts) -> Node {
+        self.readiness = Some(Checker::new(starts));
+        self
+    }
+
+    /// The records of starts, by the member that keeps them.
+    pub(super) fn recorded_starts(&self) -> BTreeMap<String, Starts> {
+        let all = self.readiness.iter().flat_map(Checker::results);
+        let named = all.filter_map(|(node, own)| Some((self.name_of(*node)?, own.starts.clone()?)));
+        named.collect()
+    }
+
+    /// Call with the result of each operation on this node, or on a remote node that it is connected to.
+    pub(super) fn record_start(&mut self, now: Instant, node: &str, report: &Report) {
+        let wall_ms = self.wall_ms(now);
+        if let Some(checker) = &mut self.readiness {
+            checker.operation_ended(now, wall_ms, node, &report.operation, &report.outcome);
+        }
+    }
+
+    /// Call when the configuration has changed.
+    pub(super) fn forget_starts_of_deleted(&mut self, now: Instant) {
+        let Some(checker) = &mut self.readiness else { return };
+        let Some(resources) = cib_model::section(self.store.doc().root(), "resources") else {
+            return;
+        };
+
+        let elements =
+            resources.descendants().filter(|one| matches!(one.name(), "primitive" | "bundle"));
+        let ids: BTreeSet<&str> = elements.filter_map(|element| element.attr("id")).collect();
+        checker.keep_configured(now, |id| {
+            ids.contains(id) || bundle_of(id).is_some_and(|bundle| ids.contains(bundle))
+        });
+    }
+
+    /// Has all members forget failed starts. One that is offline keeps its records.
+    pub(super) fn forget_failed_starts(
+        &mut self,
+        client: u64,
+        node: Option<String>,
+        resource: Option<String>,
+    ) {
+        if let Some(node) = &node
+            && !self.is_known_node(node)
+        {
+            return self.fail(client, exit::NOSUCH, &format!("node {node} is not known"));
+        }
+        if !self.view.supports(Feature::START_RECORDS) {
+            let reason =
+                "failed starts can be declared repaired only once all nodes run this release";
+            return self.fail(client, exit::PROTOCOL, reason);
+        }
+
+        self.send(Message::Readiness(crm_readiness::Message::Repaired { node, resource }));
+        self.reply_when_delivered(client, Response::Done);
     }
 
     /// The results of all members' readiness checks.
@@ -50,6 +113,10 @@ impl Node {
             let job = match effect {
                 E::Broadcast(message) => {
                     self.send(Message::Readiness(message));
+                    continue;
+                }
+                E::Keep(starts) => {
+                    self.effects.push_back(Effect::KeepStarts(starts));
                     continue;
                 }
                 E::List => ReadinessJob::List {

@@ -184,6 +184,7 @@ impl Node {
             }
             E::Kill { run } => self.effects.push_back(Effect::KillRemotely { node, run }),
             E::Report(mut report) => {
+                self.record_start(now, &node, &report);
                 self.note_result_for_retries(now, &node, &mut report);
                 self.end_tolerated(&node, &report);
                 self.alert_result(now, node.clone(), &report);

@@ -168,6 +168,7 @@ fn acl_restricted_users_get_cib_events_without_details() {
 fn all_requests() -> Vec<(Request, &'static str)> {
     let (node, resource) = (|| "n1".to_owned(), || "r".to_owned());
     let cib = |operation| Request::Cib { operation, force: false };
+    let inquire = |question| Request::Inquire(crm_api::inquiry::Encoded::of(&question));
     let action = "off".to_owned();
     let fence = Request::Fence { target: node(), action, timeout_ms: 1, delay_ms: None, tag: None };
     let secret = Change { place: Place::new("r", "p").expect("the names are valid"), value: None };
@@ -187,12 +188,19 @@ fn all_requests() -> Vec<(Request, &'static str)> {
         (Request::Cmap { prefix: String::new() }, "+++-"),
         (Request::FailoverChecks, "+++-"),
         (Request::RepeatFailoverChecks, "+++-"),
+        (Request::Starts, "+++-"),
+        (Request::ForgetFailedStarts { node: None, resource: None }, "+++?"),
+        (inquire(Question::Host(Default::default())), "+++?"),
+        (inquire(Question::Calls(Vec::new())), "+++?"),
+        (inquire(Question::Log { span: (0, 1) }), "+++-"),
+        (inquire(Question::Watchdog { test: Some("auto".into()) }), "+---"),
         (Request::Absences, "+++-"),
         (Request::History { id: None, limit: 1 }, "+++-"),
         (Request::Log { from_ms: 0, to_ms: 1 }, "+++-"),
         (Request::Incidents, "+++-"),
         (Request::SharedDisks, "+++-"),
         (Request::Prospects, "+++-"),
+        (Request::DetailedProspects, "+++-"),
         (Request::ExpireWatchdog { target: node() }, "+++?"),
         (Request::Watchdogs { test: None }, "+++-"),
         (Request::Watchdogs { test: Some("auto".into()) }, "+---"),

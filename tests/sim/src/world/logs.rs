@@ -106,18 +106,20 @@ impl World {
         incarnation: u64,
         input: Input,
     ) -> Option<Input> {
-        match input {
-            Input::LogRead { asker, span: (_, question), .. }
-                if asker != host
-                    && !self.faults.over
-                    && (question + u64::from(host.0)).is_multiple_of(5) =>
-            {
-                let at = self.now + ms(question % 9 * 500);
-                self.schedule(at, What::LogRead { host, incarnation, input: Box::new(input) });
-                None
-            }
-            input => Some(input),
+        let Input::Examined(inquiry, _) = &input else { return Some(input) };
+        let crm_api::inquiry::Question::Log { span: (_, question) } = inquiry.question else {
+            return Some(input);
+        };
+        let is_slow = inquiry.asker != host
+            && !self.faults.over
+            && (question + u64::from(host.0)).is_multiple_of(5);
+        if !is_slow {
+            return Some(input);
         }
+
+        let at = self.now + ms(question % 9 * 500);
+        self.schedule(at, What::LogRead { host, incarnation, input: Box::new(input) });
+        None
     }
 
     /// Checks the reply to a log request.

@@ -1,7 +1,7 @@
 //! `ocf:systole:volume`: a node's disk and DRBD configuration for a replicated volume.
 //!
-//! It only prepares the ground for DRBD's own agent. Two internal actions serve the volume workload: one reports the
-//! state of DRBD, and one runs a job. All decisions are in `workloads/volume/workload`.
+//! It only prepares the ground for DRBD's own agent. Its internal actions serve the volume workload: they report the
+//! state of DRBD, and run a job. All decisions are in `workloads/volume/workload`.
 
 #![forbid(unsafe_code)]
 
@@ -24,7 +24,7 @@ use self::host::ThisHost;
 
 pub const AGENT: Agent = Agent {
     metadata: &metadata::METADATA,
-    internal: &[job::ACTION, volume_workload::OBSERVE],
+    internal: &[job::ACTION, job::SURVEY, volume_workload::OBSERVE],
     act,
 };
 
@@ -36,16 +36,20 @@ fn act(context: &Context, action: &str) -> Result<(), Failure> {
         "reload-agent" => actions::reload(context),
         "validate-all" => actions::validate(context),
         volume_workload::OBSERVE => actions::observe(context),
-        job::ACTION => run_job(context),
+        job::ACTION | job::SURVEY => run_job(context, action),
         _ => Err(Failure::answer(ExitCode::Unimplemented)),
     }
 }
 
-fn run_job(context: &Context) -> Result<(), Failure> {
+fn run_job(context: &Context, action: &str) -> Result<(), Failure> {
     let json = context.variable(&format!("OCF_RESKEY_{}", job::PARAMETER)).unwrap_or_default();
     let job: Job = serde_json::from_str(json).map_err(|error| {
         Failure::generic(format!("the job cannot be read ({error}); upgrade this node"))
     })?;
+    if action == job::SURVEY && !matches!(job, Job::Inspect(_)) {
+        return Err(Failure::generic("a survey runs no job that changes the host"));
+    }
+
     print(&job.run(&mut ThisHost).map_err(Failure::generic)?);
     Ok(())
 }

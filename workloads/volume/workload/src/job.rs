@@ -20,6 +20,8 @@ use crate::definition::{Disk, FileSystem, Standing};
 /// The agent's action that runs a job, and its parameter with the job as JSON.
 pub const ACTION: &str = "job";
 pub const PARAMETER: &str = "CRM_meta_job";
+/// The action that runs only [`Job::Inspect`], for a dry run.
+pub const SURVEY: &str = crm_api::inquiry::SURVEY;
 
 /// Where a volume is mounted while it is being created.
 pub fn staging_directory(name: &str) -> String {

@@ -1,5 +1,7 @@
 use std::os::unix::fs::symlink;
 
+use cib_xml::Doc;
+
 use super::*;
 use crate::rules::{Surroundings, Unasked};
 

@@ -5,12 +5,14 @@ use std::time::{Duration, Instant};
 
 use admin_base::dates::Date;
 use cib_xml::Doc;
+use crm_api::inquiry::Silence;
 use crm_api::{Request, Response};
 use crm_attributes::{Change, Update};
 use crm_fencer::Ready;
 use database_replication::{Survey, names};
 
 use super::{POLL, attributes};
+use crate::state::inquiry;
 use crate::{Cluster, ErrorKind, now_ms};
 
 /// Longer than the daemon's limit for the agent.
@@ -22,6 +24,36 @@ pub(super) type Surveys = BTreeMap<String, Survey>;
 
 /// Asks each node for its facts. A node that does not answer has an error.
 pub(super) fn survey(
+    cluster: &mut Cluster,
+    id: &str,
+    nodes: &[String],
+    params: &[(String, String)],
+) -> anyhow::Result<Surveys> {
+    let mut asked = params.to_vec();
+    asked.push((cib_model::container::BUNDLE.to_owned(), id.to_owned()));
+    let call = |node: &String| inquiry::survey(node, "postgresql", id, asked.clone());
+    let results = match inquiry::calls(cluster, &Vec::from_iter(nodes.iter().map(call)))? {
+        Some(results) if !results.contains(&Err(Silence::EarlierRelease)) => results,
+        _ => return survey_through_attributes(cluster, id, nodes, params),
+    };
+
+    let mut surveys = Surveys::new();
+    for (node, result) in nodes.iter().zip(results) {
+        let survey = match result.map(inquiry::output_of) {
+            Ok(Ok(text)) => {
+                Survey::decode(&text).ok_or("the agent's answer cannot be read".to_owned())
+            }
+            Ok(Err(reason)) => Err(format!("the agent failed: {reason}")),
+            Err(silence) => Err(format!("the node cannot be checked, because {silence}")),
+        };
+        let failed = |error| Survey { error: Some(error), ..Survey::default() };
+        surveys.insert(node.clone(), survey.unwrap_or_else(failed));
+    }
+    Ok(surveys)
+}
+
+/// The same while a node runs release 0.5.0, which takes the question from a node attribute.
+fn survey_through_attributes(
     cluster: &mut Cluster,
     id: &str,
     nodes: &[String],

@@ -8,7 +8,7 @@ use crm_api::secret::Secret;
 use crm_procedures::edit::{self, outermost};
 use crm_procedures::kinds::Work;
 use volume_workload::definition::{self, Disk, check_name};
-use volume_workload::job::Backing;
+use volume_workload::job::{self, Backing};
 use volume_workload::procedures::{Candidate, Create, Order};
 use volume_workload::request::New;
 use volume_workload::{resources, size};
@@ -16,7 +16,7 @@ use volume_workload::{resources, size};
 use super::{ProgressFn, address_of, find, keep_secret, leader, resize, ties};
 use crate::configure::resource;
 use crate::shared::random;
-use crate::state::facts;
+use crate::state::{facts, inquiry};
 use crate::workloads::database::check::fencing;
 use crate::writing::disruption::DisruptionPolicy;
 use crate::writing::procedure::{self, Follower};
@@ -250,6 +250,52 @@ pub fn shortfalls(cib: &Doc, wanted: &[New]) -> Vec<String> {
         lines.push("keep the existing volumes on one node".to_owned());
     }
     lines
+}
+
+/// Asks the nodes whether they could hold the new volumes among `wanted`, as a creation would. It changes nothing, and
+/// returns a warning for each node that has not answered.
+///
+/// # Errors
+/// If the nodes could not hold one.
+pub fn rehearse(cluster: &mut Cluster, wanted: &[New]) -> anyhow::Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    if !cluster.is_live() {
+        return Ok(warnings);
+    }
+
+    let cib = cluster.cib()?;
+    for new in wanted.iter().filter(|new| !definition::exists(&cib, &new.name)) {
+        let order = order(cluster, &cib, new)?;
+        let mut calls = Vec::new();
+        for (node, job) in order.inspections() {
+            let params = vec![(job::PARAMETER.to_owned(), serde_json::to_string(&job)?)];
+            calls.push(inquiry::survey(node, volume_workload::AGENT, &new.name, params));
+        }
+        let Some(results) = inquiry::calls(cluster, &calls)? else { break };
+
+        let mut problems = Vec::new();
+        let mut lacks_needed = false;
+        for (index, (call, result)) in calls.iter().zip(results).enumerate() {
+            match result.map(inquiry::output_of) {
+                Ok(Ok(_)) => {}
+                Ok(Err(reason)) => {
+                    lacks_needed |= order.needs(index);
+                    problems.push(format!("{}: {reason}", call.node));
+                }
+                Err(silence) => warnings.push(format!(
+                    "it is not known whether {} could hold the volume {}: {silence}",
+                    call.node, new.name
+                )),
+            }
+        }
+
+        if !problems.is_empty() && (lacks_needed || calls.len() - problems.len() < 2) {
+            let reason =
+                format!("the volume {} could not be created: {}", new.name, problems.join("; "));
+            return Err(ErrorKind::Refused.error(reason));
+        }
+    }
+    Ok(warnings)
 }
 
 /// Volumes that were created by hand may move independently. Those on different nodes are meant to.

@@ -67,7 +67,7 @@ impl Order {
     }
 
     /// Whether the volume cannot do without the candidate with this index.
-    fn needs(&self, index: usize) -> bool {
+    pub fn needs(&self, index: usize) -> bool {
         self.candidates.len() <= 2 || (index == 0 && (self.has_data || self.needs_first))
     }
 
@@ -153,7 +153,7 @@ impl Order {
     }
 
     /// In the order of the candidates.
-    pub(super) fn inspections(&self) -> Vec<(&str, Job)> {
+    pub fn inspections(&self) -> Vec<(&str, Job)> {
         let mut all = Vec::new();
         for (index, Candidate { node, address, backing }) in self.candidates.iter().enumerate() {
             let is_source = index == 0 && self.has_data;

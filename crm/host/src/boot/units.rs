@@ -9,8 +9,7 @@ use common_text::command;
 use common_text::words::{Dialect, split};
 use crm_service::Remedy;
 
-use super::{Starter, file_name, names_in, read};
-use crate::agents::UNITS;
+use super::{Starter, UNIT_DIRECTORIES, file_name, names_in, read};
 
 /// What every boot starts. A container may lack the files that connect them.
 const TARGETS: [&str; 9] = [
@@ -89,7 +88,7 @@ impl Units {
 
     fn index(root: &Path) -> Units {
         let mut places: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-        for directory in UNITS {
+        for directory in UNIT_DIRECTORIES {
             for name in names_in(&root.join(directory)) {
                 places.entry(name).or_default().push(directory);
             }
