@@ -10,13 +10,16 @@ pub struct KnownAgent {
     provider: Option<&'static str>,
     name: &'static str,
     pub kind: AgentKind,
-    /// Whether its `validate-all` only reads local state. Many stock agents create directories there, edit
-    /// configuration files (`pgsql`), or call cloud APIs.
+    /// Whether its `validate-all` only reads local state, apart from creating the directory for a pid file. Many
+    /// stock agents change owners there (`slapd`), edit configuration files (`pgsql`), or call cloud APIs.
     pub validates_read_only: bool,
     /// The parameter that names its program.
     pub program: Option<&'static str>,
     /// The parameter that names a file that it needs.
     pub file: Option<&'static str>,
+    /// The paths of a program that tests the syntax of the configuration with `-t`, or with `-t -f FILE`. A wrapper that
+    /// sets the distribution's environment comes before the server itself.
+    pub syntax_test: &'static [&'static str],
     /// The services under which distributions start the same program.
     pub services: &'static [&'static str],
     pub dangers: &'static [Danger],
@@ -99,6 +102,7 @@ const UNKNOWN: KnownAgent = KnownAgent {
     validates_read_only: false,
     program: None,
     file: None,
+    syntax_test: &[],
     services: &[],
     dangers: &[],
 };
@@ -116,6 +120,11 @@ const fn daemon(name: &'static str, services: &'static [&'static str]) -> KnownA
     KnownAgent { services, ..heartbeat(name, AgentKind::Other) }
 }
 
+/// An agent whose `validate-all` is safe on a node that does not run the resource.
+const fn validating(known: KnownAgent) -> KnownAgent {
+    KnownAgent { validates_read_only: true, ..known }
+}
+
 const TRUE: &[&str] = &["1", "true", "yes", "on"];
 const FALSE: &[&str] = &["0", "false", "no", "off"];
 const MYSQL: &[&str] = &["mariadb", "mysql", "mysqld"];
@@ -131,7 +140,7 @@ const AGENTS: &[KnownAgent] = {
         KnownAgent { validates_read_only: true, ..heartbeat("IPaddr", Address("ip")) },
         KnownAgent { validates_read_only: true, ..heartbeat("IPaddr2", Address("ip")) },
         heartbeat("IPv6addr", Address("ipv6addr")),
-        heartbeat("portblock", PortBlock),
+        validating(heartbeat("portblock", PortBlock)),
         // Storage
         agent("systole", "volume", BlockDevice),
         KnownAgent { services: &["drbd"], dangers: DRBD, ..agent("linbit", "drbd", BlockDevice) },
@@ -155,8 +164,8 @@ const AGENTS: &[KnownAgent] = {
         KnownAgent { dangers: TARGET, ..heartbeat("iSCSITarget", AgentKind::Other) },
         daemon("proftpd", &["proftpd"]),
         daemon("Pure-FTPd", &["pure-ftpd"]),
-        daemon("rsyncd", &["rsync", "rsyncd"]),
-        daemon("vsftpd", &["vsftpd"]),
+        validating(daemon("rsyncd", &["rsync", "rsyncd"])),
+        validating(daemon("vsftpd", &["vsftpd"])),
         // Databases
         agent("systole", "postgresql", Server),
         KnownAgent {
@@ -171,23 +180,24 @@ const AGENTS: &[KnownAgent] = {
         KnownAgent {
             program: Some("bin"),
             file: Some("config"),
-            ..daemon("redis", &["redis-server", "redis"])
+            ..validating(daemon("redis", &["redis-server", "redis"]))
         },
         // Other servers
         KnownAgent {
             program: Some("httpd"),
             file: Some("configfile"),
-            ..daemon("apache", &["apache2", "httpd"])
+            syntax_test: &["/usr/sbin/apache2ctl", "/usr/sbin/httpd", "/usr/sbin/apache2"],
+            ..validating(daemon("apache", &["apache2", "httpd"]))
         },
         KnownAgent {
             program: Some("httpd"),
             file: Some("configfile"),
-            ..daemon("nginx", &["nginx"])
+            ..validating(daemon("nginx", &["nginx"]))
         },
-        KnownAgent { program: Some("named"), ..daemon("named", &["named", "bind9"]) },
-        daemon("asterisk", &["asterisk"]),
-        daemon("dhcpd", &["isc-dhcp-server", "dhcpd"]),
-        daemon("dovecot", &["dovecot"]),
+        KnownAgent { program: Some("named"), ..validating(daemon("named", &["named", "bind9"])) },
+        validating(daemon("asterisk", &["asterisk"])),
+        validating(daemon("dhcpd", &["isc-dhcp-server", "dhcpd"])),
+        validating(daemon("dovecot", &["dovecot"])),
         daemon("kamailio", &["kamailio"]),
         daemon("postfix", &["postfix"]),
         daemon("rabbitmq-cluster", &["rabbitmq-server"]),
@@ -195,7 +205,7 @@ const AGENTS: &[KnownAgent] = {
         daemon("Squid", &["squid"]),
         daemon("tomcat", &["tomcat", "tomcat9", "tomcat10"]),
         daemon("varnish", &["varnish"]),
-        daemon("zabbixserver", &["zabbix-server"]),
+        validating(daemon("zabbixserver", &["zabbix-server"])),
         // Processes, containers and virtual machines
         agent("systole", "process", Process("command")),
         KnownAgent { program: Some("binfile"), ..heartbeat("anything", AgentKind::Other) },
@@ -205,15 +215,19 @@ const AGENTS: &[KnownAgent] = {
         KnownAgent {
             file: Some("config"),
             services: &["libvirt-guests"],
-            ..heartbeat("VirtualDomain", VirtualMachine)
+            ..validating(heartbeat("VirtualDomain", VirtualMachine))
         },
         // The cluster's own helpers
+        validating(heartbeat("Delay", AgentKind::Other)),
+        validating(heartbeat("MailTo", Inert)),
+        validating(heartbeat("nfsnotify", AgentKind::Other)),
+        validating(agent("pacemaker", "attribute", Inert)),
         agent("pacemaker", "booth-site", TicketManager),
         agent("systole", "dummy", Inert),
         agent("systole", "stateful", Inert),
         KnownAgent { name: "Dummy", kind: Inert, ..UNKNOWN },
         KnownAgent { name: "Stateful", kind: Inert, ..UNKNOWN },
-        KnownAgent { name: "ping", kind: Inert, ..UNKNOWN },
+        validating(KnownAgent { name: "ping", kind: Inert, ..UNKNOWN }),
     ]
 };
 
@@ -327,6 +341,23 @@ pub fn named(provider: &str, name: &str) -> &'static KnownAgent {
 /// The facts about a resource's agent.
 pub fn of(def: &ResourceDef) -> &'static KnownAgent {
     named(def.provider.as_deref().unwrap_or_default(), def.agent.as_deref().unwrap_or_default())
+}
+
+/// The script that a command line gives to a well-known interpreter, if it has an absolute path.
+pub fn script_of(words: &[impl AsRef<str>]) -> Option<&str> {
+    const INTERPRETERS: [&str; 9] =
+        ["bash", "dash", "java", "node", "perl", "php", "python", "ruby", "sh"];
+
+    let mut words = words.iter().map(AsRef::as_ref);
+    let program = words.next()?.rsplit('/').next()?;
+    let name = program.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
+    if !INTERPRETERS.contains(&name) {
+        return None;
+    }
+
+    // Any other option may take a value, which could be mistaken for the script.
+    let script = words.find(|word| !matches!(*word, "-u" | "-jar") && !word.starts_with("-X"))?;
+    (script.starts_with('/') && !script.contains('$')).then_some(script)
 }
 
 /// Whether a fence agent removes a SCSI reservation key, which only unfencing registers.

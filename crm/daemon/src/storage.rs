@@ -11,6 +11,7 @@ pub(crate) mod last_standing;
 mod lines_backwards;
 pub(crate) mod lock;
 pub(crate) mod scheduler_inputs;
+pub(crate) mod starts;
 
 /// The limit for reading a file of the history or the incident log, in bytes. Only damage makes one this large.
 const RECORD_FILE_MAX: u64 = 64 << 20;

@@ -48,7 +48,7 @@ const CLONE_OPTIONS: [&str; 10] = [
 ];
 
 impl StartedWith {
-    fn of(operation: &Operation) -> StartedWith {
+    pub fn of(operation: &Operation) -> StartedWith {
         let is_kept = |name: &str| is_clone_option(name) || !is_for_call(operation, name);
         let kept = operation.params.iter().filter(|(name, _)| is_kept(name));
         let mut params: Vec<_> = kept.cloned().collect();
@@ -57,7 +57,7 @@ impl StartedWith {
     }
 
     /// The parameters of the agent itself.
-    fn configured(&self) -> impl Iterator<Item = &(String, String)> {
+    pub fn configured(&self) -> impl Iterator<Item = &(String, String)> {
         self.params.iter().filter(|(name, _)| !is_clone_option(name))
     }
 

@@ -4,6 +4,7 @@
 //! test. Whoever reads the results derives the same checks again ([`Survey`]), and the forecast keeps each resource
 //! off the nodes that are not ready.
 
+mod evidence;
 mod prerequisites;
 mod preview;
 pub mod promotion;
@@ -18,10 +19,11 @@ use cib_xml::Doc;
 use crm_readiness::{Check, Results};
 use crm_scheduler::overview::overview;
 
+pub use evidence::{Evidence, definition};
 pub use preview::doubtful_starts;
 pub(crate) use requirements::is_container;
 pub(crate) use survey::recorded;
-pub use survey::{Ban, Candidate, Survey};
+pub use survey::{Ban, Candidate, PublishedAddress, Survey};
 
 /// The distinct checks that a member has to run.
 pub fn checks(cib: &Arc<Doc>, now: Time, node: &str) -> Vec<Check> {

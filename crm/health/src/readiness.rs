@@ -9,7 +9,7 @@ pub mod risks;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::failover::Candidate;
+use crate::failover::{Candidate, Evidence};
 use crate::forecast::{Forecast, Need, Outcome};
 use crate::state::ClusterState;
 
@@ -72,6 +72,21 @@ pub struct Node {
     pub reason: Option<String>,
     /// The remedy, if the state is `not-ready`.
     pub remedy: Option<String>,
+    /// Why the node is expected to start the resource.
+    pub evidence: EvidenceLevel,
+    /// When the resource last started there with its present definition, in milliseconds since the epoch.
+    pub started_at_ms: Option<u64>,
+}
+
+/// With `started`, the resource has really started on the node with its present definition. With `checked`, the node has
+/// what the resource is known to need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schema(as = NodeReadinessEvidence)]
+pub enum EvidenceLevel {
+    Started,
+    Checked,
+    Nothing,
 }
 
 /// A node's state for a resource. With `excluded`, constraints or the node's own state rule it out.
@@ -139,7 +154,7 @@ impl From<Assessment> for Resource {
         let target = if state == State::Ready { one.target } else { None };
         let need = one.outcome.cause().map(|cause| cause.need).filter(|_| state != State::Ready);
 
-        let node = |(name, candidate)| {
+        let node = |(name, candidate): (String, Candidate)| {
             let (state, reason, remedy) = match candidate {
                 Candidate::Active => (NodeState::Active, None, None),
                 Candidate::Ready => (NodeState::Ready, None, None),
@@ -149,7 +164,16 @@ impl From<Assessment> for Resource {
                     (NodeState::NotReady, Some(reason), Some(remedy))
                 }
             };
-            Node { name, state, reason, remedy }
+            let (evidence, started_at_ms) = match one.evidence.get(&name) {
+                _ if !matches!(state, NodeState::Active | NodeState::Ready) => {
+                    (EvidenceLevel::Nothing, None)
+                }
+                Some(Evidence::Started { at_ms: 0 }) => (EvidenceLevel::Started, None),
+                Some(Evidence::Started { at_ms }) => (EvidenceLevel::Started, Some(*at_ms)),
+                Some(Evidence::Checked) => (EvidenceLevel::Checked, None),
+                Some(Evidence::Nothing) | None => (EvidenceLevel::Nothing, None),
+            };
+            Node { name, state, reason, remedy, evidence, started_at_ms }
         };
         Resource {
             id: one.name,
@@ -167,9 +191,12 @@ impl Resource {
     /// The nodes' states in words, with the names of the nodes that have each.
     pub fn node_lines(&self) -> Vec<(String, String)> {
         let mut lines: Vec<(String, String)> = Vec::new();
-        for Node { name, state, reason, remedy } in &self.nodes {
+        for Node { name, state, reason, remedy, evidence, .. } in &self.nodes {
             let mut text = String::from(match state {
                 NodeState::Active => "active",
+                NodeState::Ready if *evidence == EvidenceLevel::Started => {
+                    "ready, and has started there"
+                }
                 NodeState::Ready => "ready",
                 NodeState::Unknown => "unknown",
                 NodeState::NotReady => "not ready",

@@ -1,5 +1,7 @@
 //! Checks and their verdicts.
 
+use std::net::IpAddr;
+
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Agent, Outcome, Status, code};
 use serde::{Deserialize, Serialize};
@@ -30,6 +32,13 @@ pub enum Requirement {
     Engine(String),
     /// This container runtime has room for its images and containers. A failure is only a warning.
     EngineStore(String),
+    /// The host has what this systemd unit needs: its programs, accounts, files and required units. Files in the
+    /// directories `provided` are expected to appear when other resources start.
+    Unit { name: String, provided: Vec<String> },
+    /// A server can listen on this address.
+    Address(IpAddr),
+    /// A server's own test of its configuration succeeds. The first of the programs that exists runs it.
+    SyntaxTest { programs: Vec<String>, arguments: Vec<String> },
 }
 
 /// A test of one requirement. Resources with the same requirement share a check.
@@ -44,15 +53,29 @@ pub struct Check {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CheckId(u64);
 
+/// FNV-1a, because nodes and tools of different builds must compute the same hash.
+pub(crate) struct Fingerprint(u64);
+
+impl Fingerprint {
+    pub(crate) fn new() -> Fingerprint {
+        Fingerprint(0xcbf2_9ce4_8422_2325)
+    }
+
+    pub(crate) fn add(&mut self, fields: &[&str]) {
+        for byte in fields.iter().flat_map(|field| field.bytes().chain([0])) {
+            self.0 = (self.0 ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        }
+    }
+
+    pub(crate) fn finish(self) -> u64 {
+        self.0
+    }
+}
+
 impl Check {
-    /// FNV-1a, because nodes and tools of different builds must compute the same id.
     pub fn id(&self) -> CheckId {
-        let mut hash = 0xcbf2_9ce4_8422_2325_u64;
-        let mut add = |fields: &[&str]| {
-            for byte in fields.iter().flat_map(|field| field.bytes().chain([0])) {
-                hash = (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-            }
-        };
+        let mut fingerprint = Fingerprint::new();
+        let mut add = |fields: &[&str]| fingerprint.add(fields);
         let flag = |is_set: bool| if is_set { "1" } else { "0" };
         add(&[flag(self.is_conclusive)]);
         match &self.requirement {
@@ -71,10 +94,17 @@ impl Check {
             }
             Requirement::Valid { agent, resource, params } => {
                 add(&["valid", &agent.to_string(), resource]);
-                params.iter().for_each(|(name, value)| add(&[name, value]));
+                for (name, value) in params {
+                    add(&[name, value]);
+                }
+            }
+            Requirement::Unit { name, provided } => add(&["unit", name, &provided.join("\n")]),
+            Requirement::Address(ip) => add(&["address", &ip.to_string()]),
+            Requirement::SyntaxTest { programs, arguments } => {
+                add(&["syntax-test", &programs.join("\n"), &arguments.join("\n")]);
             }
         }
-        CheckId(hash)
+        CheckId(fingerprint.finish())
     }
 }
 
@@ -82,6 +112,14 @@ impl Requirement {
     /// These are cheap, and break by themselves, so they are checked more often. A node of 0.4.0 does not check them.
     pub fn is_of_engine(&self) -> bool {
         matches!(self, Requirement::Engine(_) | Requirement::EngineStore(_))
+    }
+
+    /// The requirement itself, whether or not it concerns a remote node.
+    pub fn on_host(&self) -> &Requirement {
+        match self {
+            Requirement::Remote { requirement, .. } => requirement,
+            _ => self,
+        }
     }
 
     /// The resource whose agent a check calls.
@@ -127,9 +165,12 @@ impl Verdict {
     /// Limits the reason to one short line.
     pub(crate) fn shortened(mut self) -> Verdict {
         if let Verdict::Failed(reason) | Verdict::Unknown(reason) = &mut self {
-            *reason =
-                common_text::shortened(&common_text::single_line(reason), REASON_MAX).into_owned();
+            *reason = short_reason(reason);
         }
         self
     }
+}
+
+pub(crate) fn short_reason(reason: &str) -> String {
+    common_text::shortened(&common_text::single_line(reason), REASON_MAX).into_owned()
 }

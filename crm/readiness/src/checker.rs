@@ -6,9 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use membership_base::{Instant, NodeId, View};
+use crm_executor::{Operation, Outcome, code};
+use membership_base::{Feature, Instant, NodeId, View};
 
-use crate::{CHECKS_MAX, Check, CheckId, Message, NodeResults, Requirement, Verdict};
+use crate::starts::StartLog;
+use crate::{CHECKS_MAX, Check, CheckId, Message, NodeResults, Requirement, Starts, Verdict};
 
 /// A check that takes longer is cancelled, and its result is unknown.
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -20,6 +22,8 @@ const SETTLE: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_secs(30);
 /// Results are batched for this time.
 const BATCH: Duration = Duration::from_millis(250);
+/// The records of starts are stored and sent whole, so the starts of a recovery are batched for longer.
+const STARTS_BATCH: Duration = Duration::from_secs(1);
 /// The pause after a check and after a listing, as a multiple of its duration.
 const CHECK_PAUSE: u32 = 9;
 const LIST_PAUSE: u32 = 49;
@@ -54,6 +58,8 @@ pub enum Effect {
     Run(CheckId, Requirement),
     Cancel(CheckId),
     Broadcast(Message),
+    /// Store this node's records for its later daemons; see [`Checker::new`].
+    Keep(Starts),
 }
 
 struct Entry {
@@ -85,6 +91,10 @@ pub struct Checker {
     unsent: BTreeMap<CheckId, Option<Verdict>>,
     sends_all: bool,
     send_at: Option<Instant>,
+    start_log: StartLog,
+    /// When the records of starts are stored, if they have changed, and when they are sent.
+    keep_starts_at: Option<Instant>,
+    send_starts_at: Option<Instant>,
     results: BTreeMap<NodeId, NodeResults>,
     effects: VecDeque<Effect>,
 }
@@ -94,6 +104,38 @@ fn no_later_than(timer: &mut Option<Instant>, at: Instant) {
 }
 
 impl Checker {
+    /// `starts` are those of the last [`Effect::Keep`] on this host.
+    pub fn new(starts: Starts) -> Checker {
+        Checker { start_log: StartLog::new(starts), ..Checker::default() }
+    }
+
+    /// Call with the result of each operation that this member has run, on itself or on a remote node.
+    pub fn operation_ended(
+        &mut self,
+        now: Instant,
+        wall_ms: u64,
+        node: &str,
+        operation: &Operation,
+        outcome: &Outcome,
+    ) {
+        self.start_log.ended(now, wall_ms, node, operation, outcome);
+
+        // A failure may be followed by a fence. A lost success would only be a proof less.
+        let delay = if outcome.code == code::OK { STARTS_BATCH } else { Duration::ZERO };
+        self.note_changed_starts(now + delay);
+    }
+
+    /// Stores the records of starts without waiting for more, as before a shutdown.
+    pub fn flush_starts(&mut self, now: Instant) {
+        self.keep_starts_at = self.keep_starts_at.map(|_| now);
+    }
+
+    /// Forgets the starts of deleted resources, so that a new resource of the same name begins without evidence.
+    pub fn keep_configured(&mut self, now: Instant, is_configured: impl Fn(&str) -> bool) {
+        self.start_log.keep_configured(is_configured);
+        self.note_changed_starts(now + STARTS_BATCH);
+    }
+
     pub fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::View(view) => self.view_changed(now, view),
@@ -133,7 +175,18 @@ impl Checker {
                     results.update(replaces, verdicts);
                 }
             }
+            Input::Delivered(sender, Message::Starts(starts)) => {
+                if let Some(results) = self.results.get_mut(&sender) {
+                    results.starts = Some(starts);
+                }
+            }
+            Input::Delivered(_, Message::Repaired { node, resource }) => {
+                self.start_log.repaired(node.as_deref(), resource.as_deref());
+                // The operator's next command is likely to be `check`.
+                self.note_changed_starts(now);
+            }
             Input::Delivered(_, Message::Recheck) => {
+                self.send_starts_at = self.send_starts_at.map(|_| now);
                 for results in self.results.values_mut() {
                     results.stale = results.verdicts.keys().copied().collect();
                 }
@@ -161,6 +214,25 @@ impl Checker {
         if is_due(self.send_at) {
             self.send();
         }
+
+        self.start_log.handle_timeout(now);
+        self.note_changed_starts(now);
+        if self.keep_starts_at.take_if(|at| *at <= now).is_some() {
+            self.effects.push_back(Effect::Keep(self.start_log.starts().clone()));
+        }
+        if self.send_starts_at.take_if(|at| *at <= now).is_some()
+            && self.view.supports(Feature::START_RECORDS)
+        {
+            let starts = self.start_log.starts().clone();
+            self.effects.push_back(Effect::Broadcast(Message::Starts(starts)));
+        }
+    }
+
+    fn note_changed_starts(&mut self, publish_at: Instant) {
+        if self.start_log.take_change() {
+            no_later_than(&mut self.keep_starts_at, publish_at);
+            no_later_than(&mut self.send_starts_at, publish_at);
+        }
     }
 
     pub fn poll_effect(&mut self) -> Option<Effect> {
@@ -168,7 +240,15 @@ impl Checker {
     }
 
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let timers = [self.next_listing(), self.deadline(), self.next_check(), self.send_at];
+        let timers = [
+            self.next_listing(),
+            self.deadline(),
+            self.next_check(),
+            self.send_at,
+            self.start_log.poll_timeout(),
+            self.keep_starts_at,
+            self.send_starts_at,
+        ];
         timers.into_iter().flatten().min()
     }
 
@@ -209,8 +289,15 @@ impl Checker {
             self.sends_all = true;
             no_later_than(&mut self.send_at, now + SETTLE);
         }
+        if self.results.len() < members.len() || old.version != self.view.version {
+            no_later_than(&mut self.send_starts_at, now + SETTLE);
+        }
         for node in members {
-            self.results.entry(*node).or_default();
+            let results = self.results.entry(*node).or_default();
+            // The records would go out of date.
+            if !self.view.supports(Feature::START_RECORDS) {
+                results.starts = None;
+            }
         }
         self.run_after = self.run_after.max(now + SETTLE);
     }

@@ -1,9 +1,10 @@
 //! Readiness checks: each member tests whether it could run the resources that it may have to take over.
 //!
 //! `crm/health/src/failover.rs` derives the [`Check`]s from the CIB and interprets their results. The [`Checker`] decides
-//! when each check runs, and replicates the results to all members.
+//! when each check runs, and replicates the results to all members. It also replicates the records of real
+//! [`Starts`], which are stronger evidence than a check.
 //!
-//! Invariant: results are kept in memory only, outside the CIB and the node attributes. They cannot cause a
+//! Invariant: results and records are kept outside the CIB and the node attributes. They cannot cause a
 //! transition, count as a failure, or appear in the output of the compatible tools.
 
 #![forbid(unsafe_code)]
@@ -11,9 +12,11 @@
 mod check;
 mod checker;
 mod replica;
+mod starts;
 #[cfg(test)]
 mod tests;
 
 pub use check::{Check, CheckId, Requirement, Verdict};
 pub use checker::{CHECK_TIMEOUT, Checker, Effect, Input};
 pub use replica::{CHECKS_MAX, Message, NodeResults, Results};
+pub use starts::{Definition, PROBATION, Start, Starts};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CheckId, Verdict};
+use crate::{CheckId, Starts, Verdict};
 
 /// Maximum number of checks per node. Further checks are not run.
 pub const CHECKS_MAX: usize = 20_000;
@@ -21,6 +21,20 @@ pub enum Message {
     },
     /// Every member repeats its checks now.
     Recheck,
+    /// All of the sender's records.
+    Starts(Starts),
+    /// Every member forgets these failed starts. `None` stands for all nodes, or for all resources.
+    Repaired { node: Option<String>, resource: Option<String> },
+}
+
+impl Message {
+    /// The first version of the protocol that has the message.
+    pub fn since(&self) -> u8 {
+        match self {
+            Message::Update { .. } | Message::Recheck => 12,
+            Message::Starts(_) | Message::Repaired { .. } => 17,
+        }
+    }
 }
 
 /// The results of the members that run checks, by node name.
@@ -32,12 +46,17 @@ pub struct NodeResults {
     pub verdicts: BTreeMap<CheckId, Verdict>,
     /// The verdicts that predate the latest [`Message::Recheck`].
     pub stale: BTreeSet<CheckId>,
+    /// `None` while a member runs an earlier release. Tools get the records with a request of their own, because
+    /// the encoding of the other fields has been released.
+    #[serde(skip)]
+    pub starts: Option<Starts>,
 }
 
 impl NodeResults {
     pub(crate) fn update(&mut self, replaces: bool, verdicts: Vec<(CheckId, Option<Verdict>)>) {
         if replaces {
-            *self = NodeResults::default();
+            self.verdicts.clear();
+            self.stale.clear();
         }
         for (id, _) in &verdicts {
             self.stale.remove(id);

@@ -63,6 +63,7 @@ impl Host {
                     }
                 }
                 Effect::Cancel(_) => self.cancels += 1,
+                Effect::Keep(_) => {}
                 Effect::Broadcast(message) => {
                     self.messages += 1;
                     self.input(Input::Delivered(LOCAL, message));

@@ -19,6 +19,7 @@ mod lookup;
 pub mod orphans;
 pub mod process;
 pub mod procfs;
+mod programs;
 pub mod readiness;
 mod reserve;
 pub mod resource;

@@ -4,8 +4,7 @@ mod engines;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
@@ -14,12 +13,13 @@ use crm_executor::environment::{NATIVE_PROVIDER, ocf_path};
 use crm_executor::{Agent, Operation};
 use crm_readiness::{CHECK_TIMEOUT, Requirement, Verdict};
 use resource_agents_netlink::Netlink;
+use tokio::process::Command;
 use tokio::sync::oneshot;
 
 use self::engines::Stores;
-use crate::process::kill_on;
+use crate::process::{self, kill_on};
 use crate::resource::query;
-use crate::{Agents, systemd};
+use crate::{Agents, programs, systemd};
 
 /// Whether an agent has `validate-all`, with the modification time of the file that was asked.
 type Validating = BTreeMap<Agent, (Option<SystemTime>, bool)>;
@@ -47,6 +47,17 @@ impl HostChecks {
                 verdict = installed(&agent) => verdict,
                 _ = kill => cancelled(),
             },
+            Requirement::Unit { name, provided } => tokio::select! {
+                verdict = unit_needs(&name, &provided) => verdict,
+                _ = kill => cancelled(),
+            },
+            Requirement::Address(ip) if crm_host::lacks_address(ip) => Verdict::Failed(format!(
+                "it publishes a port on {ip}, which the node does not have"
+            )),
+            Requirement::Address(_) => Verdict::Passed,
+            Requirement::SyntaxTest { programs, arguments } => {
+                syntax_test(&programs, &arguments, kill).await
+            }
             Requirement::Program(path) => file(Path::new(&path), true),
             Requirement::Path(path) => file(Path::new(&path), false),
             Requirement::Interface(name) => interface(&name),
@@ -128,19 +139,67 @@ async fn installed(agent: &Agent) -> Verdict {
     }
 }
 
+/// A lack that no mount can explain outranks one that a mount might.
+async fn unit_needs(name: &str, provided: &[String]) -> Verdict {
+    let mut findings = match systemd::needs::examine(name).await {
+        Ok(findings) => findings,
+        Err(error) => return Verdict::Unknown(format!("cannot query systemd: {error}")),
+    };
+    findings.provided.extend(provided.iter().map(PathBuf::from));
+
+    let may_appear = |path: &Path| {
+        findings.provided.iter().any(|directory| path.starts_with(directory))
+            || link_to_nothing(path).is_some()
+    };
+    let mut verdict = Verdict::Passed;
+    for lack in &findings.lacks {
+        if !lack.path.as_deref().is_some_and(may_appear) {
+            return Verdict::Failed(lack.reason.clone());
+        }
+        if verdict == Verdict::Passed {
+            verdict = Verdict::Unknown(format!("{}, but may appear in a failover", lack.reason));
+        }
+    }
+    verdict
+}
+
+/// Passes if none of the programs exists: the agent's validation knows where else the server may be.
+async fn syntax_test(
+    programs: &[String],
+    arguments: &[String],
+    kill: oneshot::Receiver<()>,
+) -> Verdict {
+    let Some(program) = programs.iter().find(|path| programs::is_executable(Path::new(path)))
+    else {
+        return Verdict::Passed;
+    };
+    let mut command = Command::new(program);
+    command.args(arguments).current_dir("/");
+
+    match process::run(command, Vec::new(), kill).await {
+        Ok(ended) if ended.status.success() => Verdict::Passed,
+        Ok(ended) if ended.status.code().is_some() => {
+            Verdict::Failed(format!("{program} rejects its configuration: {}", ended.stderr.trim()))
+        }
+        Ok(_) => cancelled(),
+        Err(error) => Verdict::Unknown(format!("cannot run {program}: {error}")),
+    }
+}
+
+/// A symbolic link in a path whose target is missing or empty. It may lead to storage that is mounted during a
+/// failover.
+fn link_to_nothing(path: &Path) -> Option<&Path> {
+    let is_empty = |dir: &Path| !dir.read_dir().is_ok_and(|mut all| all.next().is_some());
+    path.ancestors().find(|part| part.is_symlink() && !part.is_file() && is_empty(part))
+}
+
 fn file(path: &Path, is_program: bool) -> Verdict {
     let shown = path.display();
     match path.metadata() {
-        Ok(found)
-            if is_program && !(found.is_file() && found.permissions().mode() & 0o111 != 0) =>
-        {
-            Verdict::Failed(format!("{shown} is not executable"))
-        }
+        Ok(_) if is_program => programs::flaw(path).map_or(Verdict::Passed, Verdict::Failed),
         Ok(_) => Verdict::Passed,
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            // The link may lead to storage that is mounted during a failover.
-            let is_empty = |dir: &Path| !dir.read_dir().is_ok_and(|mut all| all.next().is_some());
-            match path.ancestors().find(|part| part.is_symlink() && is_empty(part)) {
+            match link_to_nothing(path) {
                 Some(link) => Verdict::Unknown(format!(
                     "the target of the symbolic link {} is missing or empty",
                     link.display()

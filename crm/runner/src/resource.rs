@@ -256,6 +256,44 @@ impl Agents {
         }
     }
 
+    /// Probes or surveys a resource that the cluster does not manage yet. Nothing is recorded or watched.
+    ///
+    /// Returns `None` if `time_left` ends before the operation and its own timeout.
+    pub async fn try_out(&self, mut operation: Operation, time_left: Duration) -> Option<Outcome> {
+        if let Some(flaw) = operation.agent.flaw() {
+            return Some(Outcome::broken(Status::NotInstalled, code::NOT_INSTALLED, flaw));
+        }
+        let hidden = match fill_in(&mut operation, &self.secrets, &self.worker).await {
+            Ok(filled) => filled.hidden,
+            Err(outcome) => return Some(outcome),
+        };
+
+        let operation = &operation;
+        let call = async |mut kill| {
+            let script = Path::new("/etc/init.d").join(&operation.agent.name);
+            match operation.agent.class.as_str() {
+                "ocf" => run_ocf(operation, &hidden, &self.log, kill).await,
+                "lsb" => run_lsb(operation, &hidden, kill).await,
+                "service" if lookup::exists(&script, &mut kill).await.unwrap_or(false) => {
+                    run_lsb(operation, &hidden, kill).await
+                }
+                "service" | "systemd" => systemd::run(operation, kill).await,
+                _ => Outcome::done(code::NOT_RUNNING),
+            }
+        };
+
+        let timeout = Duration::from_millis(operation.timeout_ms);
+        let limit = tokio::time::sleep(timeout.min(time_left));
+        match process::kill_on(limit, call).await {
+            (outcome, None) => Some(outcome),
+            (_, Some(())) if timeout <= time_left => {
+                let reason = format!("it did not end within {} s", timeout.as_secs());
+                Some(Outcome::broken(Status::TimedOut, code::ERROR, reason))
+            }
+            (_, Some(())) => None,
+        }
+    }
+
     /// Returns the output of the agent's `meta-data` on its first use.
     async fn metadata(&self, agent: &Agent) -> Option<String> {
         let described = || self.described.lock().unwrap_or_else(|e| e.into_inner());

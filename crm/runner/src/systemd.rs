@@ -12,6 +12,7 @@
 
 mod bus;
 mod jobs;
+pub(crate) mod needs;
 mod protocol;
 mod reconnect;
 mod signals;

@@ -16,6 +16,7 @@ mod debian;
 mod demo;
 mod dry_runs;
 mod ending;
+mod evidence;
 mod failover_readiness;
 mod failures;
 mod fence_margins;

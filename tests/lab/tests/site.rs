@@ -3,6 +3,8 @@
 //! Booting the site takes long, so one test types the tutorial from its first command to its last. Between those
 //! steps it adds what the tutorial lacks: a resource from XML, a container, and the loss of a card.
 
+mod standby;
+
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;

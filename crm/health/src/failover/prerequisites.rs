@@ -100,6 +100,36 @@ impl Prerequisites {
     }
 }
 
+/// Whether a service is already in the state on a node in which it provides something.
+fn has_taken_over(view: &Overview, service: &Service<'_>, node: usize) -> bool {
+    if !view.resources[service.top].promotable {
+        return service.nodes.contains(&node);
+    }
+    let mut instances = service.placed.iter().map(|ix| &view.resources[*ix]);
+    instances.any(|rsc| rsc.role == Role::Promoted && rsc.nodes.contains(&node))
+}
+
+/// The directories in which files appear on a node when `service` starts there.
+pub(crate) fn provided_directories(
+    view: &Overview,
+    service: &Service<'_>,
+    node: usize,
+) -> Vec<String> {
+    let ix = service.placed[0];
+    if has_taken_over(view, service, node) {
+        return Vec::new();
+    }
+    match known_agents::of(&view.resources[ix].def).kind {
+        AgentKind::Mount => {
+            params(view, ix, node).get("directory").map(str::to_owned).into_iter().collect()
+        }
+        AgentKind::BlockDevice => vec!["/dev".to_owned()],
+        AgentKind::Inert | AgentKind::Address(_) => Vec::new(),
+        // A running server has its sockets and pid files there.
+        _ => vec!["/run".to_owned(), "/var/run".to_owned()],
+    }
+}
+
 /// Whether starting or promoting `service` on a node might satisfy a requirement there.
 pub(crate) fn may_provide(
     view: &Overview,
@@ -107,17 +137,21 @@ pub(crate) fn may_provide(
     node: usize,
     requirement: &Requirement,
 ) -> bool {
-    let mut instances = service.placed.iter().map(|ix| &view.resources[*ix]);
-    let is_there = match view.resources[service.top].promotable {
-        true => instances.any(|rsc| rsc.role == Role::Promoted && rsc.nodes.contains(&node)),
-        false => service.nodes.contains(&node),
-    };
     let ix = service.placed[0];
     match (known_agents::of(&view.resources[ix].def).kind, requirement) {
-        _ if is_there => false,
+        _ if has_taken_over(view, service, node) => false,
         // Its daemon may be a resource.
         (_, Requirement::Engine(_)) => view.resources[ix].def.provider.is_none(),
         (_, Requirement::Agent(_)) | (AgentKind::Inert, _) => false,
+        // The check of a unit allows for the `provided_directories`. An agent or a unit for a mount may make others.
+        (AgentKind::Other, Requirement::Unit { .. }) => {
+            let def = &view.resources[ix].def;
+            def.provider.is_some()
+                || def.agent.as_deref().is_some_and(|name| name.ends_with("mount"))
+        }
+        (_, Requirement::Unit { .. }) => false,
+        // The addresses of well-known agents are not checked at all.
+        (kind, Requirement::Address(_)) => kind == AgentKind::Other,
         // A validation may connect to a service, or bind to an address. The built-in agents do neither.
         (AgentKind::Address(_) | AgentKind::Server, _) => {
             matches!(requirement, Requirement::Valid { agent, .. }

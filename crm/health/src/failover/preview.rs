@@ -31,8 +31,12 @@ pub fn doubtful_starts(model: Arc<Model>, results: &Results) -> Vec<String> {
             continue;
         };
 
-        if let Candidate::NotReady { reason, remedy } = survey.candidate(*at, node) {
-            let name = survey.services[*at].name;
+        let name = survey.services[*at].name;
+        if let Some(reason) = survey.uncleared_failure(*at, node) {
+            warnings.insert(format!(
+                "{name} may fail to start on {target}, as it did last time: {reason}"
+            ));
+        } else if let Candidate::NotReady { reason, remedy } = survey.candidate(*at, node) {
             warnings.insert(format!(
                 "{name} will probably fail to start on {target}, which is not ready: {reason}; {remedy}"
             ));

@@ -1,5 +1,8 @@
 //! A primitive's requirements on a node, according to its agent and parameters.
 
+use std::net::IpAddr;
+
+use cib_model::container::{RunOptions, option_values};
 use cib_model::known_agents::{self, AgentKind, KnownAgent};
 use cib_model::{Attrs, is_true};
 use crm_executor::Agent;
@@ -45,22 +48,32 @@ pub(crate) fn is_container(rsc: &RscView) -> bool {
     matches!(known_agents::of(&rsc.def).kind, AgentKind::Container(_))
 }
 
-/// The requirements of a primitive on a node, most basic first, and whether they cover its parameters.
+pub(super) fn agent_of(rsc: &RscView) -> Agent {
+    Agent {
+        class: rsc.def.class.as_deref().unwrap_or_default().to_ascii_lowercase(),
+        provider: rsc.def.provider.as_deref().map(str::to_owned),
+        name: agent_name(rsc).1.to_owned(),
+    }
+}
+
+/// The requirements of a primitive on a node, most basic first, and whether they cover its needs.
 pub(crate) fn of(view: &Overview, ix: usize, node: usize) -> (Vec<Requirement>, bool) {
-    let (rsc, params) = (&view.resources[ix], params(view, ix, node));
+    let rsc = &view.resources[ix];
     if rsc.def.is_remote_connection() {
         return (Vec::new(), false);
     }
-    let (provider, name) = agent_name(rsc);
-    let agent = Agent {
-        class: rsc.def.class.as_deref().unwrap_or_default().to_ascii_lowercase(),
-        provider: rsc.def.provider.as_deref().map(str::to_owned),
-        name: name.to_owned(),
-    };
+    let params = params(view, ix, node);
+    let (provider, _) = agent_name(rsc);
+    let agent = agent_of(rsc);
     let known = known_agents::of(&rsc.def);
     let named = named_in(known, provider, &params);
-    let is_covered =
-        matches!(known.kind, AgentKind::Mount | AgentKind::Container(Some(_))) && !named.is_empty();
+    let is_covered = match known.kind {
+        AgentKind::Mount | AgentKind::Container(Some(_)) => !named.is_empty(),
+        // These need nothing from their host.
+        AgentKind::Inert => true,
+        _ => false,
+    };
+
     let mut all = vec![Requirement::Agent(agent.clone())];
     for requirement in named {
         // A remote node of 0.4.0 would not understand the question.
@@ -71,20 +84,80 @@ pub(crate) fn of(view: &Overview, ix: usize, node: usize) -> (Vec<Requirement>, 
         }
         all.push(requirement);
     }
-    if agent.class != "ocf" {
-        return (all, true);
+
+    let mode = Mode::of(view, ix);
+    match agent.class.as_str() {
+        "ocf" => {}
+        // Only an init script knows what it needs.
+        "lsb" => return (all, mode == Mode::Basic),
+        _ => {
+            all.push(Requirement::Unit { name: agent.name, provided: Vec::new() });
+            return (all, true);
+        }
     }
-    let validates = match Mode::of(view, ix) {
+
+    let validates = match mode {
         Mode::Auto => !matches!(provider, "heartbeat" | "pacemaker") || known.validates_read_only,
         Mode::Validate => true,
         Mode::Basic | Mode::None => return (all, true),
     };
     if validates {
+        let test = syntax_test(known, &params);
         let own = params.iter().map(|(name, value)| (name.to_string(), value.to_string()));
         let params = own.chain(meta_params(view, ix, node)).collect();
         all.push(Requirement::Valid { agent, resource: rsc.shown_id.to_string(), params });
+        all.extend(test);
     }
     (all, validates || is_covered)
+}
+
+/// A server with other options or another environment than the distribution's might judge its files differently.
+fn syntax_test(known: &KnownAgent, params: &Attrs) -> Option<Requirement> {
+    let program = known.program.and_then(|name| params.get(name));
+    let is_customized = program.is_some_and(|path| !known.syntax_test.contains(&path))
+        || ["options", "envfiles"].iter().any(|name| params.get(name).is_some());
+    if known.syntax_test.is_empty() || is_customized {
+        return None;
+    }
+
+    let mut arguments = vec!["-t".to_owned()];
+    if let Some(file) = known.file.and_then(|name| params.get(name)) {
+        arguments.extend(["-f".to_owned(), file.to_owned()]);
+    }
+    let programs = known.syntax_test.iter().map(|path| (*path).to_owned()).collect();
+    Some(Requirement::SyntaxTest { programs, arguments })
+}
+
+/// The devices that a container is given, and the addresses on which it publishes ports.
+fn of_container_options(params: &Attrs) -> Vec<Requirement> {
+    let words: Vec<&str> = params.get("run_opts").unwrap_or_default().split_whitespace().collect();
+    let mut found = Vec::new();
+
+    // A device may also be a name of the Container Device Interface, such as `nvidia.com/gpu=0`.
+    for device in option_values(&words, "--device") {
+        let path = device.trim_matches(['"', '\'']).split(':').next().unwrap_or_default();
+        if path.starts_with('/') {
+            found.push(Requirement::Path(path.to_owned()));
+        }
+    }
+
+    let mut ports = RunOptions::parse(&words).ports;
+    ports.extend(params.get("port").unwrap_or_default().split([',', ' ']).map(str::to_owned));
+    let floating: Option<IpAddr> = params.get("floating_address").and_then(|ip| ip.parse().ok());
+    for ip in ports.iter().filter_map(|port| published_address(port)) {
+        let requirement = Requirement::Address(ip);
+        if Some(ip) != floating && !found.contains(&requirement) {
+            found.push(requirement);
+        }
+    }
+    found
+}
+
+/// The address in `ADDRESS:HOST:CONTAINER`, unless every host has it.
+fn published_address(port: &str) -> Option<IpAddr> {
+    let address = port.trim_matches(['"', '\'']).rsplitn(3, ':').nth(2)?;
+    let ip: IpAddr = address.trim_matches(['[', ']']).parse().ok()?;
+    (!ip.is_unspecified() && !ip.is_loopback()).then_some(ip)
 }
 
 /// The programs, files, interfaces and images that the parameters of well-known agents name.
@@ -98,10 +171,15 @@ fn named_in(known: &KnownAgent, provider: &str, params: &Attrs) -> Vec<Requireme
     };
     let found = match known.kind {
         AgentKind::Process(parameter) => {
-            let program = get(parameter).and_then(|command| command.split_whitespace().next());
-            program.and_then(absolute).map(Requirement::Program)
+            let words: Vec<&str> = get(parameter).unwrap_or_default().split_whitespace().collect();
+            let program = words.first().and_then(|word| absolute(word)).map(Requirement::Program);
+            let script = known_agents::script_of(&words).and_then(absolute).map(Requirement::Path);
+            return program.into_iter().chain(script).collect();
         }
-        AgentKind::Container(None) => image(get("runtime").unwrap_or("auto")),
+        AgentKind::Container(None) => {
+            let image = image(get("runtime").unwrap_or("auto"));
+            return image.into_iter().chain(of_container_options(params)).collect();
+        }
         AgentKind::Container(Some(engine)) => {
             let options: Vec<&str> =
                 get("run_opts").unwrap_or_default().split_whitespace().collect();
@@ -110,7 +188,11 @@ fn named_in(known: &KnownAgent, provider: &str, params: &Attrs) -> Vec<Requireme
             paths.retain(|path| !created.contains(path));
 
             let paths = paths.into_iter().map(|path| Requirement::Path(path.to_owned()));
-            return image(engine).into_iter().chain(paths).collect();
+            return image(engine)
+                .into_iter()
+                .chain(paths)
+                .chain(of_container_options(params))
+                .collect();
         }
         AgentKind::Mount => get("device").and_then(device_path).map(Requirement::Path),
         // The built-in agent looks for its interface when it validates.
@@ -172,7 +254,17 @@ fn meta_params(view: &Overview, ix: usize, node: usize) -> Vec<(String, String)>
 
 #[cfg(test)]
 mod tests {
-    use super::device_path;
+    use super::{device_path, published_address};
+
+    #[test]
+    fn only_a_particular_published_address_is_a_requirement() {
+        let address = |port| published_address(port).map(|ip| ip.to_string());
+        assert_eq!(address("192.0.2.1:8080:80/tcp").unwrap(), "192.0.2.1");
+        assert_eq!(address("'[2001:db8::1]::80'").unwrap(), "2001:db8::1");
+        for port in ["80", "8080:80", "0.0.0.0:80:80", "127.0.0.1:80:80", "[::]:80:80"] {
+            assert_eq!(address(port), None, "{port}");
+        }
+    }
 
     #[test]
     fn only_local_mount_sources_have_a_path() {

@@ -2,14 +2,18 @@
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
+use cib_model::known_agents::{self, AgentKind};
 use cib_model::reachability::{self, Unreachable};
 use cib_model::{INFINITY, ResourceKind, Role, exit_status_text};
-use crm_readiness::{Check, Requirement, Results, Verdict};
+use common_text::command;
+use crm_readiness::{Check, Requirement, Results, Start, Verdict};
 use crm_scheduler::overview::{NodeSort, Overview};
 use crm_service::UNREADY;
 
-use super::prerequisites::{PREREQUISITES_MAX, Prerequisites, may_provide};
+use super::evidence::{self, Evidence};
+use super::prerequisites::{PREREQUISITES_MAX, Prerequisites, may_provide, provided_directories};
 use super::requirements::{self, Mode};
 use crate::services::{self, Service, is_up, lineage};
 
@@ -18,7 +22,7 @@ use crate::services::{self, Service, is_up, lineage};
 pub enum Candidate {
     /// The service runs there.
     Active,
-    /// All checks have passed.
+    /// No defect is known, and there is [`Evidence`] that the service can start there.
     Ready,
     /// The checks are incomplete or inconclusive, for this reason.
     Unknown(String),
@@ -67,6 +71,18 @@ impl Ban {
 
 const BAN_PREFIX: &str = "systole-not-ready-";
 
+/// What ends a doubt that no check can resolve. It names no service, so that one note stands for all.
+const HOW_TO_FIND_OUT: &str =
+    "it has not started there yet, so try that with 'systole resource move'";
+
+/// An address that a node needs in order to run a container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PublishedAddress {
+    pub service: String,
+    pub node: String,
+    pub ip: IpAddr,
+}
+
 /// A check, with the prerequisite that makes its failure inconclusive.
 type Step<'a> = (Check, Option<&'a str>);
 
@@ -83,6 +99,8 @@ pub struct Survey<'a> {
     /// The member that is connected to each remote or guest node.
     connections: BTreeMap<&'a str, usize>,
     is_opt_in: bool,
+    /// The addresses that resources add to their nodes. Only containers with a published address need them.
+    virtual_addresses: OnceCell<BTreeSet<IpAddr>>,
     /// See [`Survey::states`]. A node that only lists its checks does not need them.
     states: OnceCell<Vec<Vec<(String, Candidate)>>>,
 }
@@ -104,6 +122,7 @@ impl<'a> Survey<'a> {
             recorded: recorded(view),
             connections,
             is_opt_in,
+            virtual_addresses: OnceCell::new(),
             states: OnceCell::new(),
         }
     }
@@ -199,7 +218,9 @@ impl<'a> Survey<'a> {
                     let id = check.id();
                     let is_missing =
                         !own.verdicts.contains_key(&id) && !check.requirement.is_of_engine();
-                    is_missing || own.stale.contains(&id)
+                    // An earlier release keeps no records of starts, and never runs the checks that are newer.
+                    let may_be_earlier = own.starts.is_none() && !own.verdicts.is_empty();
+                    (is_missing && !may_be_earlier) || own.stale.contains(&id)
                 })
             })
         };
@@ -275,6 +296,75 @@ impl<'a> Survey<'a> {
         }
     }
 
+    /// Why a node is expected to start a service. Without a defect or a doubt, there is some evidence.
+    pub fn evidence(&self, at: usize, node: usize) -> Evidence {
+        let name = &*self.view.nodes[node].name;
+        let state = self.states(at).iter().find(|(known, _)| known == name).map(|(_, state)| state);
+        let started = self.last_start(at, node).filter(|start| start.failure.is_none());
+
+        match (state, started) {
+            // A service that has opted out of the checks has no state.
+            (Some(Candidate::Active | Candidate::Ready) | None, Some(start)) => {
+                Evidence::Started { at_ms: start.at_ms }
+            }
+            (Some(Candidate::Active), None) => Evidence::Started { at_ms: 0 },
+            (Some(Candidate::Ready), None) => Evidence::Checked,
+            _ => Evidence::Nothing,
+        }
+    }
+
+    fn last_start(&self, at: usize, node: usize) -> Option<&'a Start> {
+        evidence::last_start(self.view, self.results, &self.services[at], node)
+    }
+
+    /// The reason why the last start on a node has failed, if nothing else speaks against that node any more.
+    pub(crate) fn uncleared_failure(&self, at: usize, node: usize) -> Option<&'a str> {
+        let failure = self.last_start(at, node)?.failure.as_deref()?;
+        matches!(self.candidate(at, node), Candidate::Unknown(_)).then_some(failure)
+    }
+
+    /// The command that says that the cause of a failed start is gone.
+    pub(crate) fn repaired_command(&self, at: usize, node: usize) -> common_text::CommandLine {
+        let node = &*self.view.nodes[node].name;
+        command!("systole resource cleanup {} --node {} --repaired", self.services[at].name, node)
+    }
+
+    /// The particular addresses on which containers publish ports, for each node that may have to run them.
+    pub fn published_addresses(&self) -> Vec<PublishedAddress> {
+        let mut found = Vec::new();
+        for at in self.watched() {
+            let Service { name, placed, .. } = &self.services[at];
+            if !requirements::is_container(&self.view.resources[placed[0]]) {
+                continue;
+            }
+
+            let may_run = |node: &usize| {
+                self.exclusion(at, *node).is_none() && self.excluded_companion(at, *node).is_none()
+            };
+            for node in self.nodes().filter(may_run) {
+                for (check, provider) in self.steps(at, node).0 {
+                    if let (Requirement::Address(ip), None) = (check.requirement, provider) {
+                        let node = self.view.nodes[node].name.to_string();
+                        found.push(PublishedAddress { service: (*name).to_owned(), node, ip });
+                    }
+                }
+            }
+        }
+        found
+    }
+
+    fn is_virtual(&self, ip: IpAddr) -> bool {
+        let view = self.view;
+        let all = self.virtual_addresses.get_or_init(|| {
+            let address_of = |ix: usize| {
+                let parameter = known_agents::of(&view.resources[ix].def).address_parameter()?;
+                services::parameters(view, ix, None).get(parameter)?.parse().ok()
+            };
+            (0..view.resources.len()).filter_map(address_of).collect()
+        });
+        all.contains(&ip)
+    }
+
     /// Why a service that this one must run with cannot run on a node.
     pub(crate) fn excluded_companion(&self, at: usize, node: usize) -> Option<String> {
         // A service on a guest node runs with that node's container, but not on the same node.
@@ -327,8 +417,17 @@ impl<'a> Survey<'a> {
         if let Some(ip) = view.resources[service.top].replicas.first().and_then(|one| one.ip) {
             needs.extend(requirements::of(view, ip, node).0);
         }
+        needs.retain(|need| !matches!(need, Requirement::Address(ip) if self.is_virtual(*ip)));
+
         let before = self.prerequisites.of(at);
-        let step = |requirement: Requirement| {
+        let step = |mut requirement: Requirement| {
+            if let Requirement::Unit { provided, .. } = &mut requirement {
+                let of_each = before
+                    .iter()
+                    .flat_map(|at| provided_directories(view, &self.services[*at], node));
+                *provided = Vec::from_iter(BTreeSet::from_iter(of_each));
+            }
+
             let mut all = before.iter().map(|at| &self.services[*at]);
             let provider = all.find(|first| may_provide(view, first, node, &requirement));
             let is_cut_off =
@@ -346,6 +445,7 @@ impl<'a> Survey<'a> {
         (needs.into_iter().map(step).collect(), is_complete)
     }
 
+    /// A defect outranks a failed start, which outranks a doubt. A successful start resolves most doubts.
     fn checked(&self, at: usize, node: usize) -> Candidate {
         let host = &self.view.nodes[node];
         let checker = self.checker_of(node).map(|member| &*self.view.nodes[member].name);
@@ -357,8 +457,11 @@ impl<'a> Survey<'a> {
                 }
             }));
         };
+        let last_start = self.last_start(at, node);
+        let has_started = last_start.is_some_and(|start| start.failure.is_none());
+
         let (steps, is_complete) = self.steps(at, node);
-        let mut unknown = None;
+        let mut doubt = None;
         for (check, provider) in steps {
             let reason = match (results.verdicts.get(&check.id()), provider) {
                 (Some(Verdict::Passed), _) => continue,
@@ -368,17 +471,63 @@ impl<'a> Survey<'a> {
                     let remedy = remedy(&check.requirement, self.services[at].name);
                     return Candidate::NotReady { reason: reason.clone(), remedy };
                 }
-                (Some(Verdict::Failed(reason)), Some(provider)) => {
-                    format!("it depends on {provider}, which has not taken over there ({reason})")
+                (Some(Verdict::Unknown(reason)), _) if is_perishable(&check.requirement) => {
+                    reason.clone()
                 }
-                (Some(Verdict::Unknown(reason)), _) => reason.clone(),
+                _ if has_started => continue,
+                (Some(Verdict::Failed(_)), Some(provider))
+                    if self.is_its_device(&check.requirement, provider) =>
+                {
+                    continue;
+                }
+                (Some(Verdict::Failed(reason)), Some(provider)) => format!(
+                    "it depends on {provider}, which has not taken over there ({reason}); {HOW_TO_FIND_OUT}"
+                ),
+                (Some(Verdict::Unknown(reason)), _) => format!("{reason}; {HOW_TO_FIND_OUT}"),
                 (None, _) => "not checked yet".to_owned(),
             };
-            unknown.get_or_insert(reason);
+            doubt.get_or_insert(reason);
         }
-        let partial = || "the basic checks passed; the agent's validation is not used".to_owned();
-        unknown.or((!is_complete).then(partial)).map_or(Candidate::Ready, Candidate::Unknown)
+
+        if let Some(Start { failure: Some(reason), .. }) = last_start {
+            let command = self.repaired_command(at, node);
+            return Candidate::Unknown(format!(
+                "its last start there failed ({reason}); once the cause is repaired, run {command}"
+            ));
+        }
+        if !is_complete && !has_started {
+            doubt.get_or_insert_with(|| {
+                format!(
+                    "its agent cannot safely check its needs, and {HOW_TO_FIND_OUT}, or set the meta-attribute \
+                     readiness-check=basic to expect it to work"
+                )
+            });
+        }
+        doubt.map_or(Candidate::Ready, Candidate::Unknown)
     }
+
+    /// Whether a missing path is the block device that this prerequisite makes. The doubt is then that resource's.
+    fn is_its_device(&self, requirement: &Requirement, provider: &str) -> bool {
+        let is_device =
+            matches!(requirement.on_host(), Requirement::Path(path) if path.starts_with("/dev/"));
+        let makes_devices = |service: &Service<'_>| {
+            known_agents::of(&self.view.resources[service.placed[0]].def).kind
+                == AgentKind::BlockDevice
+        };
+        is_device
+            && self
+                .services
+                .iter()
+                .any(|service| service.name == provider && makes_devices(service))
+    }
+}
+
+/// Whether an inconclusive check means that something is gone since an earlier start, such as a pruned image.
+fn is_perishable(requirement: &Requirement) -> bool {
+    matches!(
+        requirement.on_host(),
+        Requirement::Image { .. } | Requirement::Engine(_) | Requirement::Interface(_)
+    )
 }
 
 fn checks_of_engine(runtime: String) -> [Check; 2] {
@@ -400,6 +549,11 @@ fn remedy(requirement: &Requirement, service: &str) -> String {
         Requirement::Image { image, .. } => {
             format!("provide the container runtime and {image} there")
         }
+        Requirement::Unit { .. } => "provide that there".to_owned(),
+        Requirement::Address(_) => {
+            "publish the port on all addresses, or on a virtual one".to_owned()
+        }
+        Requirement::SyntaxTest { .. } => "correct the configuration there".to_owned(),
         Requirement::Valid { .. } => {
             format!("repair the node, or correct the parameters of {service}")
         }
@@ -417,7 +571,7 @@ pub(crate) fn recorded(view: &Overview) -> BTreeMap<(&str, usize), Candidate> {
     let mut found = BTreeMap::new();
     let mut failed = |ix: usize, node: usize, reason: String| {
         let id = &*view.resources[ix].def.id;
-        let clean_up = common_text::command!("systole resource cleanup {}", id);
+        let clean_up = command!("systole resource cleanup {}", id);
         let remedy = format!("fix the cause, then run {clean_up}");
         found.insert((id, node), Candidate::NotReady { reason, remedy });
     };

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crm_readiness::Verdict;
 
-use crate::failover::{Candidate, Survey, recorded};
+use crate::failover::{Candidate, Evidence, Survey, recorded};
 use crate::forecast::{Effort, Failure, Forecast, Kind, Need, Outcome};
 use crate::state::ClusterState;
 
@@ -25,6 +25,8 @@ pub struct Assessment {
     pub target: Option<String>,
     /// The state of each node, by name.
     pub nodes: Vec<(String, Candidate)>,
+    /// By node name.
+    pub evidence: BTreeMap<String, Evidence>,
 }
 
 impl Assessment {
@@ -114,7 +116,11 @@ fn assess_where(
                 Outcome::StaysDown(cause) if cause.need == Need::Node => cause.candidates.clone(),
                 _ => survey.states(fate.at).to_vec(),
             };
+            let evidence_on = |node: usize| {
+                (survey.view.nodes[node].name.to_string(), survey.evidence(fate.at, node))
+            };
             let assessment = Assessment {
+                evidence: survey.nodes().map(evidence_on).collect(),
                 name: fate.service.to_owned(),
                 host: host.to_owned(),
                 outcome: fate.outcome,

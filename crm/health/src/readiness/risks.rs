@@ -14,6 +14,8 @@ use crate::names::list;
 pub fn problems(forecast: &Forecast<'_>, known: &[Problem]) -> Vec<Problem> {
     let mut found = Vec::from_iter(quorum(forecast));
 
+    found.extend(failed_starts(forecast));
+
     let explains = |problem: &&Problem| {
         matches!(
             problem.code,
@@ -26,10 +28,11 @@ pub fn problems(forecast: &Forecast<'_>, known: &[Problem]) -> Vec<Problem> {
                 | Code::VolumeDiskFailed
         )
     };
-    let explained: BTreeSet<&str> = known
+    let explained: BTreeSet<String> = known
         .iter()
         .filter(explains)
-        .filter_map(|problem| problem.subject.resource.as_deref())
+        .chain(found.iter().filter(|problem| problem.code == Code::HostNotReady))
+        .filter_map(|problem| problem.subject.resource.clone())
         .collect();
 
     // Many resources often have the same reason.
@@ -54,6 +57,25 @@ pub fn problems(forecast: &Forecast<'_>, known: &[Problem]) -> Vec<Problem> {
             problem = problem.of(id);
         }
         found.push(problem);
+    }
+    found
+}
+
+/// The starts that have failed and were cleaned up since. Only the operator knows whether their causes are gone.
+fn failed_starts(forecast: &Forecast<'_>) -> Vec<Problem> {
+    let survey = &forecast.survey;
+    let mut found = Vec::new();
+    for at in survey.watched() {
+        for node in survey.nodes() {
+            let Some(reason) = survey.uncleared_failure(at, node) else { continue };
+            let service = survey.services[at].name;
+            let host = &*survey.view.nodes[node].name;
+
+            let cause = format!("The last start of {service} on {host} failed: {reason}");
+            let command = survey.repaired_command(at, node).into();
+            let remedy = Remedy::after_repair("Repair the cause, and run", command);
+            found.push(Problem::new(Code::HostNotReady, cause, remedy).of(service).on(host));
+        }
     }
     found
 }
