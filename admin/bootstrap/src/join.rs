@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::writing::trial::probes::Probe;
 use anyhow::{Context, anyhow, bail, ensure};
 use membership_conf::{Config, parse_named};
 use serde::{Deserialize, Serialize};
@@ -20,9 +21,13 @@ pub fn grant(node: &str, conf: String) -> anyhow::Result<Grant> {
     Ok(Grant { name: node.to_owned(), conf: Some(conf), key })
 }
 
-/// Sends a new node its files, or the reason for refusal.
-pub fn send_grant(guest: &mut Channel, granted: anyhow::Result<Grant>) -> anyhow::Result<()> {
-    let offer = granted.map(|grant| Offer { grant, sends_probes: false });
+/// Sends a new node its files, or the reason for refusal. The node runs the `probes` of the cluster's resources first.
+pub fn send_grant(
+    guest: &mut Channel,
+    granted: anyhow::Result<Grant>,
+    probes: Vec<Probe>,
+) -> anyhow::Result<()> {
+    let offer = granted.map(|grant| Offer { grant, sends_probes: false, resource_probes: probes });
     let config =
         offer.as_ref().ok().and_then(|offer| parse_named(CONF, offer.grant.conf.as_ref()?).ok());
     let (Some(config), Ok(Offer { grant, .. })) = (&config, &offer) else {
@@ -45,6 +50,9 @@ struct Offer {
     /// Whether the member is sending packets to the new node's ports.
     #[serde(default)]
     sends_probes: bool,
+    /// What the cluster will ask the node's agents once it has joined. Release 0.5.0 neither sends nor runs these.
+    #[serde(default)]
+    resource_probes: Vec<Probe>,
 }
 
 fn send_offer(guest: &mut Channel, offer: anyhow::Result<Offer>) -> anyhow::Result<()> {
@@ -73,22 +81,23 @@ pub fn fetch_grant<T>(
     token: &Token,
     install: impl FnOnce(&Grant) -> anyhow::Result<T>,
 ) -> anyhow::Result<(Grant, T)> {
-    fetch_probed_grant(token, |grant, _| install(grant))
+    fetch_probed_grant(token, |grant, _, _| install(grant))
 }
 
-/// Like [`fetch_grant`]. `install` also learns whether it can [wait for probes](links::await_probes).
+/// Like [`fetch_grant`]. `install` also learns whether it can [wait for probes](links::await_probes) of its ports,
+/// and gets the probes of the resources.
 pub fn fetch_probed_grant<T>(
     token: &Token,
-    install: impl FnOnce(&Grant, bool) -> anyhow::Result<T>,
+    install: impl FnOnce(&Grant, bool, &[Probe]) -> anyhow::Result<T>,
 ) -> anyhow::Result<(Grant, T)> {
     let mut member = Channel::connect(token)?;
     let offered: Result<Offer, String> = member.receive().context(
         "the member did not respond as to a node; a witness uses 'systole witness --join'",
     )?;
-    let Offer { grant, sends_probes } =
+    let Offer { grant, sends_probes, resource_probes } =
         offered.map_err(|reason| anyhow!("the cluster refused: {reason}"))?;
 
-    let installed = install(&grant, sends_probes);
+    let installed = install(&grant, sends_probes, &resource_probes);
     member.send(&installed.as_ref().map(drop).map_err(|error| format!("{error:#}")))?;
     Ok((grant, installed?))
 }

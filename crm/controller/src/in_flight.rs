@@ -160,7 +160,7 @@ pub(crate) fn migrates_to(operation: &Operation) -> Option<&str> {
 }
 
 /// Converts an action to an executor operation.
-pub(crate) fn operation(action: &Action, tag: String) -> Option<Operation> {
+pub fn operation(action: &Action, tag: String) -> Option<Operation> {
     let resource = action.resource.as_ref()?;
     let number = |name: &str| action.attribute(name).and_then(|v| v.parse::<u64>().ok());
     let params = action.attributes.iter().chain(&action.params);

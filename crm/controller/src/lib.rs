@@ -63,7 +63,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::remote_migrations::{MigrationStage, RemoteMigration};
 pub use announcements::{Announcement, DiskAnnouncement};
 pub use crm_graph::Proof;
-pub use in_flight::InFlightOperation;
+pub use in_flight::{InFlightOperation, operation as planned_operation};
 pub use load::Load;
 pub use machine::Controller;
 pub use missing_nodes::MINORITY_QUERIES_MAX;

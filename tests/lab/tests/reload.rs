@@ -225,6 +225,45 @@ fn links_votes_and_timeouts_change_while_everything_runs() {
     cluster.wait("node3 is fenced", || cluster.fenced(since).contains("node3"));
 }
 
+/// Runs `cluster node add` in the background, with its output in `/run/add`, and returns the token.
+fn invite_fourth(cluster: &Cluster) -> String {
+    let add = "systole cluster node add node4 10.77.0.4 >/run/add 2>&1; echo status $? >>/run/add";
+    cluster.sh("node1", "rm -f /run/add").unwrap();
+    cluster.spawn("node1", &["sh", "-c", add]).unwrap();
+
+    let mut token = String::new();
+    cluster.wait("node1 prints a token", || {
+        let text = cluster.sh("node1", "cat /run/add || true").unwrap();
+        token = text.lines().find(|line| line.contains('@')).unwrap_or_default().trim().to_owned();
+        !token.is_empty()
+    });
+    token
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_host_that_runs_a_managed_service_joins_only_by_force() {
+    let cluster = three_of_four("join-trial");
+    cluster.sh("node4", &format!("ip address add {VIP}/24 dev eth0")).unwrap();
+    let join = |options: &str| {
+        let token = invite_fourth(&cluster);
+        let said = cluster
+            .sh("node4", &format!("echo {token} | systole cluster join {options} 2>&1; true"));
+        cluster.wait("the invitation ends", || {
+            cluster.sh("node1", "cat /run/add").unwrap().contains("status ")
+        });
+        said.unwrap()
+    };
+
+    let objection = "vip (ocf:systole:vip) is running on this host";
+    let refusal = join("");
+    assert!(refusal.contains(objection) && refusal.contains("--force"), "{refusal}");
+    cluster.sh("node4", &format!("test ! -e {CONF}")).unwrap();
+
+    let forced = join("--force");
+    assert!(forced.contains(objection) && forced.contains("configured as node4"), "{forced}");
+}
+
 #[test]
 #[ignore = "needs root and packages"]
 fn a_node_joins_with_a_token_and_is_removed_again() {
@@ -238,22 +277,7 @@ fn a_node_joins_with_a_token_and_is_removed_again() {
     let wrong = cluster.must_fail("node1", "cluster node add node3 10.77.0.4");
     assert!(wrong.contains("node3 already exists"), "{wrong}");
 
-    let add = "systole cluster node add node4 10.77.0.4 >/run/add 2>&1; echo status $? >>/run/add";
-    let invite = || {
-        cluster.sh("node1", "rm -f /run/add").unwrap();
-        cluster.spawn("node1", &["sh", "-c", add]).unwrap();
-        let mut token = String::new();
-        cluster.wait("node1 prints a token", || {
-            let text = cluster.sh("node1", "cat /run/add || true").unwrap();
-            token = text
-                .lines()
-                .find_map(|l| l.trim().split_once('@'))
-                .map_or_else(String::new, |(secret, member)| format!("{secret}@{member}"));
-            !token.is_empty()
-        });
-        token
-    };
-    let token = invite();
+    let token = invite_fourth(&cluster);
     assert!(!cluster.sh("node2", &format!("cat {CONF}")).unwrap().contains("node4"), "not yet");
     let joined = cluster.sh("node4", &format!("echo {token} | systole cluster join")).unwrap();
     assert!(joined.contains("configured as node4 of cluster lab"), "{joined}");
@@ -291,7 +315,7 @@ fn a_node_joins_with_a_token_and_is_removed_again() {
     cluster.must("node4", "cluster stop");
     wait_members(&cluster, &["node1", "node2", "node3"]);
     cluster.sh("node4", "rm /etc/corosync/*").unwrap();
-    let token = invite();
+    let token = invite_fourth(&cluster);
     let joined = cluster.json("node4", &format!("cluster join {token}")).unwrap();
     assert_eq!(joined, serde_json::json!({ "outcome": "configured", "names": ["node4"] }));
     cluster.start_daemon("node4");

@@ -2,11 +2,13 @@
 //! `crm_resource --force-*`.
 
 use std::io::ErrorKind;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use crm_executor::environment::{self, NATIVE_PROVIDER, OCF_ROOT, exit_reason};
+use crm_executor::{Outcome, Status};
 
 use super::synthetic::{init_script_metadata, unit_metadata};
 use super::{Agent, INIT, is_plain};
@@ -198,6 +200,31 @@ impl Agent {
         command.envs(environment::identity(resource, provider, &self.name));
         command.envs(params.iter().map(|(name, value)| (format!("OCF_RESKEY_{name}"), value)));
         Some(command)
+    }
+
+    /// Asks the agent whether a resource runs on this host, as the daemon would.
+    pub fn probe(&self, resource: &str, params: &[(String, String)], timeout: Duration) -> Outcome {
+        let missing =
+            |reason: String| Outcome::broken(Status::NotInstalled, exit::NOT_INSTALLED, reason);
+        let Some(mut command) = self.command("monitor", resource, params) else {
+            return missing(format!("{self} cannot be probed"));
+        };
+        // The agent's children are killed with it after a timeout.
+        command.process_group(0);
+
+        match child::run(&mut command, "", Some(timeout)) {
+            Err(error) => missing(format!("cannot run {self}: {error}")),
+            Ok(done) => match done.code() {
+                Some(status) => {
+                    let reason = exit_reason(&done.stderr).unwrap_or_default();
+                    Outcome::broken(Status::Done, self.ocf_code("monitor", status), reason)
+                }
+                None => {
+                    let reason = format!("it did not end within {} s", timeout.as_secs());
+                    Outcome::broken(Status::TimedOut, exit::ERROR, reason)
+                }
+            },
+        }
     }
 
     /// The OCF code for an exit status of [`Agent::command`].

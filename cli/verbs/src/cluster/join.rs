@@ -7,6 +7,7 @@ use admin_bootstrap::join::fetch_probed_grant;
 use admin_bootstrap::service::{REMOTE_UNIT, start_remote};
 use admin_bootstrap::{files, host, links};
 use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::writing::trial::probes::{self, Probe};
 use anyhow::{Context, ensure};
 use clap::Args;
 use membership_conf::{Node, parse_named};
@@ -22,7 +23,8 @@ pub(crate) struct Join {
     /// Check this machine, start the daemon and enable it at boot
     #[arg(long, conflicts_with = "config")]
     start: bool,
-    /// Replace the files of another cluster; its CIB is moved to a backup directory
+    /// Join even if a resource runs here or fails its probe, and replace the files of another cluster; its CIB is
+    /// moved to a backup directory
     #[arg(long)]
     force: bool,
     /// The file to write; the key is written next to it
@@ -53,38 +55,46 @@ pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
     ensure_unused()?;
 
     let token = verb.token.clone().map_or_else(|| read_token(json), Ok)?;
-    let (grant, config) = fetch_probed_grant(&token.parse()?, |grant, is_probed| {
-        let key = grant.key.as_deref();
-        let Some(conf) = &grant.conf else {
-            ensure_free()?;
-            let key = key.context("the member did not send a key")?;
-            return files::write_key(&files::remote_key_file()?, key).map(|()| None);
-        };
-
-        let config = parse_named(CONF, conf)?;
-        // Without `--start`, the host may not have its addresses yet.
-        let own = if verb.start {
-            config.nodes.iter().find(|node| host::name(node) == grant.name)
-        } else {
-            None
-        };
-        if let Some(own) = own {
-            links::check_addresses(&config, own)?;
-        }
-
-        if may_be_unfinished && (verb.force || destroy::is_unfinished(&config.totem.cluster_name)) {
-            destroy::leave(json)?;
-        } else {
-            ensure_free()?;
-        }
-        if let Some(own) = own {
-            let sockets = links::bind(&config, own)?;
-            if is_probed {
-                links::await_probes(&sockets)?;
+    let (grant, config) =
+        fetch_probed_grant(&token.parse()?, |grant, is_probed, resource_probes| {
+            // The resources of a running daemon are its own.
+            if !is_running {
+                ensure_harmless(resource_probes, verb.force, json)?;
             }
-        }
-        files::install(&verb.config, conf, key, |text| note(json, text)).map(Some)
-    })?;
+
+            let key = grant.key.as_deref();
+            let Some(conf) = &grant.conf else {
+                ensure_free()?;
+                let key = key.context("the member did not send a key")?;
+                return files::write_key(&files::remote_key_file()?, key).map(|()| None);
+            };
+
+            let config = parse_named(CONF, conf)?;
+            // Without `--start`, the host may not have its addresses yet.
+            let own = if verb.start {
+                config.nodes.iter().find(|node| host::name(node) == grant.name)
+            } else {
+                None
+            };
+            if let Some(own) = own {
+                links::check_addresses(&config, own)?;
+            }
+
+            if may_be_unfinished
+                && (verb.force || destroy::is_unfinished(&config.totem.cluster_name))
+            {
+                destroy::leave(json)?;
+            } else {
+                ensure_free()?;
+            }
+            if let Some(own) = own {
+                let sockets = links::bind(&config, own)?;
+                if is_probed {
+                    links::await_probes(&sockets)?;
+                }
+            }
+            files::install(&verb.config, conf, key, |text| note(json, text)).map(Some)
+        })?;
     let Some(config) = config else { return finish_remote(&grant.name, verb.start, json) };
     let is_own = |node: &&Node| node.name.as_deref() == Some(&grant.name);
     let only_votes = config.nodes.iter().find(is_own).is_some_and(|node| node.votes_only);
@@ -100,9 +110,27 @@ pub(super) fn join(verb: &Join, json: bool) -> anyhow::Result<()> {
     if verb.start { check_and_start(json) } else { Ok(()) }
 }
 
-pub(super) fn read_token(json: bool) -> anyhow::Result<String> {
-    // Do not prompt in non-interactive JSON mode.
-    if !json || std::io::stdin().is_terminal() {
+/// Refuses a host on which the cluster's first probes would interrupt a service, or get the host fenced.
+fn ensure_harmless(resource_probes: &[Probe], is_forced: bool, json: bool) -> anyhow::Result<()> {
+    let mut trial = probes::try_on_this_host(resource_probes);
+    if is_forced {
+        trial.warnings.append(&mut trial.objections);
+    }
+
+    for warning in &trial.warnings {
+        crate::warn(json, warning);
+    }
+    ensure!(
+        trial.objections.is_empty(),
+        "{}\nThis host was not changed; use 'systole cluster join --force' to join anyway",
+        trial.objections.join("\n")
+    );
+    Ok(())
+}
+
+pub(super) fn read_token(_json: bool) -> anyhow::Result<String> {
+    // A setup passes the token through SSH, and would show the prompt among its own output.
+    if std::io::stdin().is_terminal() {
         errln!("Token:");
     }
     let mut line = String::new();

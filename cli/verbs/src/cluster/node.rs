@@ -8,6 +8,7 @@ use admin_bootstrap::{files, join};
 use admin_ops::shared::corosync_conf::CONF;
 use admin_ops::state::node::shutdown;
 use admin_ops::state::status::view_of;
+use admin_ops::writing::trial::probes;
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use crm_api::Request;
@@ -134,11 +135,13 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
     // Validate now, so that errors are reported here and not on the joining node.
     text_with(file, &node)?;
     let mut guest = verb.offer.wait(session, &node.name)?;
+    let resource_probes =
+        if node.votes_only { Vec::new() } else { probes::for_new_node(session, &node.name)? };
 
     // The joining node is told the result, also if it is an error.
     let granted =
         configure_node(session, verb, &node).and_then(|text| join::grant(&node.name, text));
-    join::send_grant(&mut guest, granted)?;
+    join::send_grant(&mut guest, granted, resource_probes)?;
 
     let text = format!(
         "{} received its files. It becomes a member once its daemon is started.",

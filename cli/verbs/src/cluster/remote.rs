@@ -12,6 +12,7 @@ use admin_ops::shared::edit::{KINDS, each, pairs_of, unknown};
 use admin_ops::state::settle;
 use admin_ops::state::status::view_of;
 use admin_ops::writing::preview;
+use admin_ops::writing::trial::probes;
 use anyhow::{Context, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cib_model::RecordedNode;
@@ -320,7 +321,9 @@ fn serve_key(
         Some(host) => offer.log_in(session, host)?,
         None => offer.wait(session, name)?,
     };
-    join::send_grant(&mut host, Ok(Grant { name: name.to_owned(), conf: None, key: Some(key) }))
+    let resource_probes = probes::for_new_node(session, name)?;
+    let grant = Grant { name: name.to_owned(), conf: None, key: Some(key) };
+    join::send_grant(&mut host, Ok(grant), resource_probes)
 }
 
 /// Reads or creates the key, and gives it to the members that have none.
