@@ -15,7 +15,7 @@ use crate::{health, print_json};
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
-    /// Repeat the readiness checks on all nodes first, for example after a repair
+    /// Repeat the readiness checks on all nodes and try every fence device first, for example after a repair
     #[arg(long)]
     recheck: bool,
     #[arg(skip)]

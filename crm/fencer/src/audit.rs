@@ -254,6 +254,38 @@ impl Audit {
         found
     }
 
+    /// Devices that ask one hypervisor, and would confirm the fence of a machine that has migrated to another one.
+    pub fn lone_hypervisors(&self) -> Vec<Finding> {
+        let asks_one_hypervisor =
+            |device: &&Device| matches!(&*device.agent, "fence_virsh" | "fence_vbox");
+
+        let mut found = Vec::new();
+        for target in self.members() {
+            let mut ways = self.ways(target);
+            for way in &mut ways {
+                way.retain(asks_one_hypervisor);
+            }
+            let hypervisors =
+                BTreeSet::from_iter(ways.iter().flatten().map(|device| address(device)));
+
+            // Without a host list, a device is used only if its hypervisor lists the machine.
+            let is_risky = |device: &Device| {
+                self.config.is_assigned(&device.id, target)
+                    && (device.takes_missing_as_off() || hypervisors.len() > 1)
+            };
+            let Some(lone) = ways.iter().find(|way| way.len() == 1 && is_risky(way[0])) else {
+                continue;
+            };
+
+            let id = &lone[0].id;
+            let what = format!("the fence device {id} asks only one hypervisor for {target}");
+            let why = "it reads a machine that has migrated away as off, and that node's resources would run twice";
+            let remedy = "put one device for each hypervisor on the same fencing level, with missing_as_off=1";
+            found.push(fragile(what, why).with_repair(remedy).of(id).on(target));
+        }
+        found
+    }
+
     /// Fencing delays that exceed the timeout.
     pub fn delays(&self) -> Vec<Finding> {
         let mut found = Vec::new();
@@ -418,7 +450,22 @@ impl Audit {
             .then(|| self.power_loss_of(&nodes.join(", ")))
     }
 
+    /// Whether the nodes are virtual machines, which can pause.
+    fn are_nodes_virtual(&self) -> bool {
+        self.config.devices.values().any(|device| device.kind().is_virtual())
+    }
+
     fn power_loss_of(&self, nodes: &str) -> Finding {
+        if self.are_nodes_virtual() {
+            let why = "a virtual machine cannot be powered off without its hypervisor, so its fence fails";
+            let finding =
+                fragile(format!("the loss of a hypervisor is not recovered for {nodes}"), why);
+            return Finding {
+                needs_fallback: true,
+                ..finding.with_remedy(remedy_for_hypervisor_loss())
+            };
+        }
+
         let why = "a BMC loses power together with its host, and then cannot confirm that the host is off";
         let finding = fragile(format!("a loss of power is not recovered for {nodes}"), why);
         Finding { needs_fallback: true, ..finding.with_remedy(self.fallback_remedy()) }
@@ -427,7 +474,9 @@ impl Audit {
     /// How this cluster gets a second way to fence its nodes.
     fn fallback_remedy(&self) -> Remedy {
         let enable = command!("systole stonith watchdog enable");
-        if self.config.devices.values().any(|device| SBD.contains(&device.agent.as_str())) {
+        if self.are_nodes_virtual() {
+            Remedy::repair("add a fencing level with a shared disk (fence_scsi)")
+        } else if self.config.devices.values().any(|device| SBD.contains(&device.agent.as_str())) {
             Remedy::repair(
                 "use three SBD disks on separate arrays, or add a fencing level with BMCs or a switched PDU",
             )
@@ -462,7 +511,7 @@ impl Audit {
         };
 
         let repair = "reach a second device through another network";
-        let remedy = if self.site.two_node {
+        let remedy = if self.site.two_node || self.are_nodes_virtual() {
             Remedy::repair(repair)
         } else {
             Remedy::run(

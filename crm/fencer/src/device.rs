@@ -218,6 +218,15 @@ impl Device {
         }
     }
 
+    /// Whether it may rightly read a running node as off, because another device of its kind has that node.
+    pub(crate) fn may_lack_node(&self) -> bool {
+        self.kind() == DeviceKind::Hypervisor || self.takes_missing_as_off()
+    }
+
+    pub(crate) fn takes_missing_as_off(&self) -> bool {
+        cib_model::is_true(self.param("missing_as_off").or(self.param("missing-as-off")))
+    }
+
     pub(crate) fn param(&self, name: &str) -> Option<&str> {
         self.params.get(name).map(String::as_str)
     }

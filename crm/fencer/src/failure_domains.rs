@@ -5,13 +5,13 @@ use std::net::IpAddr;
 
 use cib_model::WATCHDOG_AGENT;
 
-use crate::agent::{SBD, is_bmc_agent};
+use crate::agent::SBD;
 use crate::device::{Agents, Configuration, Device};
 
 /// A failure domain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cause {
-    /// The power supply of the node itself.
+    /// The power supply of the node itself, or of its hypervisor.
     Power,
     Network(String),
     Device(String),
@@ -63,7 +63,7 @@ fn needs(device: &Device) -> Vec<Cause> {
     }
 
     let mut causes = Vec::new();
-    if is_bmc_agent(&device.agent) {
+    if device.kind().fails_with_host() == Some(true) {
         causes.push(Cause::Power);
     }
     match address(device) {

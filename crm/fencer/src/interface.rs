@@ -102,7 +102,7 @@ pub enum Message {
     PoweredOn { target: String, device: String },
     /// The target has rejoined: the member that runs an agent for this operation ends it.
     Recall { id: OperationId },
-    /// A device has rejected the credentials of a check. No member tries again for a while.
+    /// A device has rejected the credentials of a check, or may have. No member tries again for a while.
     LoginRejected { device: String, reason: String },
 }
 
@@ -228,7 +228,13 @@ pub enum Input {
         device: String,
         reason: String,
     },
-    /// An operator wants the devices that have rejected a login to be tried again.
+    /// The start or monitor of a device's resource has failed with this error, which is no certain rejection.
+    AgentFailed {
+        member: String,
+        device: String,
+        reason: String,
+    },
+    /// An operator wants all devices to be tried now, including those that have rejected a login.
     RetryLogins,
     /// The start or monitor of a device's resource has failed on some member.
     DeviceFailed {

@@ -77,6 +77,12 @@ impl DeviceKind {
         }
     }
 
+    /// Whether it may read "off" for a running node although its last check has passed. A BMC may have restarted, and a
+    /// virtual machine may have migrated.
+    pub(crate) fn may_misread(self) -> bool {
+        matches!(self, DeviceKind::Bmc | DeviceKind::Controller) || self.is_virtual()
+    }
+
     /// Whether its nodes are virtual machines, which can pause and migrate.
     pub(crate) fn is_virtual(self) -> bool {
         matches!(self, DeviceKind::Hypervisor | DeviceKind::Cloud)

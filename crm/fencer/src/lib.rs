@@ -317,7 +317,10 @@ impl Fencer {
             }
             Input::Finished { run, result } => self.finished(now, run, result),
             Input::LoginRejected { device, reason } => self.login_rejected(now, device, &reason),
-            Input::RetryLogins => self.retry_logins(),
+            Input::AgentFailed { member, device, reason } => {
+                self.agent_failed(now, &member, &device, &reason)
+            }
+            Input::RetryLogins => self.recheck(now),
             Input::DeviceFailed { device } => self.verify_again(now, &device),
             Input::VerifyEvery(every) => self.verify_every(now, every),
             Input::Disks(announced) => self.disks_announced(now, announced),
@@ -576,6 +579,9 @@ impl Fencer {
             Message::Verify { device } => self.claimed(now, sender, device),
             Message::Verified(found) => self.learn_checks(now, sender, found),
             Message::SystemUuid(text) => self.learn_uuid(sender, &text),
+            Message::LoginRejected { device, reason } if self.is_failed_login(&device, &reason) => {
+                self.agent_failed(now, sender, &device, &reason);
+            }
             Message::LoginRejected { device, reason } => self.login_rejected(now, device, &reason),
             Message::Recall { id } => self.end_attempts(&id),
             Message::PoweredOn { target, device } => self.powered_on(&target, &device),

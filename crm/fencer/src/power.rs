@@ -2,8 +2,8 @@
 //!
 //! Invariants:
 //! - a reading only shortens a wait. The node is fenced all the same;
-//! - before the token timeout, only a device is asked that verification has confirmed, and that is either no BMC or
-//!   has an agent that sends the power-off whatever it reads;
+//! - before the token timeout, only a device is asked that verification has confirmed, and whose "off" is either
+//!   certain, as an outlet's is, or followed by a power-off all the same;
 //! - a query is started only if it should end before the fence begins, and is ended early only if that frees its
 //!   session.
 
@@ -14,8 +14,10 @@ use membership_base::mutant::{Mutant, mutant};
 
 use crate::agent::{SBD, built_in_for_bmc};
 use crate::device::Device;
-use crate::verify::TIMEOUT_MS;
 use crate::{Effect, Fencer, RunFor, RunId};
+
+/// Timeout of a query while a node is missing, unless the device sets its own. A later answer would shorten no wait.
+pub(crate) const TIMEOUT_MS: u64 = 20_000;
 
 /// The wait that an "off" reading would end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,10 +75,11 @@ impl Fencer {
             && agent.is_none_or(|agent| agent.has("status"))
             && !SBD.contains(&device.agent.as_str());
 
-        // A BMC may have begun to read "off" wrongly since its last check. A stock agent would then confirm the
-        // fence of a running node, which it does under Pacemaker too, but only after the token timeout.
+        // A reading may have become wrong since the last check. A stock agent would then confirm the fence of a
+        // running node, which it does under Pacemaker too, but only after the token timeout.
         let would_skip_command = wait == Wait::GracePeriod
-            && device.has_stock_bmc_agent(agent)
+            && device.kind().may_misread()
+            && !device.has_built_in_bmc_agent(agent)
             && !mutant(Mutant::ReadingFences);
 
         reports_power && !would_skip_command

@@ -2,7 +2,7 @@
 //!
 //! Both compute the same two schedules from the configuration: when each would send its first and its last
 //! power-off. The node with the earlier first one goes ahead. The other waits until the last one has had the
-//! margin to take effect. The wait ends if an outlet or a hypervisor reads the first node as off.
+//! margin to take effect. The wait ends if an outlet reads the first node as off.
 //!
 //! The margin separates the commands, and so passes only while the devices answer: see [`contact`]. A node that may
 //! run nothing takes a [`Turn`] behind both schedules.
@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::contact::Gate;
 use self::contact::{Contact, Lead};
 use crate::Fencer;
-use crate::agent::{RESERVATIONS, is_bmc_agent};
+use crate::agent::RESERVATIONS;
 use crate::device::{Agents, Configuration, Device};
 
 /// How long `fence_kdump` listens, unless its `timeout` is set.
@@ -254,15 +254,15 @@ impl Fencer {
         delay
     }
 
-    /// Whether the readings show that `target` fences nobody. A BMC reports a software state, which can be wrong
-    /// after its restart, so a rival gets its whole time. An outlet or a hypervisor knows.
+    /// Whether the readings show that `target` fences nobody. Only an outlet knows that. The reading of a BMC or a
+    /// hypervisor can be wrong, so a rival gets its whole time.
     pub(crate) fn is_out_of_race(&self, target: &str) -> bool {
-        let is_bmc =
-            |id: &String| self.config.devices.get(id).is_some_and(|d| is_bmc_agent(&d.agent));
-        let is_read_by_bmc = self.off.iter().any(|(node, device)| node == target && is_bmc(device));
-        let is_doubted = is_read_by_bmc
-            && self.rivalries.contains_key(target)
-            && !mutant(Mutant::ReadingEndsRace);
+        let may_misread =
+            |id: &String| self.config.devices.get(id).is_some_and(|d| d.kind().may_misread());
+        let is_doubted =
+            self.off.iter().any(|(node, device)| node == target && may_misread(device))
+                && self.rivalries.contains_key(target)
+                && !mutant(Mutant::ReadingEndsRace);
 
         self.is_off(target) && !is_doubted
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::device::{Agents, Configuration, Device};
 use crate::fault::Fault;
+use crate::kinds::DeviceKind;
 use crate::targets::SharedTarget;
 
 /// The result of one member's device check.
@@ -337,7 +338,11 @@ impl Evidence<'_> {
     /// Whether at least one member can use a device to fence a node.
     fn works(&self, device: &Device, node: &str, out: &mut Readiness) -> DeviceHealth {
         if let Some(reason) = self.refusal(device, node) {
-            out.note(Some(&device.id), None, &format!("it is not used, because {reason}"));
+            let mut text = format!("it is not used, because {reason}");
+            if device.kind() == DeviceKind::Hypervisor {
+                text += ". A machine that migrates needs the devices of all its hypervisors on one level";
+            }
+            out.note(Some(&device.id), None, &text);
             return DeviceHealth::No;
         }
         if let Some(shared) = self.shared_by(device, node) {

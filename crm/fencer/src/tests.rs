@@ -4,6 +4,7 @@ use super::*;
 
 mod devices;
 mod dumps;
+mod hypervisors;
 mod levels;
 mod lockout;
 mod members;

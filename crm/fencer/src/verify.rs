@@ -14,9 +14,12 @@
 //! 3. [`Fencer::verified`] broadcasts the result. A message without results only releases the claim.
 //! 4. [`Fencer::learn_checks`] stores the result on every member, and releases the claim.
 //!
-//! A *contradiction* is an answer that cannot be right for the node, such as "off" for a running member.
+//! A *contradiction* is an answer that cannot be right for the node, such as "off" for a running member. The
+//! devices of several hypervisors on one level are judged together: see [`hypervisors`].
 
+mod hypervisors;
 mod off_readings;
+mod recheck;
 mod rejections;
 mod remotes;
 
@@ -26,6 +29,7 @@ use std::time::Duration;
 use cib_model::WATCHDOG_AGENT;
 use membership_base::Instant;
 
+use self::hypervisors::Presence;
 use self::off_readings::OffReadings;
 use crate::agent::SYSTEM_UUID;
 use crate::device::{Configuration, Device, HostCheck, listed_hosts};
@@ -34,8 +38,11 @@ use crate::identity;
 use crate::readiness::{Check, Checks, Evidence, Readiness, Ready};
 use crate::{AgentFailure, Effect, Fencer, Message, RemoteContact, RunFor, RunId, STATUS_OFF};
 
-/// Timeout of a check, unless the device sets its own.
-pub(crate) const TIMEOUT_MS: u64 = 20_000;
+/// Timeout of a check, unless the device needs more: the default of `pcmk_status_timeout`.
+const TIMEOUT_MS: u64 = 60_000;
+/// The most that a device's other timeouts make of that. A fence in a cloud may be given a quarter of an hour, and the
+/// member checks no other device meanwhile.
+const INFERRED_TIMEOUT_MAX_MS: u64 = 300_000;
 /// Grace period for the agent to exit after the timeout. An agent that hangs in the kernel cannot be killed.
 const EXIT_GRACE: Duration = Duration::from_secs(10);
 /// Number of consecutive failures before a device counts as failed.
@@ -45,6 +52,8 @@ const FAILURES: u32 = 2;
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Maximum interval between checks of a failed device.
 const FAILED_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// For a management system, that interval doubles with each failure, up to eight minutes.
+const BACKOFF_DOUBLINGS_MAX: u32 = 3;
 /// Timeout for the delivery of this member's claim.
 const CLAIM_WAIT: Duration = Duration::from_secs(60);
 /// Maximum delay before rechecking a device that another member found to have failed or recovered.
@@ -77,11 +86,13 @@ struct Task {
     was_contradicted: bool,
     /// No member has a result yet, so the check does not wait for the device's cooldown.
     is_first: bool,
+    /// The last reading of a hypervisor that is judged together with others.
+    presence: Option<Presence>,
 }
 
 impl Task {
     fn new(due: Instant) -> Task {
-        Task { due, failures: 0, was_contradicted: false, is_first: false }
+        Task { due, failures: 0, was_contradicted: false, is_first: false, presence: None }
     }
 
     /// Counts a result, and returns whether it is certain enough to be reported.
@@ -161,8 +172,9 @@ pub(crate) struct Verifier {
     /// The latest results of every member.
     checks: Checks,
     off_readings: OffReadings,
-    /// By device: the rejected logins, which delay its next check.
-    rejections: BTreeMap<String, rejections::Rejection>,
+    /// The rejected logins, which delay a device's next check.
+    rejections: rejections::Rejections,
+    recheck: recheck::Recheck,
     /// Last reported state of each node.
     reported: BTreeMap<String, Ready>,
     /// Time of the oldest unreported change.
@@ -238,7 +250,7 @@ impl Fencer {
         };
 
         self.verifier.tasks.retain(|(device, node), _| is_current(device, node.as_ref()));
-        self.verifier.rejections.retain(|device, _| is_current(device, None));
+        self.verifier.rejections.retain(|device| is_current(device, None));
         for checks in self.verifier.checks.values_mut() {
             checks.retain(|check| is_current(&check.device, check.target.as_ref()));
         }
@@ -419,8 +431,12 @@ impl Fencer {
                     wanted.insert((device.id.clone(), None));
                 }
                 // A listed name may belong to another machine, such as a stopped copy of the node.
-                if has_state && (!has_list || self.is_listed(&device.id, target)) {
-                    wanted.insert((device.id.clone(), Some(target.clone())));
+                let key = (device.id.clone(), Some(target.clone()));
+                let may_have_node = !has_list
+                    || self.is_listed(&device.id, target)
+                    || !self.hypervisors_with(&key).is_empty();
+                if has_state && may_have_node {
+                    wanted.insert(key);
                 }
             }
         }
@@ -554,8 +570,7 @@ impl Fencer {
 
     fn start_check(&mut self, now: Instant, key: Key, device: &Device, action: &str, agent: &str) {
         let reads_uuid = action == SYSTEM_UUID;
-        let timeout_ms =
-            device.timeout_ms(if reads_uuid { "status" } else { action }).unwrap_or(TIMEOUT_MS);
+        let timeout_ms = self.check_timeout_ms(device, if reads_uuid { "status" } else { action });
         let options = device.options(action, key.1.as_deref(), self.agents.get(&device.agent));
 
         let run = self.new_run(RunFor::Verification { key, device: Box::new(device.clone()) });
@@ -569,6 +584,21 @@ impl Fencer {
 
         let until = now + Duration::from_millis(timeout_ms) + EXIT_GRACE;
         self.verifier.stage = Stage::Running { run, until, interrupted: false, reads_uuid };
+    }
+
+    /// Published configurations for slow management systems raise only the timeouts of the monitor and of the fence.
+    fn check_timeout_ms(&self, device: &Device, action: &str) -> u64 {
+        if let Some(own) = device.timeout_ms(action) {
+            return own;
+        }
+
+        let of_monitor = self.config.monitors.get(&device.id).and_then(|monitor| monitor.timeout);
+        let mut longest =
+            of_monitor.map_or(0, |time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+        for other in ["status", "monitor", "list", "off", "reboot"] {
+            longest = longest.max(device.timeout_ms(other).unwrap_or(0));
+        }
+        longest.clamp(TIMEOUT_MS, INFERRED_TIMEOUT_MAX_MS)
     }
 
     /// Ends the current check before fencing, because the device may accept only one login at a time.
@@ -605,7 +635,9 @@ impl Fencer {
         device: &Device,
         result: Result<String, AgentFailure>,
     ) {
-        if let Err(AgentFailure { code: Some(crate::LOGIN_REJECTED), reason, .. }) = &result {
+        if let Err(AgentFailure { code: Some(code), reason, .. }) = &result
+            && (*code == crate::LOGIN_REJECTED || self.is_failed_login(&key.0, reason))
+        {
             let reason = reason.chars().take(REASON_MAX).collect();
             self.effects.push_back(Effect::Broadcast(Message::LoginRejected {
                 device: key.0.clone(),
@@ -672,25 +704,54 @@ impl Fencer {
         self.verifier.stage = Stage::Idle;
         let lists = self.listed_by(&key, device, &answer);
         let has_answered = !matches!(answer, Answer::Fault(_));
+        let is_off = matches!(answer, Answer::Off);
         let problem = self.problem_of(&key, device, answer);
 
-        let mut found = Vec::new();
-        if self.config.devices.get(&device.id) == Some(device)
-            && let Some(task) = self.verifier.tasks.get_mut(&key)
-        {
-            let is_certain = task.record(problem.as_ref());
-            self.plan_next_check(now, &key, is_certain, has_answered);
+        // An "off" that is no problem is that of a node which has left.
+        let is_reading_of_running_node = has_answered && is_off == problem.is_some();
+        let is_current = self.config.devices.get(&device.id) == Some(device)
+            && self.verifier.tasks.contains_key(&key);
+        let level = self.hypervisors_with(&key);
 
+        let found = if !is_current {
+            Vec::new()
+        } else if is_reading_of_running_node && !level.is_empty() {
+            self.conclude_for_level(now, &key, &level, problem)
+        } else {
             let (device, target) = key;
-            if let (Some(node), Some(fault)) = (&target, &problem) {
-                self.doubt_device(&device, node, fault);
-            }
-            if is_certain {
-                found.push(Check { device, target, lists, problem, at_s: self.wall_s(now) });
-            }
-        }
+            let check = Check { device, target, lists, problem, at_s: self.wall_s(now) };
+            Vec::from_iter(self.conclude_alone(now, check, has_answered))
+        };
         self.effects.push_back(Effect::Broadcast(Message::Verified(found)));
         self.reread_agent_of(device);
+    }
+
+    /// Counts the result of a device that is judged by itself, and returns it if it is certain.
+    fn conclude_alone(&mut self, now: Instant, check: Check, has_answered: bool) -> Option<Check> {
+        let key = (check.device.clone(), check.target.clone());
+        let task = self.verifier.tasks.get_mut(&key)?;
+        task.presence = None;
+        let is_certain = task.record(check.problem.as_ref());
+        self.plan_next_check(now, &key, is_certain, has_answered);
+
+        if let (Some(node), Some(fault)) = (&check.target, &check.problem) {
+            self.doubt_device(&check.device, node, fault);
+        }
+        is_certain.then_some(check)
+    }
+
+    /// How often a device is checked. Each login to a management system is slow and logged, and its readings shorten
+    /// no wait, so it is asked no more often than by its monitor.
+    fn interval_of(&self, device: &str) -> Duration {
+        let every = self.verifier.every.unwrap_or_default();
+        match self.config.monitors.get(device).and_then(|monitor| monitor.interval) {
+            Some(of_monitor) if self.is_management_system(device) => every.max(of_monitor),
+            _ => every,
+        }
+    }
+
+    fn is_management_system(&self, device: &str) -> bool {
+        self.config.devices.get(device).is_some_and(|device| device.kind().is_virtual())
     }
 
     /// Withdraws the trust in a device after a failed check. An "off" for a member is only noted at first, because
@@ -709,8 +770,9 @@ impl Fencer {
         let (device, target) = key;
         let device_check = (device.clone(), None);
         let is_list = target.is_none() && self.has_list(device);
-        let every = self.verifier.every.unwrap_or_default();
+        let every = self.interval_of(device);
         let pause = self.rng.between(every * 9 / 10, every);
+        let backs_off = self.is_management_system(device);
 
         // Stretch the interval, so that a device with many targets is not saturated.
         let tasks = &mut self.verifier.tasks;
@@ -720,6 +782,11 @@ impl Fencer {
         let has_failed = task.failures > 0;
         let delay = match (has_failed, is_certain) {
             (true, false) => RETRY_DELAY,
+            // A check that has timed out leaves its session open.
+            (true, true) if backs_off && !has_answered => {
+                let doublings = task.failures.saturating_sub(FAILURES).min(BACKOFF_DOUBLINGS_MAX);
+                pause.min(FAILED_INTERVAL_MAX * (1 << doublings))
+            }
             (true, true) => pause.min(FAILED_INTERVAL_MAX),
             (false, _) => pause.saturating_mul(check_count),
         };
@@ -837,8 +904,9 @@ impl Fencer {
         if took.is_some() {
             // A new successful check shows that the device accepts the login.
             for check in found.iter().filter(|check| check.problem.is_none()) {
-                self.verifier.rejections.remove(&check.device);
+                self.verifier.rejections.accepted(&check.device, member);
             }
+            self.note_rechecked(member, &found);
         }
 
         let has_lists = found.iter().any(|check| check.target.is_none() && !check.lists.is_empty());

@@ -45,7 +45,7 @@ pub use self::outcome::{Cause, Delay, Need, Outcome};
 pub(crate) use self::placement::Placement;
 pub use self::placement::reason_against;
 use self::side::Side;
-use crate::failover::Survey;
+use crate::failover::{Evidence, Survey};
 use crate::state::ClusterState;
 
 /// Two power-offs that are sent within this time of each other may both take effect.
@@ -113,6 +113,8 @@ pub struct Fate<'a> {
     pub outcome: Outcome,
     /// A node that serves it afterwards.
     pub node: Option<String>,
+    /// For a recovery in a running cluster: the weakest evidence that this service will start, or one that it needs.
+    pub evidence: Option<Evidence>,
     /// Its index in the [`Survey`].
     pub(crate) at: usize,
 }

@@ -92,6 +92,10 @@ pub(super) fn circles(input: &Input<'_>) -> Vec<Finding> {
     audited(input, Audit::circles)
 }
 
+pub(super) fn lone_hypervisors(input: &Input<'_>) -> Vec<Finding> {
+    audited(input, Audit::lone_hypervisors)
+}
+
 pub(super) fn delays(input: &Input<'_>) -> Vec<Finding> {
     audited(input, Audit::delays)
 }

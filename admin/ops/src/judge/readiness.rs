@@ -34,7 +34,7 @@ pub fn report(cluster: &mut Cluster, effort: Effort) -> anyhow::Result<Report> {
     Ok(Report::of(&read(cluster)?, effort))
 }
 
-/// Makes all nodes repeat their checks, and waits a limited time for the results.
+/// Makes all nodes repeat their checks and try their fence devices, and waits a limited time for the results.
 ///
 /// # Errors
 /// As [`Cluster::ask`].
@@ -48,7 +48,10 @@ pub fn recheck(cluster: &mut Cluster) -> anyhow::Result<()> {
         let began = Instant::now();
         let ClusterState { facts, view, .. } = read(cluster)?;
         let results = facts.checks.unwrap_or_default();
-        if Survey::new(&view, &results).pending().is_empty() || since.elapsed() >= RECHECK_WAIT {
+        let awaits_devices =
+            facts.prospects.is_some_and(|prospects| !prospects.rechecked_devices.is_empty());
+        let is_done = !awaits_devices && Survey::new(&view, &results).pending().is_empty();
+        if is_done || since.elapsed() >= RECHECK_WAIT {
             return Ok(());
         }
         std::thread::sleep(RECHECK_POLL.max(began.elapsed()));

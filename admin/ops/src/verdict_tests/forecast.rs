@@ -178,13 +178,14 @@ fn the_table_joins_nodes_and_services_that_fare_alike() {
          primitive dns ocf:x:y op monitor interval=10s\nlocation only old node=n2 score=-INFINITY"
     );
     expect_test::expect![[r#"
-        If this happened now      old               web and dns       mail
-        a node is switched off    STAYS DOWN (1)    recovered         recovered
-        a node is cut off         STAYS DOWN (1)    recovered         recovered
-        a node loses all power    STAYS DOWN (1)    STAYS DOWN (2)    STAYS DOWN (2)
-        the witness is lost       stays up          stays up          stays up
-        the nodes are split       stays up          recovered         stays up
+        If this happened now      old               web and dns            mail
+        a node is switched off    STAYS DOWN (1)    recovered, expected    recovered, expected
+        a node is cut off         STAYS DOWN (1)    recovered, expected    recovered, expected
+        a node loses all power    STAYS DOWN (1)    STAYS DOWN (2)         STAYS DOWN (2)
+        the witness is lost       stays up          stays up               stays up
+        the nodes are split       stays up          recovered, expected    stays up
 
+        Expected: it has not yet started on the node that would take over. A planned move there tests that.
         (1) Because it cannot run on n2: banned by location constraint only.
             Allow another node to run it. For its constraints, run 'systole explain old'.
         (2) Because its BMC would be off too, and nothing else can prove that the node is down.

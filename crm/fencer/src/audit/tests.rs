@@ -315,3 +315,38 @@ fn one_bmc_for_two_nodes_is_an_error() {
     );
     check(&text, &site(&["a", "b", "c"]), &["Error: nodes b and c have the same BMC 10.1.0.1"]);
 }
+
+#[test]
+fn virtual_machines_are_warned_of_their_hypervisor_and_not_sent_to_watchdogs() {
+    let vcenter = device("vc", "ip=10.1.0.1 pcmk_host_map=a:1;b:2;c:3")
+        .replace("fence_x", "fence_vmware_rest");
+    let audit =
+        audit_of(&config(&format!("<resources>{vcenter}</resources>")), &site(&["a", "b", "c"]));
+
+    let found = audit.single_failures();
+    assert!(found[0].what.contains("the loss of a hypervisor"), "{found:?}");
+    assert!(found.iter().all(|finding| !finding.remedy().text.contains("watchdog")), "{found:?}");
+}
+
+#[test]
+fn a_device_for_one_of_several_hypervisors_needs_the_others_on_its_level() {
+    let findings = |parameters: &str, levels: &[&str]| {
+        let virsh = |id| {
+            device(id, &format!("ip={id} pcmk_host_list=a {parameters}"))
+                .replace("fence_x", "fence_virsh")
+        };
+        let level = |(index, ids)| {
+            format!("<fencing-level id='l{index}' target='a' index='{index}' devices='{ids}'/>")
+        };
+        let levels: String = (1..).zip(levels).map(level).collect();
+        let text = format!(
+            "<resources>{}</resources><fencing-topology>{levels}</fencing-topology>",
+            ["one", "two"].map(virsh).concat()
+        );
+        audit_of(&config(&text), &site(&["a", "b", "c"])).lone_hypervisors().len()
+    };
+    assert_eq!(findings("missing_as_off=1", &["one,two"]), 0);
+    assert_eq!(findings("", &["one"]), 0);
+    assert_eq!(findings("missing_as_off=1", &["one"]), 1);
+    assert_eq!(findings("", &["one", "two"]), 1);
+}

@@ -11,7 +11,7 @@ use cib_model::WATCHDOG_AGENT;
 use membership_base::{Instant, timers};
 
 use crate::device::Device;
-use crate::verify::TIMEOUT_MS;
+use crate::power::TIMEOUT_MS;
 use crate::{Fencer, RunFor};
 
 /// A device's answer may take this much longer than at its last check, without suggesting an outage.

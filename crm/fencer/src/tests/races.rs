@@ -158,7 +158,8 @@ fn a_bmc_that_reads_the_rival_as_off_leaves_it_time_to_fence_first() {
     ] {
         assert_eq!(fenced_after_reading("fence_ipmilan", race), expected, "{race:?}");
     }
-    assert_eq!(fenced_after_reading("fence_virsh", second), 0);
+    assert_eq!(fenced_after_reading("fence_virsh", second), 25);
+    assert_eq!(fenced_after_reading("fence_apc", second), 0);
 }
 
 #[test]

@@ -17,6 +17,8 @@ pub(super) enum Effect {
     /// A standby has the data, and may be promoted.
     Replaced {
         loss: Option<Cause>,
+        /// How long writes wait for the standbys' replay; `None` if that is unknown.
+        replay: Option<std::time::Duration>,
     },
     /// No standby may be promoted.
     NoSuccessor(Cause),
@@ -117,7 +119,9 @@ fn succession(
         );
         Cause::new(Need::Data, reason, see_also)
     });
-    Effect::Replaced { loss }
+    let mut survivors = service.reporting();
+    survivors.retain(|node| !lost.contains(*node));
+    Effect::Replaced { loss, replay: service.replay_time(&survivors) }
 }
 
 /// Why the survivors could not complete a write. A standby that does not follow this primary is not expected to follow

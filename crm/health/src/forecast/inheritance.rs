@@ -1,10 +1,11 @@
-//! What a service inherits from those that it cannot start without: their outage, and the doubt about them.
+//! What a service inherits from those that it cannot start without: their outage, the doubt about them, and the lack
+//! of evidence that they will start.
 
 use std::collections::BTreeMap;
 
 use super::outcome::{Cause, Need, Outcome};
 use crate::dependencies::Dependencies;
-use crate::failover::Survey;
+use crate::failover::{Evidence, Survey};
 
 /// The outcome of each service, by its index in the survey, with a node that serves it afterwards.
 pub(super) type Fates = BTreeMap<usize, (Outcome, Option<String>)>;
@@ -38,7 +39,7 @@ impl<'a> Inheritance<'a> {
 
     /// The services that need one of the `sources`, each with the first source that it needs. Only those count that
     /// the failure interrupts.
-    pub(super) fn dependents(&self, sources: &[usize], fates: &Fates) -> BTreeMap<usize, usize> {
+    fn dependents(&self, sources: &[usize], fates: &Fates) -> BTreeMap<usize, usize> {
         let is_interrupted = |id: &str| {
             let fate = self.services.get(id).and_then(|at| fates.get(at));
             fate.is_some_and(|(outcome, _)| !matches!(outcome, Outcome::StaysUp))
@@ -69,6 +70,19 @@ impl<'a> Inheritance<'a> {
                 let candidates = std::mem::take(&mut cause.candidates);
                 *cause =
                     Cause { need: cause.need, is_defect: cause.is_defect, candidates, ..inherited };
+            }
+        }
+    }
+
+    /// Lowers the evidence of each service to the weakest of those that it needs.
+    pub(super) fn pass_on_evidence(&self, evidence: &mut BTreeMap<usize, Evidence>, fates: &Fates) {
+        let mut weakest_first = Vec::from_iter(evidence.keys().copied());
+        weakest_first.sort_by_key(|at| evidence[at]);
+
+        for (at, source) in self.dependents(&weakest_first, fates) {
+            let inherited = evidence[&source];
+            if let Some(own) = evidence.get_mut(&at) {
+                *own = inherited.min(*own);
             }
         }
     }

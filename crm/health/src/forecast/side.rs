@@ -19,7 +19,7 @@ use super::placement::Placement;
 use super::plans::Planned;
 use super::votes::Partition;
 use super::{Failure, Fate, Forecast, Kind, Outlook, causes};
-use crate::failover::Survey;
+use crate::failover::{Evidence, Survey};
 use crate::services::lineage;
 use crate::state::ClusterState;
 
@@ -404,8 +404,12 @@ impl Side {
                 let unknown_time = End::after(Delay { is_minimum: true, ..Delay::default() });
                 after_wait(self.all_fenced().and(unknown_time))
             }
-            Effect::Replaced { loss } => {
-                let outcome = planned.clone().or_worse(after_wait(self.record_stored()));
+            Effect::Replaced { loss, replay } => {
+                let mut outcome = planned.clone().or_worse(after_wait(self.record_stored()));
+                if let Outcome::Recovered(delay) = &mut outcome {
+                    delay.operations += replay.unwrap_or_default();
+                    delay.is_minimum |= replay.is_none();
+                }
                 match (outcome, loss) {
                     (Outcome::Recovered(delay), Some(loss)) => {
                         Outcome::RecoveredWithLoss(delay, loss.clone())
@@ -489,6 +493,28 @@ impl Side {
         self
     }
 
+    /// For each service that is recovered. A file has no evidence.
+    fn evidence(&self, forecast: &Forecast<'_>) -> BTreeMap<usize, Evidence> {
+        let mut found = BTreeMap::new();
+        if !forecast.cluster.is_live {
+            return found;
+        }
+
+        let nodes = &forecast.cluster.view.nodes;
+        for (at, (outcome, node)) in &self.fates {
+            if outcome.delay().is_some()
+                && let Some(node) =
+                    nodes.iter().position(|known| Some(&*known.name) == node.as_deref())
+            {
+                found.insert(*at, forecast.survey.evidence(*at, node));
+            }
+        }
+        if found.len() > 1 {
+            forecast.inheritance().pass_on_evidence(&mut found, &self.fates);
+        }
+        found
+    }
+
     pub(super) fn into_outlook<'a>(self, forecast: &Forecast<'a>) -> Outlook<'a> {
         let mut unfenced = Vec::new();
         for node in &self.partition.lost {
@@ -497,12 +523,14 @@ impl Side {
             }
         }
 
+        let evidence = self.evidence(forecast);
         let mut fates = Vec::new();
         for (at, (mut outcome, node)) in self.fates {
             if self.partition.is_vote_unknown && !matches!(outcome, Outcome::StaysDown(_)) {
                 outcome = Outcome::Unknown(causes::unknown_vote());
             }
-            fates.push(Fate { service: forecast.survey.services[at].name, outcome, node, at });
+            let service = forecast.survey.services[at].name;
+            fates.push(Fate { service, outcome, node, evidence: evidence.get(&at).copied(), at });
         }
 
         let changes =

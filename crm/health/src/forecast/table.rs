@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 pub use super::notes::Note;
 use super::notes::{Draft, Drafts};
 use super::{Delay, Failure, Forecast, Kind, Need, Outcome, sites};
+use crate::failover::Evidence;
 use crate::names::joined;
 use crate::services::{Service, is_up, outermost};
 
@@ -28,6 +29,7 @@ const LINES_MAX: usize = 25;
 const NAMES_MAX: usize = 2;
 /// The names in a note, beyond which it names the exceptions if they are fewer.
 const LISTED_MAX: usize = 24;
+const EXPECTED: &str = "Expected: it has not yet started on the node that would take over. A planned move there tests that.";
 const HEADING: &str = "If this happened now";
 
 /// What each single failure would do to the running services.
@@ -81,6 +83,11 @@ pub struct Cell {
     pub is_minimum: bool,
     /// Whether a fencing level that fails counts with its timeout, so that the recovery may be sooner.
     pub is_maximum: bool,
+    /// For a recovery in a running cluster: the weakest evidence that the services, and those that they need, will
+    /// start on the nodes that take over.
+    pub evidence: Option<Basis>,
+    /// For the evidence `started`: the oldest of those starts, in milliseconds since the epoch, if it is known.
+    pub started_ms: Option<u64>,
     /// The position in `causes`, from 0.
     #[schema(value_type = Option<u64>)]
     pub cause: Option<usize>,
@@ -97,12 +104,35 @@ pub enum Verdict {
     StaysDown,
 }
 
+/// What a recovery rests on. Only with `started` is it proven: the service has started on that node with its present
+/// definition. With `checked`, the node has what the service is known to need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schema(as = ForecastEvidence)]
+pub enum Basis {
+    Started,
+    Checked,
+    Nothing,
+}
+
+impl Basis {
+    fn of(evidence: Evidence) -> Basis {
+        match evidence {
+            Evidence::Started { .. } => Basis::Started,
+            Evidence::Checked => Basis::Checked,
+            Evidence::Nothing => Basis::Nothing,
+        }
+    }
+}
+
 /// The failure of any one of some nodes or of some sites, with the outcome for each service.
 struct Line {
     kind: Kind,
     nodes: Vec<String>,
     sites: Vec<String>,
     outcomes: Vec<Outcome>,
+    /// For each service that is recovered.
+    evidence: Vec<Option<Evidence>>,
 }
 
 /// What makes two outcomes alike. The times of operations differ for every service, and so do not count.
@@ -143,6 +173,10 @@ impl Line {
         self.outcomes.iter().all(|outcome| matches!(outcome, Outcome::StaysUp))
     }
 
+    fn is_proven(&self, nth: usize) -> bool {
+        matches!(self.evidence[nth], Some(Evidence::Started { .. }))
+    }
+
     fn is_compatible(&self, other: &Line) -> bool {
         // There are few sites, and the operator wants to know which of them may be lost.
         let agree = |(one, two): (&Outcome, &Outcome)| {
@@ -158,6 +192,9 @@ impl Line {
     fn absorb(&mut self, other: Line) {
         self.nodes.extend(other.nodes);
         self.sites.extend(other.sites);
+        for (own, theirs) in self.evidence.iter_mut().zip(other.evidence) {
+            *own = own.iter().copied().chain(theirs).min();
+        }
         for (own, theirs) in self.outcomes.iter_mut().zip(other.outcomes) {
             if theirs.badness() > own.badness() {
                 *own = theirs;
@@ -264,9 +301,9 @@ impl Table {
 
     /// The columns that the text and the console show.
     pub fn shown_columns(&self) -> std::ops::Range<usize> {
-        // Each table has a heading and an empty line, and one line says what is left out.
+        // Each table has a heading and an empty line, and there are at most two remarks.
         let table_lines = self.shown_rows().len() + 2;
-        let other_lines = 2 * self.causes.len() + 2 * usize::from(self.caveat.is_some()) + 1;
+        let other_lines = 2 * self.causes.len() + 2 * usize::from(self.caveat.is_some()) + 2;
         let tables = (LINES_MAX.saturating_sub(other_lines) / table_lines).clamp(1, TABLES_MAX);
         0..self.columns.len().min(COLUMNS_MAX * tables)
     }
@@ -274,6 +311,9 @@ impl Table {
     /// The sentences that follow the columns.
     pub fn remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
+        if self.rows.iter().flat_map(|row| &row.cells).any(Cell::is_only_expected) {
+            remarks.push(EXPECTED.to_owned());
+        }
 
         let omitted = self.columns[self.shown_columns().end..].iter();
         let count: usize = omitted.map(|column| column.services.len()).sum();
@@ -307,6 +347,12 @@ impl Table {
 }
 
 impl Cell {
+    /// Whether it promises a recovery that no real start has proven.
+    pub fn is_only_expected(&self) -> bool {
+        self.outcome == Verdict::Recovered
+            && self.evidence.is_some_and(|basis| basis != Basis::Started)
+    }
+
     /// The worst outcome in a line among a group of services.
     fn of<'o>(line: &'o Line, group: &[usize], drafts: &mut Drafts<'o>, has_times: bool) -> Cell {
         let mut cause = None;
@@ -334,8 +380,13 @@ impl Cell {
             (Outcome::StaysDown(_), _) => "STAYS DOWN".to_owned(),
             (Outcome::Unknown(_), _) => "unknown".to_owned(),
         };
-        if let Some(position) = cause {
-            text += &format!(" ({})", position + 1);
+
+        let evidence = group.iter().filter_map(|nth| line.evidence[*nth]).min();
+        match (cause, evidence) {
+            (Some(position), _) => text += &format!(" ({})", position + 1),
+            (None, Some(Evidence::Started { .. })) => text += ", proven",
+            (None, Some(Evidence::Checked | Evidence::Nothing)) => text += ", expected",
+            (None, None) => {}
         }
 
         Cell {
@@ -345,6 +396,11 @@ impl Cell {
             total_ms: delay.map(|delay| millis(delay.total())),
             is_minimum: delay.is_some_and(|delay| delay.is_minimum),
             is_maximum: delay.is_some_and(|delay| delay.is_maximum),
+            evidence: evidence.map(Basis::of),
+            started_ms: match evidence {
+                Some(Evidence::Started { at_ms }) if at_ms > 0 => Some(at_ms),
+                _ => None,
+            },
             cause,
         }
     }
@@ -434,13 +490,17 @@ fn lines(
     for (failure, site) in failures {
         let fates = forecast.after(&failure).fates;
         services = fates.iter().map(|fate| fate.at).collect();
+        let mut evidence =
+            Vec::from_iter(fates.iter().map(|fate| fate.outcome.delay().and(fate.evidence)));
         let mut outcomes: Vec<Outcome> = fates.into_iter().map(|fate| fate.outcome).collect();
         if outcomes.is_empty() {
             outcomes.push(forecast.for_any_service(&failure));
+            evidence.push(None);
         }
 
         let nodes = if site.is_some() { Vec::new() } else { Vec::from_iter(failure.nodes) };
-        let line = Line { kind: failure.kind, nodes, sites: Vec::from_iter(site), outcomes };
+        let line =
+            Line { kind: failure.kind, nodes, sites: Vec::from_iter(site), outcomes, evidence };
         match lines.iter_mut().find(|known| known.is_compatible(&line)) {
             Some(known) => known.absorb(line),
             None => lines.push(line),
@@ -502,17 +562,19 @@ fn failing_nodes<'a>(forecast: &'a Forecast<'_>) -> Vec<&'a str> {
 
 /// The positions of the services that fare alike in every line, the worst group first.
 fn alike_services(lines: &[Line]) -> Vec<Vec<usize>> {
-    let mut groups: BTreeMap<Vec<Likeness<'_>>, Vec<usize>> = BTreeMap::new();
+    let mut groups: BTreeMap<(Vec<Likeness<'_>>, bool), Vec<usize>> = BTreeMap::new();
     for nth in 0..lines.first().map_or(0, |line| line.outcomes.len()) {
         let column = lines.iter().map(|line| likeness(&line.outcomes[nth])).collect();
-        groups.entry(column).or_default().push(nth);
+        let is_proven =
+            lines.iter().all(|line| line.evidence[nth].is_none() || line.is_proven(nth));
+        groups.entry((column, is_proven)).or_default().push(nth);
     }
 
     let mut groups = Vec::from_iter(groups);
-    groups.sort_by_cached_key(|(column, services)| {
+    groups.sort_by_cached_key(|((column, is_proven), services)| {
         let mut verdicts: Vec<Verdict> = column.iter().map(|(verdict, ..)| *verdict).collect();
         verdicts.sort_by(|one, other| other.cmp(one));
-        (std::cmp::Reverse(verdicts), services[0])
+        (std::cmp::Reverse(verdicts), *is_proven, services[0])
     });
     groups.into_iter().map(|(_, services)| services).collect()
 }

@@ -12,6 +12,7 @@ pub(super) fn read(cluster: &mut Cluster) -> Option<Table> {
 
 pub(super) fn tone(cell: &Cell) -> Severity {
     match cell.outcome {
+        Verdict::Recovered if cell.is_only_expected() => Severity::Off,
         Verdict::StaysUp | Verdict::Recovered => Severity::Good,
         Verdict::Unknown => Severity::Off,
         Verdict::RecoveredWithLoss => Severity::Warning,

@@ -1,7 +1,7 @@
 //! The causes that the table names, and those that the health names after the failure.
 
 use admin_base::simulation::Event;
-use crm_health::forecast::table::{Table, Verdict};
+use crm_health::forecast::table::{Basis, Table, Verdict};
 use crm_health::forecast::{Effort, Forecast, Kind, Need};
 use crm_health::status::Status;
 use crm_service::{Code, Problem};
@@ -87,6 +87,43 @@ fn doubt_passes_on_to_dependent_services() {
     }
     assert_eq!(after(&state, Kind::SwitchedOff, &["n1"], "optional"), ("recovered", None));
     assert_eq!(data(&state).causes.len(), 1);
+}
+
+#[test]
+fn a_recovery_is_proven_only_if_all_that_it_needs_has_started_there() {
+    let entries = format!("{}order o db then app", on_n1(&["db", "app", "mail"]));
+    let started = |ids: &[&str]| {
+        let state = with_pdu(&entries, &[]);
+        let mut starts = std::collections::BTreeMap::new();
+        for (at_ms, id) in (1..).zip(ids) {
+            let ix = state.view.resources.iter().position(|rsc| *rsc.id == **id).unwrap();
+            let definition = crm_health::failover::definition(&state.view, ix, 1);
+            starts.insert(
+                (*id).to_owned(),
+                crm_readiness::Start { definition, at_ms, failure: None },
+            );
+        }
+        data(&changed(state, |facts| {
+            facts.checks.as_mut().unwrap().get_mut("n2").unwrap().starts =
+                Some([("n2".to_owned(), starts)].into());
+        }))
+    };
+
+    let table = started(&["app", "mail"]);
+    assert_eq!(table.columns[0].services, ["db", "app"], "{table}");
+    let cells = Vec::from_iter(table.rows[0].cells.iter().map(|cell| (&*cell.text, cell.evidence)));
+    assert_eq!(
+        cells,
+        [
+            ("recovered, expected", Some(Basis::Checked)),
+            ("recovered, proven", Some(Basis::Started))
+        ]
+    );
+    assert!(table.causes.is_empty() && table.remarks().len() == 1, "{table}");
+
+    let table = started(&["db", "app", "mail"]);
+    assert_eq!((table.columns.len(), table.rows[0].cells[0].started_ms), (1, Some(1)), "{table}");
+    assert!(table.remarks().is_empty(), "{table}");
 }
 
 #[test]
