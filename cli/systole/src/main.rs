@@ -109,6 +109,7 @@ fn resource_agent(name: &str, words: &[String]) -> i32 {
 const PROBES: cli_verbs::Probes = cli_verbs::Probes {
     build: BUILD,
     clock: is_clock_synchronized,
+    is_container: crm_daemon::is_container,
     local: |config| match membership_transport::find_local(config, None) {
         Ok(id) => Ok(config.node(id).cloned()),
         Err(error) => {

@@ -42,6 +42,8 @@ pub struct Probes {
     pub build: &'static str,
     /// Whether the clock is synchronized, if known.
     pub clock: fn() -> Option<bool>,
+    /// Whether this host is a container, in which the daemon uses no watchdog.
+    pub is_container: fn() -> bool,
     /// Finds the configured node for this host.
     pub local: fn(&Config) -> Result<Option<Node>, Obstacle>,
     /// Validates a key file.
@@ -302,7 +304,8 @@ fn watchdog(Watchdog { device, exists, nowayout }: &Watchdog) -> Option<Finding>
     if !exists {
         let load = command!("modprobe softdog");
         let remedy = Remedy::repair(format!(
-            "load its driver, such as {load}, or correct SBD_WATCHDOG_DEV, or watchdog_device in corosync.conf"
+            "load its driver, such as {load}, or correct SBD_WATCHDOG_DEV, or watchdog_device in corosync.conf. \
+             If SBD is not meant to be used, disable sbd.service, which Debian's package enables"
         ));
         return Some(
             error(format!("the watchdog {device} does not exist"))

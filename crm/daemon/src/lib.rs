@@ -35,6 +35,7 @@ pub use crm_logging::Log;
 pub use daemon::run;
 pub use ipc::{CHECK_PASSWORD, check_password};
 pub use remoted::{fork_if_init, run_remote};
+pub use self_fence::host::is_container;
 pub use self_fence::sbd_watch::watch_disks;
 pub use standalone::run_standalone;
 pub use storage::cib::{CibFiles, Loaded};

@@ -73,7 +73,7 @@ pub(super) fn gather(conf: &Path, cib: Option<&Path>, depth: Depth, probes: &Pro
         others: others(),
         on_corosync: is_on_corosync(),
         firewall: Firewall::blocking(Role::Node),
-        watchdog: watchdog(&environment),
+        watchdog: if (probes.is_container)() { None } else { watchdog(&environment) },
         disks: separate_paths(Path::new(SYS), disks),
         has_multipathd: succeeds("pidof", &["multipathd"]),
         space: DIRECTORIES
@@ -134,7 +134,7 @@ fn inspect_config(config: &Config, probes: &Probes, facts: &mut Facts) -> Option
         }
     }
 
-    if facts.watchdog.is_none() && !facts.on_corosync {
+    if facts.watchdog.is_none() && !facts.on_corosync && !(probes.is_container)() {
         facts.watchdog = config.watchdog.device.as_deref().and_then(inspect_watchdog);
     }
     let device = config.quorum.device.as_ref();

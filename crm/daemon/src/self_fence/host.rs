@@ -121,7 +121,7 @@ fn trigger(file: &Path, key: &str, before: impl FnOnce()) -> io::Result<()> {
 }
 
 /// Whether this host is a container, which does not own the kernel or the watchdog.
-pub(crate) fn is_container() -> bool {
+pub fn is_container() -> bool {
     is_within_host(fs::read_link("/proc/self/ns/pid").ok().as_deref())
 }
 
