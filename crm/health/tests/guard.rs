@@ -15,7 +15,8 @@ use crm_procedures::job::{Job, Timers};
 use crm_procedures::kinds::{NEVER, Restart, Work};
 use crm_procedures::pause::Pause;
 use crm_procedures::{Facts, Intent, State, edit, orders, record, registry};
-use database_replication::{Position, Report};
+use database_replication::stakes::Stakes;
+use database_replication::{Details, Position, Report};
 use database_workload::database::best_standby;
 use database_workload::{Settings, Switchover};
 use membership_base::{Instant, NodeId};
@@ -75,6 +76,10 @@ fn database(copies: u32, attributes: &str) -> Facts {
             system: Some("1".to_owned()),
             position: Some(Position { timeline: 1, offset: 1 }),
             is_candidate: true,
+            details: Details {
+                stakes: Some(Stakes { as_of: Some(1), ..Stakes::default() }),
+                ..Details::default()
+            },
             ..Report::default()
         };
         facts.reports.entry("pg".to_owned()).or_default().insert(node.to_owned(), report.encode());

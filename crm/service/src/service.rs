@@ -1,6 +1,7 @@
 //! The summary of a replicated service: who serves, who counts for commits, and who may lead.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use crate::code::Code;
 use crate::problem::Problem;
@@ -34,6 +35,8 @@ pub struct Service {
     pub members: BTreeMap<String, Member>,
     /// Describes what only the running primary has, and a change of the primary would destroy.
     pub lost_with_primary: Option<String>,
+    /// What a change of the primary would lose, with remedies. These are no present faults, so only `check` lists them.
+    pub risks: Vec<Problem>,
     /// The problems of the replication from a running primary, such as lag.
     pub problems: Vec<Problem>,
     /// Why its data has too few copies, with or without a primary. Nothing that needs it is ready to fail over.
@@ -73,6 +76,12 @@ pub struct Member {
     pub refuses_connections: bool,
     /// How far it is behind the primary, if that is known.
     pub lag_bytes: Option<u64>,
+    /// Describes what it has yet to replay, if writes would have to wait for that after a change of the primary.
+    pub backlog: Option<String>,
+    /// How long that takes, if its pace is known.
+    pub replay_s: Option<u64>,
+    /// Describes what its promotion would destroy, which is at least [`Service::lost_with_primary`].
+    pub would_lose: Option<String>,
     /// It is the leader, and runs as the primary.
     pub is_primary: bool,
     /// It is the primary, but serves from another member's copy.
@@ -196,6 +205,31 @@ impl Service {
 
         let leaders = nodes.iter().filter(|node| self.may_lead(node));
         leaders.map(|leader| led_by(leader)).max().unwrap_or(0)
+    }
+
+    /// How long writes wait for replay if the primary is lost, and these standbys are left: until one that may lead has
+    /// caught up, and so have those that its commits need. `None` if that takes an unknown time.
+    pub fn replay_time(&self, survivors: &BTreeSet<&str>) -> Option<Duration> {
+        const UNKNOWN: u64 = u64::MAX;
+        let mut standbys = Vec::new();
+        for (node, member) in &self.members {
+            if survivors.contains(node.as_str()) && member.serves && !member.is_primary {
+                let seconds =
+                    member.backlog.as_ref().map_or(0, |_| member.replay_s.unwrap_or(UNKNOWN));
+                standbys.push((seconds, node.as_str()));
+            }
+        }
+        standbys.sort_unstable();
+
+        let mut ready = BTreeSet::new();
+        for (seconds, node) in standbys {
+            ready.insert(node);
+            if self.servers_among(&ready) >= self.needed.max(1) {
+                return if seconds == UNKNOWN { None } else { Some(Duration::from_secs(seconds)) };
+            }
+        }
+        // Writes wait for another standby then, whatever these have replayed.
+        Some(Duration::ZERO)
     }
 
     /// The standbys that could replace a failed primary, except those on the `barred` nodes. Those that are

@@ -12,7 +12,7 @@ use cib_xml::Doc;
 use common_text::command;
 use crm_api::Request;
 use crm_health::ClusterState;
-use crm_service::Writes;
+use crm_service::{Service, Writes};
 use volume_workload::copies::Copies;
 use volume_workload::definition::drbd_id;
 use volume_workload::resources;
@@ -45,9 +45,7 @@ pub fn consequences(state: &ClusterState, gone: &[String]) -> Vec<String> {
         }
         let title = service.title();
         if service.leader.as_ref().is_some_and(|leader| gone.contains(leader)) {
-            found.push(format!(
-                "The most advanced survivor takes over {title}. Commits that only {names} has are lost."
-            ));
+            found.push(succession(service, gone, &names));
         }
         if service.reporting().len() < 2 {
             found.push(format!(
@@ -73,6 +71,30 @@ pub fn consequences(state: &ClusterState, gone: &[String]) -> Vec<String> {
 
     found.extend(Changes::of(&state.cib, state.now, gone).describe());
     found
+}
+
+/// What becomes of a database whose last primary is among the nodes that are gone.
+fn succession(service: &Service, gone: &[String], names: &str) -> String {
+    let title = service.title();
+    let mut barred = service.members.iter().filter(|(_, member)| member.barred.is_some());
+    let barred_survivor = barred.find(|(node, _)| !gone.contains(node));
+
+    // Without quorum no instance runs, so the configured ones count and not the reporting ones.
+    let promotable_gone = gone.iter().filter(|node| service.may_lead(node)).count();
+    let mut reporting = service.reporting().into_iter();
+    let has_candidate = service.promotable_instances() > promotable_gone
+        || reporting.any(|node| service.may_lead(node) && !is_among(gone, node));
+
+    match barred_survivor {
+        Some((node, _)) if !has_candidate => format!(
+            "No survivor may be promoted, so {title} stays down until you run {}. Commits that only {names} has \
+             are lost then.",
+            command!("systole database promote {} --node {} --accept-data-loss", service.id, node)
+        ),
+        _ => format!(
+            "The most advanced survivor takes over {title}. Commits that only {names} has are lost."
+        ),
+    }
 }
 
 /// Confirms that the nodes are down, for the programs that wait for their fence.

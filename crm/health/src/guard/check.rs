@@ -61,7 +61,7 @@ pub fn check_probes(
     let plan = cluster.plan(&cluster.model);
 
     let mut found = Vec::new();
-    for (id, description) in migrations::in_flight(&cluster.view, &plan) {
+    for (id, description) in migrations::in_flight(&cluster.facts.cib, &plan) {
         if is_meant(base_name(id)) {
             let reason = format!("{description}, and would be shut down if it were probed now");
             found.push(Objection::new(Rule::Migration, reason));
@@ -147,7 +147,7 @@ impl Checker {
         }
 
         let anyway = self.plan(&self.model);
-        let migrations = migrations::in_flight(&self.view, &anyway);
+        let migrations = migrations::in_flight(&self.facts.cib, &anyway);
         if self.services.is_empty() && migrations.is_empty() {
             return verdict;
         }

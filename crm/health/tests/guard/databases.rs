@@ -11,12 +11,13 @@ use crm_attributes::Change;
 use crm_health::failover::Candidate;
 use crm_health::forecast::{Effort, Forecast};
 use crm_health::readiness::assess;
-use crm_procedures::guard::{Interruption, Rule};
+use crm_procedures::guard::{Disruption, Interruption, Rule};
 use crm_procedures::job::{Job, Timers};
 use crm_procedures::kinds::Work;
 use crm_procedures::step::Cause;
 use crm_procedures::{Facts, Progress, edit, registry};
-use database_replication::{Outcome, Report, State, names};
+use database_replication::stakes::{ConsumerSlot, Listed, Stakes, Table};
+use database_replication::{Outcome, Pace, Profile, Report, State, names};
 use database_workload::database::{Database, best_standby};
 use database_workload::follow::Follow;
 use database_workload::{DatabaseRestore, Selection, Settings, Switchover};
@@ -401,4 +402,152 @@ fn a_restore_is_cancelled_if_its_instance_restarts() {
     report(&mut dc.facts, "a").state = State::Detached;
     dc.run(1);
     assert!(!configuration(&dc.facts).contains("pg-clone-restore"));
+}
+
+fn stakes(report: &mut Report) -> &mut Stakes {
+    report.details.stakes.as_mut().unwrap()
+}
+
+/// The database, whose primary `a` needs a restart and has a slot that a consumer has created.
+fn with_slot() -> Facts {
+    let mut facts = with(&[]);
+    report(&mut facts, "a").details.pending_restart.push("shared_buffers".to_owned());
+    let slot = ConsumerSlot { name: "capture".to_owned(), ..ConsumerSlot::default() };
+    stakes(&mut report(&mut facts, "a")).slots = Listed::first(1, [slot]);
+    facts
+}
+
+fn drain(node: &str) -> Disruption {
+    Disruption::Drain { node: node.to_owned() }
+}
+
+fn switchover(to: &str) -> Work {
+    Work::new(Switchover::new("pg", to))
+}
+
+fn set_backlog(facts: &mut Facts, node: &str, mebibytes: u64) {
+    report(facts, "a").lag.insert(node.to_owned(), 0);
+    report(facts, "a").details.replay_lag.insert(node.to_owned(), mebibytes << 20);
+    report(facts, node).pace = Some(Pace { replayed: 2 << 20, received: 0 });
+}
+
+#[test]
+fn no_planned_move_destroys_what_only_the_primary_has() {
+    let mut with_table = with_slot();
+    let table = Table::Named { database: "app".to_owned(), name: "public.capture".to_owned() };
+    stakes(&mut report(&mut with_table, "a")).slots = Listed::default();
+    stakes(&mut report(&mut with_table, "a")).unlogged = Listed::first(1, [table]);
+
+    for facts in [with_slot(), with_table] {
+        assert_eq!(rules(&facts, &drain("a")), [Rule::Outage]);
+        assert_eq!(rules(&facts, &drain("b")), []);
+
+        let refused = Dc::begin(facts.clone(), switchover("b")).run(1);
+        assert_eq!(refused.cause, Some(Cause::Refused));
+        assert!(refused.summary.contains("capture"), "{refused:?}");
+
+        assert_eq!(Dc::begin(facts, restart(None, true)).asked(), ["a restart"]);
+    }
+}
+
+#[test]
+fn the_standby_with_a_copy_of_the_slot_takes_over() {
+    let mut facts = with_slot();
+    let failover_slots = ["capture".to_owned()].into();
+    report(&mut facts, "c").profile = Some(Profile { failover_slots, ..Profile::default() });
+
+    assert_eq!(Dc::begin(facts.clone(), restart(None, true)).asked(), ["c switchover"]);
+    assert_eq!(Dc::begin(facts.clone(), switchover("b")).run(1).cause, Some(Cause::Refused));
+
+    // The scores are equal, so the scheduler would promote the first standby.
+    assert_eq!(rules(&facts, &drain("a")), [Rule::Outage]);
+}
+
+#[test]
+fn a_primary_without_an_account_restarts_in_place_but_can_be_upgraded() {
+    let mut facts = with_slot();
+    report(&mut facts, "a").details.stakes = None;
+
+    assert_eq!(rules(&facts, &drain("a")), []);
+    assert_eq!(Dc::begin(facts.clone(), switchover("b")).asked(), ["b switchover"]);
+    assert_eq!(Dc::begin(facts, restart(None, true)).asked(), ["a restart"]);
+}
+
+#[test]
+fn a_move_waits_for_an_account_that_covers_the_latest_writes() {
+    let mut facts = with_slot();
+    let slots = std::mem::take(&mut stakes(&mut report(&mut facts, "a")).slots);
+    stakes(&mut report(&mut facts, "a")).as_of = Some(0);
+
+    let mut dc = Dc::begin(facts, restart(None, true));
+    dc.run(3);
+    assert_eq!(dc.asked(), [""; 0]);
+
+    *stakes(&mut report(&mut dc.facts, "a")) =
+        Stakes { as_of: Some(1), slots, ..Stakes::default() };
+    dc.run(1);
+    assert_eq!(dc.asked(), ["a restart"]);
+}
+
+#[test]
+fn a_switchover_waits_while_the_backlog_shrinks() {
+    let mut facts = with(&[]);
+    set_backlog(&mut facts, "b", 400);
+    let mut dc = Dc::begin(facts, switchover("b"));
+
+    for mebibytes in [300, 200, 100] {
+        set_backlog(&mut dc.facts, "b", mebibytes);
+        let summary = dc.run(50).summary;
+        assert!(summary.contains(&format!("b has {mebibytes}.0 MiB to replay")), "{summary}");
+        assert_eq!(dc.asked(), [""; 0]);
+    }
+
+    set_backlog(&mut dc.facts, "b", 1);
+    dc.run(1);
+    assert_eq!(dc.asked(), ["b switchover"]);
+}
+
+#[test]
+fn a_backlog_that_does_not_shrink_ends_the_switchover_unless_it_is_forced() {
+    let mut facts = with(&[]);
+    set_backlog(&mut facts, "b", 400);
+
+    let mut dc = Dc::begin(facts.clone(), switchover("b"));
+    assert_eq!(dc.run(70).cause, Some(Cause::Refused));
+    assert_eq!(dc.asked(), [""; 0]);
+
+    let forced = Work::new(Switchover::new("pg", "b").accepting_unready(true));
+    assert_eq!(Dc::begin(facts, forced).asked(), ["b switchover"]);
+}
+
+#[test]
+fn a_drain_waits_for_the_backlog_of_the_successor_and_of_the_standby_that_it_needs() {
+    for node in ["b", "c"] {
+        let mut facts = with(&[]);
+        for standby in ["b", "c"] {
+            set_backlog(&mut facts, standby, 0);
+        }
+        assert_eq!(rules(&facts, &drain("a")), []);
+
+        set_backlog(&mut facts, node, 100);
+        assert_eq!(rules(&facts, &drain("a")), [Rule::Replication], "{node}");
+
+        let service = pg(&facts).summarize(NOW.seconds);
+        assert_eq!(service.replay_time(&["b", "c"].into()), Some(Duration::from_secs(50)));
+    }
+}
+
+#[test]
+fn a_switchover_is_refused_if_a_logical_consumer_does_not_catch_up() {
+    let mut facts = with(&[]);
+    report(&mut facts, "a").details.consumers = 1;
+    report(&mut facts, "a").details.subscribers_at = Some(0);
+
+    let result = Dc::begin(facts.clone(), switchover("b")).run(70);
+    assert!(result.summary.contains("has not caught up"), "{result:?}");
+
+    let mut dc = Dc::begin(facts, switchover("b"));
+    report(&mut dc.facts, "a").details.subscribers_at = Some(1);
+    dc.run(1);
+    assert_eq!(dc.asked(), ["b switchover"]);
 }

@@ -20,6 +20,8 @@ use resource_agents_agents::process_tree::{self, Process, ProcessTree};
 use resource_agents_agents::statefile::StateFile;
 
 const POLL: Duration = Duration::from_millis(5);
+/// The end of a long change adds at most this to the outage.
+const POLL_MAX: Duration = Duration::from_millis(100);
 /// Reply timeout. The supervisor replies from a thread that never blocks.
 const ANSWER_TIME: Duration = Duration::from_secs(20);
 /// The same for an order to stop or demote, after which the supervisor is killed.
@@ -52,12 +54,23 @@ fn ask(context: &Context, order: &Order) -> Result<Status, Failure> {
 
 /// Sends a command and returns the status once it has settled or `time` has passed.
 fn settle(context: &Context, order: &Order, time: Duration) -> Result<Status, Failure> {
-    let (began, mut status) = (Instant::now(), ask(context, order)?);
-    while matches!(status, Status::Starting | Status::Changing) && began.elapsed() < time {
-        sleep(POLL.max(began.elapsed() / 100));
+    // A promotion has to return before its timeout while replay goes on, and no other action waits for replay.
+    let replay_time = if matches!(order, Order::Promote) { time / 4 * 3 } else { Duration::ZERO };
+
+    let began = Instant::now();
+    let mut status = ask(context, order)?;
+    loop {
+        let limit = match status {
+            Status::Starting | Status::Changing => time,
+            Status::Replaying => replay_time,
+            _ => Duration::ZERO,
+        };
+        if began.elapsed() >= limit {
+            return Ok(status);
+        }
+        sleep(POLL.max(began.elapsed() / 100).min(POLL_MAX));
         status = ask(context, &Order::Status)?;
     }
-    Ok(status)
 }
 
 fn installed(config: &Config) -> Result<(), Failure> {
@@ -173,7 +186,7 @@ pub(super) fn monitor(context: &Context) -> Result<(), Failure> {
     // The daemon may have been restarted during a promotion.
     match settle(context, &Order::Status, context.timeout() / 2)? {
         Status::Standby | Status::Starting => Ok(()),
-        Status::Primary => Err(Failure::answer(ExitCode::Promoted)),
+        Status::Primary | Status::Replaying => Err(Failure::answer(ExitCode::Promoted)),
         Status::Changing => {
             Err(Failure::new(ExitCode::FailedPromoted, "A role change has not finished"))
         }
@@ -188,6 +201,9 @@ pub(super) fn promote(context: &Context) -> Result<(), Failure> {
     deliver_password(context)?;
     match settle(context, &Order::Promote, context.timeout())? {
         Status::Primary => Ok(()),
+        // After a timeout the cluster would restart the server, which would have to repeat its replay. So the supervisor
+        // completes the promotion by itself, and a monitor reports if that fails.
+        Status::Replaying => Ok(()),
         Status::Failed { reason, .. } => Err(Failure::generic(format!("Not promoted: {reason}"))),
         _ => Err(Failure::generic("The promotion has not finished")),
     }
@@ -262,7 +278,8 @@ fn shut_down(context: &Context, tree: &ProcessTree, deadline: Instant) -> Option
         && Instant::now() < deadline
     {
         sleep(POLL.max(began.elapsed() / 100));
-        status = ask(context, &Order::Status).ok()?;
+        // The socket of a supervisor that has just exited stays open while one of its threads hangs on a disk.
+        status = control::ask(&control::path(context), &Order::Status, END_ANSWER_TIME).ok()?;
     }
     Some(status)
 }

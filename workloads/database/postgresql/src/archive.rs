@@ -247,7 +247,7 @@ fn ask_archiver(instance: &Instance<'_>) -> Option<Answer> {
         from pg_stat_archiver";
 
     instance.local.server.log()?;
-    let rows = instance.sql?.query(QUERY, QUERY_TIME).ok()?;
+    let rows = instance.sql?.query_prepared(&[QUERY], QUERY_TIME).ok()?;
     let [mode, command, library, is_failing, last_file, last_s] = &rows.first()?[..] else {
         return None;
     };

@@ -15,12 +15,15 @@ use crm_attributes::{Change, Update};
 use crm_ipc::Client;
 use database_replication::archive::Progress;
 use database_replication::{Record, Report, Reports, RestoreOrder, Shared, State, names};
-use database_workload::creation;
+use database_workload::{creation, read_address};
 
 use super::processes::as_root;
 
 /// Interval for rereading the record and node list without an event, and for resending unchanged attributes.
 const REFRESH: Duration = Duration::from_secs(5);
+/// The interval for rereading while the supervisor dozes. Only a change of `corosync.conf` comes without an event, and it
+/// matters only to a database that lacks a member.
+const CALM_REFRESH: Duration = Duration::from_secs(60);
 /// Minimum interval between reports in which only the positions changed.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const RECONNECT_AFTER: Duration = Duration::from_millis(200);
@@ -40,7 +43,13 @@ fn problem_name(id: &str) -> String {
 
 /// Removes this node's attributes for a stopped instance.
 pub(super) fn withdraw(id: &str) -> Result<(), crm_ipc::Error> {
-    let public = [names::score(id), names::request(id), names::unready(id), problem_name(id)];
+    let public = [
+        names::score(id),
+        names::read_score(id),
+        names::request(id),
+        names::unready(id),
+        problem_name(id),
+    ];
     let public = public.into_iter().map(|name| update(name, None, false));
     let private =
         [names::report(id), names::restore_order(id)].map(|name| update(name, None, true));
@@ -129,6 +138,24 @@ pub(super) fn close_creation_order(id: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// See [`read_address::upgrade`].
+pub(super) fn upgrade_read_address(id: &str) -> anyhow::Result<()> {
+    let constraint = cib_xml::quoted(&read_address::constraint_id(id));
+    let target = Target::XPath(format!("/cib/configuration/constraints/*[@id={constraint}]"));
+    let operation = Operation::Query { target, no_children: false, paths: false };
+
+    let mut client = connect()?;
+    let xml = match client.ask(&Request::Cib { operation, force: false }) {
+        Ok(Response::Cib(Some(xml))) => xml,
+        Err(crm_ipc::Error::Failed { code: exit::NOSUCH, .. }) => return Ok(()),
+        other => bail!("unexpected response: {:?}", other?),
+    };
+    if let Some(operation) = read_address::upgrade(Doc::parse(&xml)?.root(), id) {
+        client.ask(&Request::Cib { operation, force: false })?;
+    }
+    Ok(())
+}
+
 /// The values that were last sent.
 struct Published {
     at: Instant,
@@ -146,6 +173,7 @@ impl Published {
         Request::UpdateAttributes(vec![
             update(names::report(id), Some(stamped.encode()), true),
             update(names::score(id), self.score.map(|score| score.to_string()), false),
+            update(names::read_score(id), stamped.read_score.map(|score| score.to_string()), false),
             update(names::unready(id), stamped.unready, false),
             update(problem_name(id), stamped.problem, false),
         ])
@@ -287,7 +315,12 @@ impl Cluster {
         }
     }
 
-    pub(super) fn read(&mut self) -> anyhow::Result<Shared> {
+    pub(super) fn read(&mut self, is_calm: bool) -> anyhow::Result<Shared> {
+        let refresh = if is_calm { CALM_REFRESH } else { REFRESH };
+        if self.read_at.is_some_and(|at| at.elapsed() >= refresh) {
+            self.forget();
+        }
+
         let shared = self.read_once()?;
         let Some(record) = &shared.record else { return Ok(shared) };
         if shared.reports.values().all(|report| report.stored <= record.serial) {
@@ -300,8 +333,7 @@ impl Cluster {
     }
 
     fn read_once(&mut self) -> anyhow::Result<Shared> {
-        let is_old = self.read_at.is_none_or(|at| at.elapsed() >= REFRESH);
-        if self.is_outdated.swap(false, Ordering::SeqCst) || is_old {
+        if self.is_outdated.swap(false, Ordering::SeqCst) || self.read_at.is_none() {
             self.read_at = None;
             self.record = self.read_record()?;
             self.is_hands_off = self.read_hands_off()?;
@@ -454,6 +486,9 @@ fn essence(report: &Report) -> Report {
     essence.details.upstream_lag = None;
     essence.details.subscribers_at = None;
     essence.details.archiving = None;
+    if let Some(stakes) = &mut essence.details.stakes {
+        stakes.as_of = stakes.as_of.map(|_| 0);
+    }
     essence.details.progress = essence.details.progress.filter(|_| report.state != State::Copying);
     essence
 }

@@ -270,9 +270,22 @@ impl Directory {
         self.control.as_ref().map(|(_, control)| control.clone()).unwrap_or_default()
     }
 
+    /// Zero until the data has been observed.
+    pub(super) fn segment_bytes(&self) -> u64 {
+        self.control.as_ref().map_or(0, |(_, control)| control.segment_bytes())
+    }
+
     pub(super) fn wal(&self) -> anyhow::Result<Wal> {
-        let bytes = self.control.as_ref().map_or(0, |(_, control)| control.segment_bytes());
-        Wal::list(&self.place.data, bytes)
+        Wal::list(&self.place.data, self.segment_bytes())
+    }
+
+    /// Has the next start, by whomever, begin as a standby.
+    pub(super) fn mark_as_standby(&mut self) -> anyhow::Result<()> {
+        let signal = self.place.data.join(STANDBY_SIGNAL);
+        if !signal.exists() {
+            write_file(&signal, "")?;
+        }
+        self.update(|marker| marker.is_primary = false)
     }
 
     pub(super) fn stored(&self) -> Option<Record> {

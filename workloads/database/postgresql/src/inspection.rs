@@ -1,7 +1,7 @@
 //! Looks for databases that this node cannot serve: their locale, a library or a file is missing.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -9,14 +9,22 @@ use crate::config::Config;
 use crate::diagnosis;
 use crate::observe::QUERY_TIME;
 use crate::sql::{Connection, Error, UNREADABLE};
+use crate::stamps::Stamps;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Each round opens this many databases, in turn, so that a server with thousands is not kept busy.
 const DATABASES_PER_ROUND: usize = 16;
 const DEFECTS_MAX: usize = 8;
+/// How long the databases are left alone while they and the files below stay as they are. Damage within a file has no sign.
+const REST_TIME: Duration = Duration::from_secs(600);
+/// What changes if a locale is removed, or a library with collations is upgraded.
+const SYSTEM_FILES: [&str; 3] =
+    ["/usr/lib/locale", "/usr/lib/locale/locale-archive", "/etc/ld.so.cache"];
+/// How many files are watched at most. With more, the rounds never rest.
+const WATCHED_MAX: usize = 4096;
 
 /// A connection to a template would keep it from being copied. An invalid database has a limit of -2.
-const DATABASES: &str = "select datname from pg_database
+const DATABASES: &str = "select datname, oid from pg_database
                          where datallowconn and not datistemplate and datconnlimit <> -2 order by 1";
 const LIBRARIES: &str = "
     select distinct probin, (select setting from pg_config where name = 'PKGLIBDIR') from pg_proc
@@ -31,6 +39,16 @@ struct Findings {
     defects: BTreeSet<(String, String)>,
     /// The position of the next database.
     next: usize,
+    /// The files that the findings depend on: the libraries, and the directory of each database.
+    files: BTreeSet<PathBuf>,
+}
+
+impl Findings {
+    fn watch(&mut self, file: PathBuf) {
+        if self.files.len() < WATCHED_MAX {
+            self.files.insert(file);
+        }
+    }
 }
 
 /// The rounds of one run of the server, each on a thread.
@@ -39,6 +57,8 @@ pub(super) struct Inspection {
     findings: Findings,
     round: Option<JoinHandle<Result<Findings, Error>>>,
     begun_at: Option<Instant>,
+    /// When the latest pass over all databases began, and the state of their files then.
+    pass: Option<(Instant, Stamps)>,
 }
 
 impl Inspection {
@@ -46,7 +66,8 @@ impl Inspection {
         self.findings.defects.iter().take(DEFECTS_MAX).map(|(_, defect)| defect.clone()).collect()
     }
 
-    pub(super) fn advance(&mut self, config: &Config) {
+    /// `calm_since` is the time since which nothing has been written to any database, if that is known.
+    pub(super) fn advance(&mut self, config: &Config, calm_since: Option<Instant>) {
         if let Some(round) = self.round.take_if(|round| round.is_finished())
             && let Ok(Ok(findings)) = round.join()
         {
@@ -55,28 +76,63 @@ impl Inspection {
 
         // The first round waits too, so that it does not compete with a failover.
         let begun_at = *self.begun_at.get_or_insert_with(Instant::now);
-        if self.round.is_none() && begun_at.elapsed() >= INTERVAL {
-            let (config, findings) = (config.clone(), self.findings.clone());
-            self.round = Some(std::thread::spawn(move || round(&config, findings)));
-            self.begun_at = Some(Instant::now());
+        if self.round.is_some() || begun_at.elapsed() < INTERVAL {
+            return;
         }
+        self.begun_at = Some(Instant::now());
+
+        if self.findings.next == 0 {
+            let stamps = self.stamps();
+            if self.may_rest(calm_since, &stamps) {
+                return;
+            }
+            self.pass = Some((Instant::now(), stamps));
+        }
+        let config = config.clone();
+        let findings = self.findings.clone();
+        self.round = Some(std::thread::spawn(move || round(&config, findings)));
+    }
+
+    fn stamps(&self) -> Stamps {
+        let files = self.findings.files.iter().cloned().chain(SYSTEM_FILES.map(PathBuf::from));
+        Stamps::of(&Vec::from_iter(files))
+    }
+
+    /// Whether another pass would find the same as the last one. A defect may be repaired in ways that leave no sign.
+    fn may_rest(&self, calm_since: Option<Instant>, stamps: &Stamps) -> bool {
+        let (Some(calm_since), Some((began, earlier))) = (calm_since, &self.pass) else {
+            return false;
+        };
+        *began > calm_since
+            && began.elapsed() < REST_TIME
+            && earlier == stamps
+            && self.findings.defects.is_empty()
+            && self.findings.files.len() < WATCHED_MAX
     }
 }
 
 fn round(config: &Config, mut findings: Findings) -> Result<Findings, Error> {
     let sql = Connection::open(config, QUERY_TIME)?;
-    let mut databases: Vec<String> =
-        sql.query(DATABASES, QUERY_TIME)?.into_iter().flatten().collect();
+    let rows = sql.query(DATABASES, QUERY_TIME)?;
     sql.close();
-    // The client cannot name such a database, which is no defect of the server.
-    databases.retain(|name| name != UNREADABLE);
+
+    let mut databases = Vec::new();
+    for row in rows {
+        let [name, oid] = &row[..] else { continue };
+        // The client cannot name such a database, which is no defect of the server.
+        if name != UNREADABLE {
+            databases.push(name.clone());
+            findings.watch(config.place.data.join("base").join(oid));
+        }
+    }
 
     findings.defects.retain(|(database, _)| databases.contains(database));
     let first = if findings.next < databases.len() { findings.next } else { 0 };
-    findings.next = first + DATABASES_PER_ROUND;
+    let next = first + DATABASES_PER_ROUND;
+    findings.next = if next < databases.len() { next } else { 0 };
 
     for database in databases.iter().skip(first).take(DATABASES_PER_ROUND) {
-        let defects = match inspect(config, database) {
+        let defects = match inspect(config, database, &mut findings) {
             Ok(defects) => defects,
             Err(error) => match diagnosis::rejection(&error) {
                 Some(rejection) => {
@@ -92,15 +148,17 @@ fn round(config: &Config, mut findings: Findings) -> Result<Findings, Error> {
     Ok(findings)
 }
 
-fn inspect(config: &Config, database: &str) -> Result<Vec<String>, Error> {
+fn inspect(config: &Config, database: &str, findings: &mut Findings) -> Result<Vec<String>, Error> {
     let sql = Connection::to_database(config, database, QUERY_TIME)?;
     let mut defects = Vec::new();
 
     for row in sql.query(LIBRARIES, QUERY_TIME)? {
         let [library, directory] = &row[..] else { continue };
         let path = library.replace("$libdir", directory);
-        if !Path::new(&path).exists() && !Path::new(&format!("{path}.so")).exists() {
-            defects.push(format!("it lacks the library {library}"));
+        let mut files = [format!("{path}.so"), path].map(PathBuf::from).into_iter();
+        match files.find(|file| file.exists()) {
+            Some(file) => findings.watch(file),
+            None => defects.push(format!("it lacks the library {library}")),
         }
     }
     if sql.query(HAS_OTHER_COLLATION, QUERY_TIME)? == [["t"]] {

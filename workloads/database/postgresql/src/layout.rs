@@ -27,6 +27,8 @@ const INCOMING: &str = "systole-copy";
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Layout {
+    /// The data directory when it last had complete data.
+    data: Option<PathBuf>,
     /// The target of the link `pg_wal`.
     pub(super) wal: Option<PathBuf>,
     /// The location of each tablespace, by its OID.
@@ -47,6 +49,18 @@ impl Layout {
         write_if_changed(&place.home.join(FILE), &serde_json::to_string(self)?)
     }
 
+    /// Where the data still is, if `data_dir` has been changed without moving it.
+    pub(super) fn moved_data(place: &Place) -> Option<database_replication::MovedData> {
+        let former = Layout::read(place).data?;
+        if former == place.data || !former.join(CONTROL_FILE).exists() {
+            return None;
+        }
+        Some(database_replication::MovedData {
+            former: former.display().to_string(),
+            configured: place.data.display().to_string(),
+        })
+    }
+
     /// Records the layout of complete data, in case it is wiped by hand.
     pub(super) fn remember(place: &Place) -> anyhow::Result<Layout> {
         let mut layout = Layout::read(place);
@@ -54,6 +68,7 @@ impl Layout {
             return Ok(layout);
         }
 
+        layout.data = Some(place.data.clone());
         let mut links = aside::links(&place.data);
         layout.wal = links.remove(Path::new("pg_wal"));
         layout.tablespaces.clear();

@@ -62,6 +62,11 @@ impl Logins {
         Logins { own, hba_file: locate("hba_file", "pg_hba.conf"), ident_file, follow_user }
     }
 
+    /// The user's files.
+    pub(super) fn sources(&self) -> [PathBuf; 2] {
+        [self.hba_file.clone(), self.ident_file.clone()]
+    }
+
     fn rules(&self) -> String {
         format!("{}\n{}", list::split(&self.own).join("\n"), read_anchored(&self.hba_file))
     }

@@ -1,15 +1,22 @@
 //! Periodic maintenance of a running server: the replication role, and the check of its settings.
 
-use std::path::PathBuf;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 
+use database_replication::Profile;
+use database_replication::stakes::{Exemption, Origin};
 use database_replication::vacuum::Horizon;
-use database_replication::{Durability, Profile};
 use postgres_protocol::password::scram_sha_256;
 
+use super::census::WAITING_VALUES;
 use super::config::Config;
 use super::observe::QUERY_TIME;
 use super::settings::{AUTO_FILE, ROLE, own_file};
 use super::sql::{Connection, Error, literal};
+
+/// The rules are part of each report, which all members read several times a second.
+const RULES_MAX: usize = 32;
+const RULE_LENGTH_MAX: usize = 200;
 
 /// The configured values, so that a pending restart is no difference; and the rules for clients on the network.
 const PROFILE: &str = "
@@ -73,44 +80,61 @@ pub(super) struct Checked {
     pub(super) profile: Option<Profile>,
     pub(super) is_logical: bool,
     pub(super) problem: Option<String>,
+    /// The lines with which commits wait for no standby's disk.
+    pub(super) exemptions: Vec<Exemption>,
+    /// See [`Details::access_rules`](database_replication::Details::access_rules).
+    pub(super) access_rules: Option<Vec<String>>,
+    /// The files of the configuration, and the directories from which it includes some.
+    pub(super) files: Vec<PathBuf>,
     pub(super) log_directory: Option<PathBuf>,
     /// For a primary.
     pub(super) vacuum_problems: Vec<String>,
 }
 
+impl Checked {
+    fn note_file(&mut self, file: &Path, config: &Config) {
+        self.files.push(file.to_owned());
+
+        // The other files in these two directories change for other reasons.
+        if let Some(directory) = file.parent()
+            && directory != config.place.data
+            && directory != config.place.home
+            && !self.files.iter().any(|known| known == directory)
+        {
+            self.files.push(directory.to_owned());
+        }
+    }
+}
+
 pub(super) fn check_settings(sql: &Connection, config: &Config) -> Result<Checked, Error> {
-    // This session overrides `synchronous_commit`, so query the file settings. `pending_restart` stays set
-    // for a setting that was added to the files and removed again.
+    // `pending_restart` stays set for a setting that was added to the files and removed again.
     let rows = sql.query(
         "select name, 'pending' from pg_settings where pending_restart
          and (source = 'configuration file' or lower(name) in (select lower(name) from pg_file_settings));
          select 'log_directory', current_setting('log_directory') where current_setting('logging_collector')::bool;
          select 'wal_level', current_setting('wal_level');
-         select name, lower(setting) from pg_file_settings
-         where name in ('synchronous_commit', 'fsync') and applied;
+         select distinct 'file', sourcefile from pg_file_settings order by 2 limit 32;
          select 'hba', error from pg_hba_file_rules where error is not null",
         QUERY_TIME,
     )?;
-    let (mut checked, is_async) =
-        (Checked::default(), config.policy.durability == Durability::Async);
+
+    let mut checked = Checked::default();
     for row in rows {
         let [name, value] = &row[..] else { continue };
         match (name.as_str(), value.as_str()) {
             (_, "pending") => checked.pending_restart.push(name.clone()),
             ("wal_level", level) => checked.is_logical = level == "logical",
             ("log_directory", path) => checked.log_directory = Some(config.place.data.join(path)),
+            ("file", path) => checked.note_file(Path::new(path), config),
             ("hba", error) => {
                 checked.problem = Some(format!("a line for pg_hba.conf is invalid: {error}"))
-            }
-            (_, "off" | "false" | "no" | "0" | "local" | "remote_write") if !is_async => {
-                checked.problem = Some(format!(
-                    "acknowledged commits can be lost with {name}={value}: remove that, or set durability=async"
-                ));
             }
             _ => {}
         }
     }
 
+    checked.exemptions = exemptions(sql, config)?;
+    checked.access_rules = Some(access_rules(sql)?);
     checked.overridden = overridden(sql, config)?;
     checked.profile = Some(profile(sql)?);
     Ok(checked)
@@ -126,6 +150,59 @@ pub(super) fn horizon(sql: &Connection) -> Result<Horizon, Error> {
         frozen_age: frozen_age.parse().unwrap_or(0),
         freeze_at: freeze_at.parse().unwrap_or(u64::MAX),
     })
+}
+
+/// This session overrides `synchronous_commit`, so the files are queried. Their last line for a setting counts.
+fn exemptions(sql: &Connection, config: &Config) -> Result<Vec<Exemption>, Error> {
+    let query = format!(
+        "select * from (
+             select distinct on (lower(name)) lower(name) as name, lower(setting) as value, sourcefile
+             from pg_file_settings where lower(name) in ('synchronous_commit', 'fsync') and error is null
+             order by lower(name), seqno desc) lines
+         where case name when 'fsync' then value ~ '^(of|f|n|0)' else value not in {WAITING_VALUES} end"
+    );
+
+    let mut found = Vec::new();
+    for row in sql.query(&query, QUERY_TIME)? {
+        let [name, value, file] = &row[..] else { continue };
+        let origin = if Path::new(file) == own_file(config) {
+            Origin::Parameter
+        } else if Path::new(file).ends_with(AUTO_FILE) {
+            Origin::AlterSystem
+        } else {
+            Origin::Path(file.clone())
+        };
+        found.push(Exemption::File { name: name.clone(), value: value.clone(), origin });
+    }
+    Ok(found)
+}
+
+/// The options are left out, because they may contain a password.
+fn access_rules(sql: &Connection) -> Result<Vec<String>, Error> {
+    let query = format!(
+        "select type, array_to_string(database, ','), array_to_string(user_name, ','), address, netmask, auth_method
+         from pg_hba_file_rules where error is null and user_name <> '{{{ROLE}}}' limit {}",
+        RULES_MAX + 1
+    );
+
+    let mut rules = Vec::new();
+    for row in sql.query(&query, QUERY_TIME)? {
+        let [kind, databases, users, address, mask, method] = &row[..] else { continue };
+        if rules.len() == RULES_MAX {
+            rules.push("(the view pg_hba_file_rules has further rules)".to_owned());
+            break;
+        }
+
+        let network = match mask.parse() {
+            Ok(IpAddr::V4(mask)) => format!(" {address}/{}", mask.to_bits().leading_ones()),
+            Ok(IpAddr::V6(mask)) => format!(" {address}/{}", mask.to_bits().leading_ones()),
+            Err(_) if address.is_empty() => String::new(),
+            Err(_) => format!(" {address}"),
+        };
+        let rule = format!("{kind} {databases} {users}{network} {method}");
+        rules.push(common_text::shortened(&rule, RULE_LENGTH_MAX).into_owned());
+    }
+    Ok(rules)
 }
 
 fn overridden(sql: &Connection, config: &Config) -> Result<Vec<String>, Error> {

@@ -18,8 +18,7 @@ pub(super) const QUERY_TIME: Duration = Duration::from_secs(5);
 /// A WAL receiver counts as streaming after this long. One whose request is rejected exits sooner.
 const STREAMING_AFTER: Duration = Duration::from_millis(100);
 
-/// Query the receiver first: the positions are only final if it had exited before they were read.
-const STATE: &str = "
+const PROCESSES: &str = "
     select (select pid from pg_stat_wal_receiver),
            (select status from pg_stat_wal_receiver),
            max(pid) filter (where backend_type = 'startup'),
@@ -40,11 +39,13 @@ const STATE: &str = "
            (select string_agg(pid || '@' || coalesce(backend_xid::text, ''), ' ')
             from (select pid, backend_xid from pg_stat_activity
                   where wait_event = 'SyncRep' order by query_start limit 16) oldest)
-    from pg_stat_activity;
+    from pg_stat_activity";
+const POSITIONS: &str = "
     select r, case when r then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end,
            pg_last_wal_receive_lsn(), redo_lsn, timeline_id, current_setting('synchronous_standby_names'),
-           case when r then pg_is_wal_replay_paused() end
-    from pg_is_in_recovery() r, pg_control_checkpoint();
+           case when r then pg_is_wal_replay_paused() end, pg_conf_load_time()
+    from pg_is_in_recovery() r, pg_control_checkpoint()";
+const SENDERS: &str = "
     select application_name, state, flush_lsn, replay_lsn, pid
     from pg_stat_replication where flush_lsn is not null and usename =";
 
@@ -73,7 +74,10 @@ pub(super) struct Observer {
     /// A standby's offset at the last observation.
     replayed: u64,
     session_pid: Option<i32>,
+    pub(super) startup_pid: Option<i32>,
     startup: Sample,
+    /// When the server has last read its configuration.
+    pub(super) loaded_at: String,
     pub(super) replay: Replay,
     pub(super) receiver_pid: Option<i32>,
     /// A session waits to write WAL.
@@ -108,7 +112,9 @@ impl Observer {
         sql: &Connection,
         known: &Known<'_>,
     ) -> anyhow::Result<Server> {
-        let rows = sql.query(&format!("{STATE} '{ROLE}'"), QUERY_TIME)?;
+        // The receiver is queried first: the positions are only final if it had exited before they were read.
+        let senders = format!("{SENDERS} '{ROLE}'");
+        let rows = sql.query_prepared(&[PROCESSES, POSITIONS, &senders], QUERY_TIME)?;
         let [first, second, senders @ ..] = &rows[..] else {
             bail!("the server's state is incomplete")
         };
@@ -127,7 +133,7 @@ impl Observer {
                 subscribers_at,
                 waiting_commits,
             ],
-            [recovers, end, received, redo, checkpoint, names, is_paused],
+            [recovers, end, received, redo, checkpoint, names, is_paused, loaded_at],
         ) = (&first[..], &second[..])
         else {
             bail!("the server's state has unexpected columns");
@@ -157,7 +163,9 @@ impl Observer {
         self.subscribers_at = offset(subscribers_at);
         self.upstream_lag = offset(upstream_end).map(|theirs| theirs.saturating_sub(end));
         self.fork = wal.fork_before(position);
-        self.replay = self.judge_replay(startup.parse().ok(), waits_for);
+        self.loaded_at.clone_from(loaded_at);
+        self.startup_pid = startup.parse().ok();
+        self.replay = self.judge_replay(waits_for);
         if recovers != "t" {
             let mut links = BTreeMap::new();
             for row in senders {
@@ -208,8 +216,8 @@ impl Observer {
         }
     }
 
-    fn judge_replay(&mut self, startup: Option<i32>, waits_for: &str) -> Replay {
-        let Some(pid) = startup else { return Replay::Active };
+    fn judge_replay(&mut self, waits_for: &str) -> Replay {
+        let Some(pid) = self.startup_pid else { return Replay::Active };
         let earlier = std::mem::replace(&mut self.startup, Sample::of(pid));
         let has_conflict =
             matches!(waits_for, "Lock" | "BufferPin") || waits_for.starts_with("RecoveryConflict");

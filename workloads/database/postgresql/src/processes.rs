@@ -3,14 +3,17 @@
 use std::ffi::CString;
 use std::fs;
 use std::io::ErrorKind;
+use std::os::fd::{AsFd, FromRawFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid, User, geteuid, getresuid, initgroups, setresgid, setresuid};
+use resource_agents_agents::process_tree::Process;
 
 use crate::activity::Sample;
 
@@ -55,6 +58,44 @@ fn shares_directory(pid: i32, data: &Path) -> bool {
 pub(super) fn is_titled(pid: i32, kind: &str) -> bool {
     let title = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     String::from_utf8_lossy(&title).contains(&format!(": {kind} "))
+}
+
+/// Whether a process of the server has a title. The postmaster has none, and neither has a connection until its client
+/// has sent a request that the server accepts.
+pub(super) fn has_title(pid: i32) -> bool {
+    fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|title| title.starts_with(b"postgres: "))
+}
+
+/// The children of a process that has one thread.
+pub(super) fn children(pid: i32) -> Vec<i32> {
+    if let Ok(list) = common_fs::processes::read_text(pid, &format!("task/{pid}/children")) {
+        return list.split_whitespace().flat_map(str::parse).collect();
+    }
+
+    // Not every kernel has that file.
+    let all = Process::all().unwrap_or_default().into_iter();
+    all.filter(|process| process.parent == pid).map(|process| process.pid).collect()
+}
+
+/// Blocks until a process has exited.
+pub(super) fn await_exit(pid: i32) {
+    /// For a kernel without process descriptors.
+    const EXIT_POLL: Duration = Duration::from_millis(50);
+
+    // SAFETY: the call has no pointers.
+    let descriptor = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
+    if let Ok(descriptor @ 0..) = i32::try_from(descriptor) {
+        // SAFETY: the descriptor is new, and has no other owner.
+        let descriptor = unsafe { OwnedFd::from_raw_fd(descriptor) };
+        let mut waits = [PollFd::new(descriptor.as_fd(), PollFlags::POLLIN)];
+        if poll(&mut waits, PollTimeout::NONE).is_ok() {
+            return;
+        }
+    }
+
+    while exists(pid) {
+        sleep(EXIT_POLL);
+    }
 }
 
 /// Whether the postmaster has finished its startup, and is not shutting down.

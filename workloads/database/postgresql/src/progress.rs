@@ -7,9 +7,8 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -25,6 +24,9 @@ const FILE: &str = "progress.json";
 const WRITE_PAUSE: Duration = Duration::from_millis(50);
 /// The same for new positions beside the CIB, whose own writes should not queue behind them.
 const NODE_WRITE_PAUSE: Duration = Duration::from_secs(1);
+/// How long a stop waits for the last writes. The disk of the CIB may hang, and no standby is promoted before the stop has
+/// ended. Files that miss these writes are no older than after a power cut.
+const FINISH_TIME: Duration = Duration::from_secs(2);
 
 /// The content of either file.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -180,7 +182,8 @@ impl ProgressFiles {
 pub(super) struct ProgressWriter {
     latest: Arc<Mutex<Progress>>,
     wake: SyncSender<()>,
-    thread: JoinHandle<()>,
+    /// Is disconnected when the thread has ended.
+    ended: Receiver<()>,
 }
 
 impl ProgressWriter {
@@ -188,8 +191,9 @@ impl ProgressWriter {
         let latest = Arc::new(Mutex::new(files.latest().clone()));
         let shared = Arc::clone(&latest);
         let (wake, woken) = sync_channel(1);
+        let (running, ended) = sync_channel(0);
 
-        let thread = std::thread::Builder::new().spawn(move || {
+        std::thread::Builder::new().spawn(move || {
             for () in woken {
                 let progress = shared.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 if files.save(progress, Instant::now()) {
@@ -197,8 +201,9 @@ impl ProgressWriter {
                 }
             }
             files.close();
+            drop(running);
         })?;
-        Ok(ProgressWriter { latest, wake, thread })
+        Ok(ProgressWriter { latest, wake, ended })
     }
 
     /// Never blocks. A write that has failed or was postponed is retried by the next call.
@@ -208,10 +213,10 @@ impl ProgressWriter {
         let _ = self.wake.try_send(());
     }
 
-    /// Waits for the last write.
+    /// Waits for the last write, for at most [`FINISH_TIME`].
     pub(super) fn finish(self) {
         drop(self.wake);
-        let _ = self.thread.join();
+        let _ = self.ended.recv_timeout(FINISH_TIME);
     }
 }
 

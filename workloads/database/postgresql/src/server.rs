@@ -13,11 +13,11 @@ use nix::sys::signal::{SigSet, Signal};
 use super::activity::{Sample, transfers};
 use super::archive::ServerArchiver;
 use super::config::Config;
-use super::directory::{Control, Directory, RECOVERY_SIGNAL, STANDBY_SIGNAL, write_file};
+use super::directory::{Control, Directory, RECOVERY_SIGNAL};
 use super::installation::{Installation, output};
 use super::journal::Journal;
 use super::observe::QUERY_TIME;
-use super::processes::{end_server, is_titled, of_server, resume_server, signal};
+use super::processes::{end_server, has_title, is_titled, of_server, resume_server, signal};
 use super::senders;
 use super::server_log::last_error;
 use super::settings::main_file;
@@ -100,10 +100,7 @@ impl Postmaster {
             let wal = directory.wal()?;
             wal.forget_skips()?;
             wal.complete_first_segment()?;
-            if !data.join(STANDBY_SIGNAL).exists() {
-                write_file(&data.join(STANDBY_SIGNAL), "")?;
-            }
-            directory.update(|marker| marker.is_primary = false)?;
+            directory.mark_as_standby()?;
             let control = Control::read(installation, data)?;
             for (name, recorded) in AT_LEAST.map(|(name, field)| (name, control.number(field))) {
                 let configured = output(server().args(["-C", name]))?;
@@ -188,10 +185,19 @@ impl Postmaster {
             return;
         }
 
-        let activity = stopping.observe(installation, &self.data);
-        if activity == Activity::Archiving {
+        let activity = stopping.observe(installation, &self.data, self.pid);
+        if matches!(activity, Activity::Archiving | Activity::Finished) {
             // The server will never write again, so a promotion need not wait for its exit.
             self.role = Role::Standby;
+        }
+        if activity == Activity::Finished {
+            // Before version 18, the postmaster waits for a connection that has arrived during the shutdown, until its
+            // client sends a request.
+            for pid in of_server(&self.data) {
+                if pid != self.pid && !has_title(pid) {
+                    signal(pid, Signal::SIGTERM);
+                }
+            }
         }
 
         // This is repeated, because a sender can block once more while it reports its exit.
@@ -248,27 +254,30 @@ impl Stopping {
         self.shutdown.needless(elapsed, &senders, is_handed_over)
     }
 
-    fn observe(&mut self, installation: &Installation, data: &Path) -> Activity {
+    fn observe(&mut self, installation: &Installation, data: &Path, postmaster: i32) -> Activity {
         self.observed_at = Instant::now();
-        let pids = of_server(data);
-        let runs = |kind: &str| pids.iter().any(|pid| is_titled(*pid, kind));
-        if (runs("archiver") || runs("walsender"))
+
+        // Refusing and logging connection attempts is no progress.
+        let mut workers = of_server(data);
+        workers.retain(|pid| *pid != postmaster && has_title(*pid) && !is_titled(*pid, "logger"));
+
+        let runs = |kind: &str| workers.iter().any(|pid| is_titled(*pid, kind));
+        if (workers.is_empty() || runs("archiver") || runs("walsender"))
             && let Ok(control) = Control::read(installation, data)
             && control.is_shut_down()
         {
+            if workers.is_empty() {
+                return Activity::Finished;
+            }
             if !runs("walsender") {
                 return Activity::Archiving;
             }
             self.checkpoint = Some(control.reached());
         }
 
-        // Refusing and logging connection attempts is no progress.
-        let postmaster = crate::processes::lock_line::<i32>(data, 0);
-        let workers =
-            pids.iter().filter(|pid| Some(**pid) != postmaster && !is_titled(**pid, "logger"));
         let earlier = std::mem::take(&mut self.transfers);
         let mut is_busy = false;
-        for &pid in workers {
+        for pid in workers {
             let sample = Sample::of(pid);
             is_busy |= sample.is_runnable() || sample.awaits_storage();
             self.transfers.push(transfers(pid));

@@ -145,6 +145,8 @@ pub(super) struct Replication {
     pub(super) is_logical: bool,
     /// WAL awaits archiving, which does not keep a standby from recycling it.
     pub(super) keeps_wal: bool,
+    /// See [`Deadline::bypasses_archive`](database_replication::restore_command::Deadline::bypasses_archive).
+    pub(super) bypasses_archive: bool,
     pub(super) delay: Duration,
 }
 
@@ -316,6 +318,9 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
     }
     if !state.is_primary && state.keeps_wal {
         set("wal_keep_size", "1TB");
+    }
+    if !state.is_primary && state.bypasses_archive {
+        set("restore_command", "");
     }
     if !state.is_primary && state.upstream.is_none() {
         // Reach the final position quickly, and keep the WAL that a rewind needs.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use database_replication::slots::{self, Change, Decoding, Slot, View};
+use database_replication::stakes::{ConsumerSlot, FAILOVER_SLOTS_SINCE, Listed};
 use database_replication::{Position, Reports, State};
 
 use crate::config::Config;
@@ -14,6 +15,7 @@ use crate::directory::write_file;
 use crate::observe::QUERY_TIME;
 use crate::settings::slot;
 use crate::sql::{Connection, Error, literal};
+use crate::stamps::Stamps;
 use crate::{feedback, untrusted};
 
 /// The creation of a logical slot waits for all open transactions.
@@ -38,8 +40,10 @@ pub(super) struct Slots {
     pub(super) report: BTreeMap<String, Option<u64>>,
     /// See [`Profile::failover_slots`](database_replication::Profile::failover_slots).
     pub(super) for_failover: BTreeSet<String>,
-    /// See [`Details::logical_slots`](database_replication::Details::logical_slots).
-    pub(super) logical: BTreeSet<String>,
+    /// See [`Stakes::slots`](database_replication::stakes::Stakes::slots).
+    pub(super) of_consumers: Listed<ConsumerSlot>,
+    /// The directory of the slots when they were last listed.
+    listed: Stamps,
     lost: Vec<String>,
     abandoned: Vec<String>,
     idle_since: BTreeMap<String, Instant>,
@@ -53,6 +57,10 @@ fn memory_file(config: &Config) -> PathBuf {
     config.place.home.join("slots.json")
 }
 
+fn stamps(config: &Config) -> Stamps {
+    Stamps::of(&[config.place.data.join("pg_replslot")])
+}
+
 impl Slots {
     pub(super) fn open(config: &Config) -> Slots {
         let text = untrusted::read(&memory_file(config)).unwrap_or_default();
@@ -60,7 +68,8 @@ impl Slots {
             known: serde_json::from_slice(&text).unwrap_or_default(),
             report: BTreeMap::new(),
             for_failover: BTreeSet::new(),
-            logical: BTreeSet::new(),
+            of_consumers: Listed::default(),
+            listed: Stamps::default(),
             lost: Vec::new(),
             abandoned: Vec::new(),
             idle_since: BTreeMap::new(),
@@ -96,6 +105,11 @@ impl Slots {
         self.creation.take_if(|(_, creation)| creation.is_finished());
     }
 
+    /// Whether a slot may have been created or dropped since the last [`Slots::maintain`].
+    pub(super) fn have_changed(&self, config: &Config) -> bool {
+        self.listed != Stamps::default() && self.listed != stamps(config)
+    }
+
     fn track_idleness(&mut self, existing: &mut BTreeMap<String, Slot>) {
         self.idle_since.retain(|name, _| existing.get(name).is_some_and(|slot| !slot.is_active));
         for (name, slot) in existing.iter_mut().filter(|(_, slot)| !slot.is_active) {
@@ -114,6 +128,7 @@ impl Slots {
         let others = instance.nodes.iter().filter(|node| *node != instance.node);
         let needs = |node: &String| reports.get(node).map(|report| report.needs);
         let members = &others.map(|node| (slot(node), needs(node))).collect();
+        self.listed = stamps(config);
         let mut existing = list(sql, instance.version)?;
         self.track_idleness(&mut existing);
         let existing = &existing;
@@ -122,11 +137,7 @@ impl Slots {
         let usable = existing.iter().filter(|(_, slot)| slot.fails_over && !slot.is_lost);
         self.for_failover = usable.map(|(name, _)| name.clone()).collect();
 
-        let is_kept = |name: &&String| {
-            existing.get(*name).is_some_and(|slot| !slot.is_physical && !slot.is_lost)
-        };
-        self.logical =
-            config.slots.iter().map(|slot| &slot.name).filter(is_kept).cloned().collect();
+        self.of_consumers = slots::of_consumers(existing, &config.slots);
 
         let mut known = self.known.clone();
         let plan = slots::plan(&view, &mut known);
@@ -183,19 +194,23 @@ impl Slots {
 }
 
 fn list(sql: &Connection, version: u32) -> Result<BTreeMap<String, Slot>, Error> {
-    let failover =
-        if version >= 17 { "failover, synced and pg_is_in_recovery()" } else { "false, false" };
+    let failover = if version >= FAILOVER_SLOTS_SINCE {
+        "failover, synced and pg_is_in_recovery()"
+    } else {
+        "false, false"
+    };
     // A logical slot without a confirmed position is still being created, and vanishes if that fails.
     let query = format!(
         "select slot_name, slot_type, active, restart_lsn, wal_status, {failover},
-                coalesce(xmin, catalog_xmin) is not null and wal_status is distinct from 'lost'
+                coalesce(xmin, catalog_xmin) is not null and wal_status is distinct from 'lost', database
          from pg_replication_slots
          where not temporary and (slot_type = 'physical' or confirmed_flush_lsn is not null)"
     );
 
     let mut slots = BTreeMap::new();
-    for row in sql.query(&query, QUERY_TIME)? {
-        let [name, kind, is_active, restart, status, fails_over, is_copy, holds_back] = &row[..]
+    for row in sql.query_prepared(&[&query], QUERY_TIME)? {
+        let [name, kind, is_active, restart, status, fails_over, is_copy, holds_back, database] =
+            &row[..]
         else {
             continue;
         };
@@ -208,6 +223,7 @@ fn list(sql: &Connection, version: u32) -> Result<BTreeMap<String, Slot>, Error>
             is_copy: is_copy == "t",
             holds_back_vacuum: holds_back == "t",
             idle: Duration::ZERO,
+            database: database.clone(),
         };
         slots.insert(name.clone(), slot);
     }
@@ -220,7 +236,7 @@ fn create_logical(
     name: &str,
     decoding: &Decoding,
 ) -> Result<(), Error> {
-    let failover = if version >= 17 { ", failover => true" } else { "" };
+    let failover = if version >= FAILOVER_SLOTS_SINCE { ", failover => true" } else { "" };
     let create = format!(
         "select pg_create_logical_replication_slot({}, {}{failover})",
         literal(name),

@@ -1,5 +1,6 @@
 //! Blocking queries on the local server, with timeouts.
 
+use std::cell::RefCell;
 use std::fmt;
 use std::path::Path;
 use std::time::Duration;
@@ -69,6 +70,8 @@ pub(super) type Row = Vec<String>;
 pub(super) struct Connection {
     client: Client,
     runtime: Runtime,
+    /// The text of each prepared statement, whose name has its index.
+    prepared: RefCell<Vec<String>>,
 }
 
 impl Connection {
@@ -145,7 +148,8 @@ impl Connection {
             Ok::<Client, Error>(client)
         };
         let client = runtime.block_on(async { timeout(time, connect).await });
-        Ok(Connection { client: client.map_err(|_| Error::TimedOut)??, runtime })
+        let client = client.map_err(|_| Error::TimedOut)??;
+        Ok(Connection { client, runtime, prepared: RefCell::default() })
     }
 
     /// The rows of all statements.
@@ -161,6 +165,31 @@ impl Connection {
             _ => None,
         };
         Ok(done.map_err(|_| Error::TimedOut)??.into_iter().filter_map(row).collect())
+    }
+
+    /// As [`Connection::query`], for a fixed set of statements that are repeated. Planning a query on the statistics views
+    /// costs the server several times as much as running it.
+    pub(super) fn query_prepared(
+        &self,
+        statements: &[&str],
+        time: Duration,
+    ) -> Result<Vec<Row>, Error> {
+        let mut prepared = self.prepared.take();
+        // After an error it is unknown which statements the server has, so all are prepared anew.
+        let mut script =
+            if prepared.is_empty() { "deallocate all;".to_owned() } else { String::new() };
+        for statement in statements {
+            let index = prepared.iter().position(|known| known == statement).unwrap_or_else(|| {
+                script += &format!("prepare systole_{} as {statement};", prepared.len());
+                prepared.push((*statement).to_owned());
+                prepared.len() - 1
+            });
+            script += &format!("execute systole_{index};");
+        }
+
+        let rows = self.query(&script, time)?;
+        self.prepared.replace(prepared);
+        Ok(rows)
     }
 
     pub(super) fn is_closed(&self) -> bool {

@@ -4,10 +4,13 @@
 //! Each step of the loop reads the state that the members share through the cluster, observes the local server, steps
 //! the member, executes the member's action, and publishes the member's report.
 //!
+//! While nothing happens, most steps are saved: see [`doze`].
+//!
 //! Only the loop changes the member. Other threads run slow jobs and receive the agent's orders, and send an [`Event`]
 //! to the loop. The agent's actions get their answer from the [`Monitor`], so they never wait for a step.
 
 mod configure;
+mod doze;
 mod duties;
 mod effects;
 mod report;
@@ -24,15 +27,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, anyhow, bail};
 use database_replication::login::Refusal;
 use database_replication::monitor::{Faults, Monitor, Publication};
+use database_replication::restore_command::Deadline;
 use database_replication::shutdown::Shutdown;
 use database_replication::{Data, Decision, Job, Local, Member, Position, Report};
 use database_replication::{Request, Role, Server, Shared, State};
 
+use self::doze::Calm;
 use super::archive::Archive;
+use super::census::Census;
 use super::cluster::{self, Cluster};
 use super::config::Config;
 use super::control::{self, Order, Status};
-use super::directory::{Control, Directory};
+use super::directory::{Control, Directory, system};
 use super::histories::Comparison;
 use super::inspection::Inspection;
 use super::installation::Installation;
@@ -53,7 +59,7 @@ use super::settings::{self, Replication};
 use super::slots::Slots;
 use super::sql::Connection;
 use super::watchdog::Watchdog;
-use super::{METADATA, diagnosis, jobs, room};
+use super::{METADATA, diagnosis, jobs, processes, room};
 use resource_agents_agents::ocf::Context;
 
 /// The pause between steps while the member is not steady and something has changed within [`BUSY_TIME`].
@@ -68,8 +74,6 @@ const PAUSE_AFTER_ACTION: Duration = Duration::from_millis(1);
 const EVENTS_MAX: usize = 64;
 /// The longest pause of a primary, which bounds the age of what it remembers as acknowledged.
 const PRIMARY_PAUSE: Duration = Duration::from_millis(200);
-/// How often a pausing standby checks that its WAL receiver exists.
-const RECEIVER_POLL: Duration = Duration::from_millis(50);
 /// How long after a change the pauses stay shorter.
 const BUSY_TIME: Duration = Duration::from_secs(2);
 /// The interval of the periodic work in [`upkeep`].
@@ -130,6 +134,7 @@ struct Supervisor {
     poolers: Poolers,
     slots: Slots,
     inspection: Inspection,
+    census: Census,
     logins: Logins,
 
     /// The server's main process, from its start until its exit has been handled.
@@ -137,7 +142,10 @@ struct Supervisor {
     /// The supervisor's own session with the server.
     sql: Option<Connection>,
     observer: Observer,
+    /// The WAL receiver whose exit a thread waits for.
+    awaited_receiver: Option<i32>,
     refusals: Refusals,
+    restore_deadline: Deadline,
     self_test: SelfTest,
     outside: Evidence,
     comparison: Comparison,
@@ -166,6 +174,10 @@ struct Supervisor {
     /// The number of requests to reload, and why the latest has failed.
     reloads: u32,
     reload_error: Option<String>,
+    /// Why a scratch server does not start with the present files, since a request to reload has shown that.
+    unusable_files: Option<String>,
+    /// When this supervisor last looked at the rule of the read address.
+    read_address_checked_at: Option<Instant>,
     /// When this supervisor last tried to close the order to create the database.
     order_closed_at: Option<Instant>,
     /// The password hash that this supervisor gave the replication role, unless that has to be done again.
@@ -185,6 +197,7 @@ struct Supervisor {
     last_report: Report,
     /// The time of the latest event, or change of the record or the report. It determines the pause between steps.
     changed_at: Instant,
+    calm: Option<Calm>,
     is_stopping: bool,
 }
 
@@ -226,6 +239,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         poolers: Poolers::default(),
         slots: Slots::open(&config),
         inspection: Inspection::default(),
+        census: Census::default(),
         logins: Logins::default(),
         monitor: SharedMonitor { monitor: Arc::default(), began: Instant::now() },
         config,
@@ -235,7 +249,9 @@ pub(super) fn run() -> anyhow::Result<()> {
         postmaster: None,
         sql: None,
         observer: Observer::default(),
+        awaited_receiver: None,
         refusals: Refusals::default(),
+        restore_deadline: Deadline::default(),
         self_test: SelfTest::default(),
         outside: Evidence::default(),
         comparison: Comparison::default(),
@@ -252,6 +268,8 @@ pub(super) fn run() -> anyhow::Result<()> {
         settings_refusal: None,
         reloads: 0,
         reload_error: None,
+        unusable_files: None,
+        read_address_checked_at: None,
         order_closed_at: None,
         role_hash: None,
         upkeep_at: None,
@@ -261,6 +279,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         notice: None,
         last_report: Report::default(),
         changed_at: Instant::now(),
+        calm: None,
         is_stopping: false,
     };
 
@@ -347,11 +366,18 @@ impl Supervisor {
                 Ok(pause) => pause,
                 Err(error) => {
                     self.note_error(&error);
+                    self.calm = None;
                     MEDIUM_PAUSE
                 }
             };
         }
 
+        // A server that someone starts by hand must not accept writes beside the successor.
+        if self.member.is_resting()
+            && self.directory.marker.system == system(&self.config.place.data)
+        {
+            self.directory.mark_as_standby().unwrap_or_else(|error| self.note_error(&error));
+        }
         self.hand_over_ledger().unwrap_or_else(|error| self.note_error(&error));
         self.release_poolers();
         setup::withdraw(&self.config);
@@ -398,22 +424,24 @@ impl Supervisor {
         }
     }
 
-    /// Waits up to `pause` for an event.
-    ///
-    /// The exit of the WAL receiver also ends the wait, because a crashed primary waits for this standby's answer.
+    /// Waits for an event, or until the next step is due.
     fn await_event(&mut self, inbox: &Receiver<Event>, pause: Duration) -> Option<Event> {
-        let Some(receiver) = self.observer.receiver_pid.take() else {
-            return inbox.recv_timeout(pause).ok();
-        };
-
-        let began = Instant::now();
-        loop {
-            let left = pause.saturating_sub(began.elapsed());
-            let event = inbox.recv_timeout(left.min(RECEIVER_POLL)).ok();
-            if event.is_some() || left <= RECEIVER_POLL || !super::processes::exists(receiver) {
-                return event;
-            }
+        // The exit of the WAL receiver ends the wait, because a crashed primary waits for this standby's answer.
+        if let Some(pid) = self.observer.receiver_pid
+            && self.awaited_receiver.replace(pid) != Some(pid)
+        {
+            let events = self.events.clone();
+            std::thread::spawn(move || {
+                processes::await_exit(pid);
+                // A full queue wakes the loop as well.
+                let _ = events.try_send(Event::Wake);
+            });
         }
+
+        if self.dozes_since().is_some() {
+            return self.doze(inbox, pause);
+        }
+        inbox.recv_timeout(pause).ok()
     }
 
     /// Keeps an error for the member's report, and writes it to the journal unless it repeats the previous one.
@@ -427,6 +455,7 @@ impl Supervisor {
 
     fn handle(&mut self, event: Event) {
         let now = self.now();
+        self.calm = None;
         match event {
             Event::Wake | Event::Order(Order::Status) => return,
             Event::Order(Order::Promote) => self.assign_role(now, Role::Primary),
@@ -559,9 +588,12 @@ impl Supervisor {
         if let Some(shared) = &shared {
             self.peers.probe(&probes, &shared.reports, &self.config, &self.installation);
         }
+        self.take_census(&local).unwrap_or_else(|error| self.note_error(&error));
         self.complete(&mut report);
         self.step_duties(&local, shared.as_ref(), &mut report);
+        self.track_calm(&local, shared.as_ref(), &report, is_steady && action.is_none());
         self.remember_report(&report);
+        self.monitor.lock().track_replay(self.now(), &report);
         self.monitor.lock().decided(&health);
 
         let has_acted = action.is_some();
@@ -603,7 +635,7 @@ impl Supervisor {
     /// `None` if the cluster cannot be read.
     fn read_cluster(&mut self) -> Option<Shared> {
         let previous_record = self.cluster.record.clone();
-        let shared = self.cluster.read();
+        let shared = self.cluster.read(self.dozes_since().is_some());
         if let Err(error) = &shared {
             self.note_error(error);
         }
@@ -703,7 +735,7 @@ impl Supervisor {
         let known = Known {
             installation: &self.installation,
             data: &self.config.place.data,
-            segment_bytes: self.directory.control().segment_bytes(),
+            segment_bytes: self.directory.segment_bytes(),
             quorum: &self.replication.quorum,
             has_upstream: self.upstream.is_some(),
             nodes: &self.cluster.nodes,
@@ -740,7 +772,7 @@ impl Supervisor {
     /// Whether the server accepts connections. This is checked first, because each refused connection would cost a
     /// process and a line in the server's log.
     fn is_ready(&self) -> bool {
-        super::processes::is_ready(&self.config.place.data)
+        processes::is_ready(&self.config.place.data)
     }
 
     /// Shows a notice in the member's report. A notice that keeps being repeated is written to the journal only once.

@@ -29,7 +29,8 @@ pub(super) fn open(path: &Path) -> io::Result<File> {
 
 /// Reads a small regular file.
 pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
+    // Most files fit, and are then read in one call.
+    let mut bytes = Vec::with_capacity(8192);
     open(path)?.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > BYTES_MAX {
         return Err(io::Error::other(format!(

@@ -13,6 +13,17 @@ use database_replication::{History, Position};
 /// follow a timeline without a parent.
 const SKIPPED: &str = "# Systole has skipped this timeline.\n";
 
+/// The segment that has, or will have, the byte at `offset`.
+pub(super) fn segment_at(data: &Path, segment_bytes: u64, timeline: u32, offset: u64) -> PathBuf {
+    let segment_bytes = segment_bytes.clamp(1, 1 << 30);
+    data.join("pg_wal").join(segment_name(segment_bytes, timeline, offset / segment_bytes))
+}
+
+fn segment_name(segment_bytes: u64, timeline: u32, number: u64) -> String {
+    let per_group = (1 << 32) / segment_bytes;
+    format!("{timeline:08X}{:08X}{:08X}", number / per_group, number % per_group)
+}
+
 /// A listing of the directory.
 pub(super) struct Wal {
     directory: PathBuf,
@@ -55,9 +66,7 @@ impl Wal {
     }
 
     fn segment_file(&self, (number, timeline): (u64, u32)) -> PathBuf {
-        let high = number / self.per_group();
-        let low = number % self.per_group();
-        self.directory.join(format!("{timeline:08X}{high:08X}{low:08X}"))
+        self.directory.join(segment_name(self.segment_bytes, timeline, number))
     }
 
     fn history_file(&self, timeline: u32) -> PathBuf {

@@ -3,7 +3,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, sleep};
@@ -11,11 +11,12 @@ use std::time::{Duration, Instant};
 
 use database_replication::liveness::{Silence, is_write_stalled};
 use database_replication::{Rejection, Reports, SharedStall};
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
 use super::activity::Sample;
 use super::config::Config;
 use super::journal::Journal;
-use super::processes::is_ready;
+use super::processes::{children, is_ready};
 use super::sql::{Connection, Error};
 use super::{diagnosis, mounts};
 
@@ -25,22 +26,36 @@ const STORAGE_INTERVAL: Duration = Duration::from_secs(1);
 const STALL_TIME: Duration = Duration::from_secs(4);
 /// PostgreSQL's tools ignore files with this prefix.
 const PROBE_FILE: &str = "pgsql_tmp.systole";
-/// Whether only reserved connection slots would be left without the asking session. As a superuser, the agent
-/// gets such a slot, but an application does not.
-const IS_FULL: &str = "
-    select count(*) > current_setting('max_connections')::int
-                      - current_setting('superuser_reserved_connections')::int
-                      - coalesce(current_setting('reserved_connections', true)::int, 0)
+/// The number of sessions, and how many of them may be applications. As a superuser, the agent gets a reserved connection
+/// slot, but an application does not.
+const SESSIONS: &str = "
+    select count(*), current_setting('max_connections')::int
+                     - current_setting('superuser_reserved_connections')::int
+                     - coalesce(current_setting('reserved_connections', true)::int, 0)
     from pg_stat_activity where backend_type = 'client backend'";
 
-struct PendingWrite {
+/// What the probe of the storage waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Write,
+    /// A write that waits for a flush of the file system that has the WAL.
+    FlushWithWal,
+    Read,
+}
+
+impl Access {
+    fn noun(self) -> &'static str {
+        if self == Access::Read { "read" } else { "write" }
+    }
+}
+
+struct PendingAccess {
     directory: PathBuf,
     since: Instant,
-    /// It waits for a flush of the file system that has the WAL.
-    competes_with_wal: bool,
+    access: Access,
     device: Option<u64>,
-    /// The number of writes that the device has completed, and when it last changed.
-    device_writes: (Option<u64>, Instant),
+    /// The number of such accesses that the device had completed at the last look, and when that number last changed.
+    completed: (Option<u64>, Instant),
     stall: SharedStall,
     is_excused: bool,
 }
@@ -51,7 +66,7 @@ struct State {
     /// The postmaster has completed its startup.
     has_opened: bool,
     silence: Option<Silence>,
-    write: Option<PendingWrite>,
+    pending: Option<PendingAccess>,
     /// The end of the flushed WAL, and when it last changed.
     flushed: (u64, Instant),
     unkillable: Option<String>,
@@ -70,7 +85,7 @@ impl Watchdog {
             postmaster: None,
             has_opened: false,
             silence: None,
-            write: None,
+            pending: None,
             flushed: (0, Instant::now()),
             unkillable: None,
             rejection: None,
@@ -128,19 +143,30 @@ impl Watchdog {
 
     /// The early warning of [`Watchdog::hang`].
     pub(super) fn storage_stall(&self) -> Option<String> {
-        let directory = self.stalled_directory(STALL_TIME)?;
-        Some(format!("the storage of {} completes no write: check its disk", directory.display()))
+        let (directory, access) = self.stalled_access(STALL_TIME)?;
+        Some(format!(
+            "the storage of {} completes no {}: check its disk",
+            directory.display(),
+            access.noun()
+        ))
+    }
+
+    /// Whether any check has found something that the member should know.
+    pub(super) fn has_findings(&self) -> bool {
+        let has_stall = self.storage_stall().is_some();
+        let state = self.state();
+        has_stall || state.silence.is_some() || state.refusal.is_some() || state.rejection.is_some()
     }
 
     /// Call while the storage is stalled.
     pub(super) fn note_reports(&self, reports: &Reports) {
-        if let Some(write) = &mut self.state().write {
-            write.is_excused = write.stall.is_excused(write.since.elapsed(), reports);
+        if let Some(pending) = &mut self.state().pending {
+            pending.is_excused = pending.stall.is_excused(pending.since.elapsed(), reports);
         }
     }
 
     fn is_excused(&self) -> bool {
-        self.state().write.as_ref().is_some_and(|write| write.is_excused)
+        self.state().pending.as_ref().is_some_and(|pending| pending.is_excused)
     }
 
     /// Why the instance counts as hung.
@@ -150,11 +176,12 @@ impl Watchdog {
         }
 
         let limit = self.state().config.response_timeout;
-        let Some(directory) = self.stalled_directory(limit) else {
+        let Some((directory, access)) = self.stalled_access(limit) else {
             return self.state().unkillable.clone();
         };
         Some(format!(
-            "the storage has not completed a write in {} s, in {}",
+            "the storage has not completed a {} in {} s, in {}",
+            access.noun(),
             limit.as_secs(),
             directory.display()
         ))
@@ -164,19 +191,23 @@ impl Watchdog {
         self.state().write_error.clone()
     }
 
-    fn stalled_directory(&self, limit: Duration) -> Option<PathBuf> {
+    fn stalled_access(&self, limit: Duration) -> Option<(PathBuf, Access)> {
         let state = &mut *self.state();
-        let write = state.write.as_mut()?;
-        let completed = write.device.and_then(completed_writes);
-        if completed != write.device_writes.0 {
-            write.device_writes = (completed, Instant::now());
+        let pending = state.pending.as_mut()?;
+
+        // The first look only sets the baseline, so that an access which ends at once costs no look at the device.
+        let completed = pending.device.and_then(|device| completed(device, pending.access));
+        let earlier = std::mem::replace(&mut pending.completed.0, completed);
+        if earlier.is_some() && earlier != completed {
+            pending.completed.1 = Instant::now();
         }
 
-        let mut idle = write.device_writes.1.elapsed();
-        if write.competes_with_wal {
+        let mut idle = pending.completed.1.elapsed();
+        if pending.access == Access::FlushWithWal {
             idle = idle.min(state.flushed.1.elapsed());
         }
-        is_write_stalled(write.since.elapsed(), idle, limit).then(|| write.directory.clone())
+        let is_stalled = is_write_stalled(pending.since.elapsed(), idle, limit);
+        is_stalled.then(|| (pending.directory.clone(), pending.access))
     }
 
     /// Waits for the next check of a running server.
@@ -193,11 +224,12 @@ impl Watchdog {
     /// Only a new connection exercises the postmaster. A rejection, e.g. for too many clients, also counts as
     /// a response.
     fn check_server(&self, journal: &Journal) {
+        let mut capacity = None;
         loop {
             let (config, pid) = self.next(INTERVAL);
             let before = Sample::of(pid);
             let was_ready = is_ready(&config.place.data);
-            let answer = try_connection(&config);
+            let answer = try_connection(&config, pid, &mut capacity);
 
             let is_silent = matches!(answer, Err(Error::TimedOut));
             let has_run = Sample::of(pid).has_run_since(&before);
@@ -234,37 +266,43 @@ impl Watchdog {
     fn check_storage(&self) {
         loop {
             let (config, _) = self.next(STORAGE_INTERVAL);
-            let result = self.write_everywhere(&config);
+            let result = self.probe_everywhere(&config);
 
             let mut state = self.state();
-            state.write = None;
+            state.pending = None;
             state.write_error = result.err();
         }
     }
 
-    /// Writes to each directory of the instance, and flushes once for each file system.
-    fn write_everywhere(&self, config: &Config) -> Result<(), String> {
+    /// Writes to each directory of the instance. Once for each file system, flushes that and reads it back.
+    fn probe_everywhere(&self, config: &Config) -> Result<(), String> {
         let wal = config.place.data.join("pg_wal");
         let device_of = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
-        self.begin_write(&wal, None, false);
+        self.begin(&wal, None, Access::Write);
         let wal_device = device_of(&wal);
 
         let mut flushed = Vec::new();
         for directory in mounts::directories(&config.place) {
-            self.begin_write(&directory, None, false);
+            self.begin(&directory, None, Access::Write);
             let device = device_of(&directory);
             let is_new = !flushed.contains(&device);
             flushed.push(device);
 
-            self.begin_write(&directory, device, false);
-            let written = match write_probe(&directory) {
-                Ok(file) if is_new => {
-                    self.begin_write(&directory, device, device == wal_device);
-                    file.sync_data()
+            let probe = || {
+                self.begin(&directory, device, Access::Write);
+                let file = write_probe(&directory)?;
+                if !is_new {
+                    return Ok(());
                 }
-                other => other.map(drop),
+
+                let flush = if device == wal_device { Access::FlushWithWal } else { Access::Write };
+                self.begin(&directory, device, flush);
+                file.sync_data()?;
+
+                self.begin(&directory, device, Access::Read);
+                read_from_storage(&file)
             };
-            if let Err(error) = written
+            if let Err(error) = probe()
                 && is_storage_fault(&error)
             {
                 return Err(format!("storage failure in {}: {error}", directory.display()));
@@ -273,30 +311,39 @@ impl Watchdog {
         Ok(())
     }
 
-    fn begin_write(&self, directory: &Path, device: Option<u64>, competes_with_wal: bool) {
+    fn begin(&self, directory: &Path, device: Option<u64>, access: Access) {
         let since = Instant::now();
-        self.state().write = Some(PendingWrite {
+        self.state().pending = Some(PendingAccess {
             directory: directory.to_owned(),
             since,
-            competes_with_wal,
+            access,
             device,
-            device_writes: (device.and_then(completed_writes), since),
+            completed: (None, since),
             stall: SharedStall::default(),
             is_excused: false,
         });
     }
 }
 
-/// `None` for a file system without a block device of its own, such as NFS, Btrfs or ZFS.
-fn completed_writes(device: u64) -> Option<u64> {
+/// The number of reads or writes that a device has completed. `None` for a file system without a block device of its own,
+/// such as NFS, Btrfs or ZFS.
+fn completed(device: u64, access: Access) -> Option<u64> {
     let path = format!("/sys/dev/block/{}:{}/stat", libc::major(device), libc::minor(device));
     let statistics = common_fs::bounded::read_to_string(path, common_fs::SETTINGS_MAX).ok()?;
-    statistics.split_whitespace().nth(4)?.parse().ok()
+    let column = if access == Access::Read { 0 } else { 4 };
+    statistics.split_whitespace().nth(column)?.parse().ok()
+}
+
+/// Reads a file that has been flushed, and not its copy in the page cache.
+fn read_from_storage(file: &fs::File) -> std::io::Result<()> {
+    // A file system that ignores the advice answers from its cache, which proves nothing and does no harm.
+    let _ = posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+    file.read_at(&mut [0], 0).map(drop)
 }
 
 fn write_probe(directory: &Path) -> std::io::Result<fs::File> {
     let mut options = OpenOptions::new();
-    options.write(true);
+    options.read(true).write(true);
 
     // A file with a name would be in the way when a tablespace is dropped or copied.
     let mut file = if directory.parent().is_some_and(|parent| parent.ends_with("pg_tblspc")) {
@@ -322,9 +369,27 @@ fn is_storage_fault(error: &std::io::Error) -> bool {
 }
 
 /// Checks that an application could connect. Only the connection itself can time out.
-fn try_connection(config: &Config) -> Result<(), Error> {
+///
+/// `capacity` remembers a postmaster with its number of slots for applications. The first query of a session costs more
+/// than the session itself, and is needless while the server has fewer processes than that.
+fn try_connection(
+    config: &Config,
+    postmaster: i32,
+    capacity: &mut Option<(i32, usize)>,
+) -> Result<(), Error> {
     let connection = Connection::open(config, config.response_timeout)?;
-    let is_full = connection.query(IS_FULL, INTERVAL).is_ok_and(|rows| rows == [["t"]]);
+
+    let has_room = capacity
+        .is_some_and(|(pid, slots)| pid == postmaster && children(postmaster).len() <= slots);
+    let mut is_full = false;
+    if !has_room
+        && let Ok(rows) = connection.query(SESSIONS, INTERVAL)
+        && let [sessions, slots] = &rows.concat()[..]
+        && let (Ok(sessions), Ok(slots)) = (sessions.parse::<usize>(), slots.parse())
+    {
+        *capacity = Some((postmaster, slots));
+        is_full = sessions > slots;
+    }
     connection.close();
 
     if is_full {

@@ -17,6 +17,8 @@ pub struct Database {
     pub instances: usize,
     pub durability: Durability,
     pub members: Members,
+    /// The parameter `slots`.
+    pub declared_slots: String,
     /// It streams from a primary outside the cluster, and has neither a record nor a primary of its own.
     pub follows_outside: bool,
     /// The supervisors leave the servers to the operator.
@@ -40,7 +42,7 @@ impl Database {
         let has_source = parameter("follow").is_some_and(|text| !text.is_empty());
 
         // No instance starts with malformed values, and its failure has the reason.
-        let members = Members::parse(parameter).unwrap_or_default();
+        let members = Members::parse(&parameter).unwrap_or_default();
         let barred = members.named().filter_map(|node| Some((node.clone(), members.bar(node)?)));
 
         Database {
@@ -49,6 +51,7 @@ impl Database {
             durability: durability.unwrap_or(Durability::default_for(instances)),
             barred: barred.collect(),
             members,
+            declared_slots: parameter("slots").unwrap_or_default().to_owned(),
             follows_outside: has_source && record.is_none(),
             is_paused: false,
             record,
@@ -146,21 +149,6 @@ impl Database {
         })
     }
 
-    /// The permanent logical slots of the primary that no promotable standby has.
-    pub fn slots_bound_to_primary(&self) -> Vec<&str> {
-        let Some((primary, report)) = self.primary() else { return Vec::new() };
-        let has_copy = |slot: &String| {
-            self.reports.iter().any(|(node, standby)| {
-                let profile = standby.profile.as_ref();
-                node != primary
-                    && self.members.may_lead(node)
-                    && profile.is_some_and(|profile| profile.failover_slots.contains(slot))
-            })
-        };
-        let bound = report.details.logical_slots.iter().filter(|slot| !has_copy(slot));
-        bound.map(String::as_str).collect()
-    }
-
     /// Adds the servers' problems, and where to see more, to the reason for a failure.
     pub fn explain(&self, reason: &str) -> String {
         let mut text = reason.to_owned();
@@ -170,6 +158,17 @@ impl Database {
             }
         }
         format!("{text}; see {}", command!("systole database status {}", self.id))
+    }
+
+    /// As [`best_standby`], but one that has all of the primary's slots comes first.
+    pub fn best_successor(&self, barred: &BTreeMap<String, String>) -> Option<&str> {
+        let (_, primary) = self.primary()?;
+        let mut lacking = barred.clone();
+        for node in self.reports.keys() {
+            lacking.extend(self.lost_with(Some(node)).map(|loss| (node.clone(), loss)));
+        }
+        best_standby(primary, &self.reports, &lacking)
+            .or_else(|| best_standby(primary, &self.reports, barred))
     }
 }
 

@@ -16,6 +16,7 @@
 #![forbid(unsafe_code)]
 
 pub mod archive;
+mod backlog;
 mod database;
 pub mod diverged;
 pub mod election;
@@ -27,6 +28,7 @@ pub mod login;
 mod member;
 mod members;
 pub mod monitor;
+mod moved_data;
 pub mod names;
 pub mod passwords;
 mod policy;
@@ -37,22 +39,27 @@ mod progress;
 mod record;
 mod report;
 mod request;
+pub mod restarts;
+pub mod restore_command;
 pub mod room;
 mod shared_stall;
 pub mod shutdown;
 pub mod slots;
+pub mod stakes;
 mod stopwatch;
 mod summary;
 mod survival;
 pub mod vacuum;
 mod voters;
 
+pub use backlog::{Backlog, Pace};
 pub use database::{Database, best_standby};
 pub use lineage::Lineage;
 pub use local::{Data, Files, Job, JobError, Link, Local, Log, Repair, Role, Server};
 pub use local::{Rejection, Replay, Staged, Symptoms};
 pub use member::{Action, DRAIN_TIME, Decision, Health, Member, Shared};
 pub use members::Members;
+pub use moved_data::MovedData;
 pub use policy::{Durability, OUTSIDE, Policy, Rejoin};
 pub use position::{History, Position};
 pub use preflight::{Question, Survey};

@@ -215,6 +215,8 @@ pub struct Symptoms {
     /// How often since its start the server has asked its upstream for log that was removed there. It only asks
     /// once it has replayed its own log, and has found no more in the archive.
     pub refusals: u32,
+    /// See [`Deadline::is_overdue`](crate::restore_command::Deadline::is_overdue).
+    pub has_hung_restore_command: bool,
     /// The upstream's timeline forks before the end of this server's log.
     pub has_forked: bool,
     /// What the outside primary has answered about its history.

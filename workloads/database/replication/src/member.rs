@@ -15,6 +15,7 @@ mod poolers;
 mod primary;
 mod promotion;
 mod readiness;
+mod reads;
 mod recovery;
 mod relief;
 mod restore;
@@ -29,9 +30,10 @@ use self::commit_waits::CommitWaits;
 use self::hand_back::HandBack;
 pub use self::poolers::DRAIN_TIME;
 use self::recovery::Recovery;
+use crate::backlog::Meter;
 use crate::voters::Voters;
 use crate::{Data, Files, Job, Local, Policy, Quorum, Record, Repair, Report, Reports, Request};
-use crate::{JobError, Position, Progress, Role, Server, State, election};
+use crate::{JobError, Position, Progress, Replay, Role, Server, State, election};
 
 /// How long a condition must persist before it is reported as a problem.
 const PROBLEM_AFTER: Duration = Duration::from_secs(5);
@@ -209,6 +211,10 @@ pub struct Member {
     stalls: stalls::Stalls,
     poolers: poolers::Poolers,
     readiness: readiness::Readiness,
+    reads: reads::Reads,
+    replay_meter: Meter,
+    /// After a demotion, the server may stay down until then: see [`Member::expects_stop`].
+    rests_until: Option<Duration>,
     restore: Option<restore::Restore>,
     hand_back: HandBack,
     following: outside::Following,
@@ -259,6 +265,9 @@ impl Member {
             stalls: stalls::Stalls::default(),
             poolers: poolers::Poolers::default(),
             readiness: readiness::Readiness::default(),
+            reads: reads::Reads::default(),
+            replay_meter: Meter::default(),
+            rests_until: None,
             restore: None,
             hand_back: HandBack::default(),
             following: outside::Following::default(),
@@ -443,6 +452,8 @@ impl Member {
         self.commit_waits.observe(now, &local.server, &local.symptoms.waiting_commits);
         self.track_relief(View { now, local, shared });
         self.track_readiness(View { now, local, shared });
+        self.track_reads(View { now, local, shared });
+        self.track_pace(now, local);
 
         // The cluster's copy of this member's own report may be stale.
         let mut shared = shared.cloned();
@@ -489,6 +500,20 @@ impl Member {
             is_steady,
             probes: self.probes(view),
         }
+    }
+
+    fn track_pace(&mut self, now: Duration, local: &Local) {
+        let is_free = matches!(local.symptoms.replay, Replay::Active | Replay::Inactive);
+        let log = match &local.server {
+            Server::Standby { log, .. } if is_free => Some(log),
+            _ => None,
+        };
+        self.replay_meter.observe(now, log);
+    }
+
+    /// Whether the server has been down since a demotion. The data is still that of a primary then.
+    pub fn is_resting(&self) -> bool {
+        self.rests_until.is_some()
     }
 
     fn decide(&mut self, view: View<'_>) -> Next {
@@ -574,12 +599,14 @@ impl Member {
             Action::Write(record) => self.writing = Some(record.clone()),
             Action::Start(_) => {
                 self.should_run = true;
+                self.rests_until = None;
                 self.wants_restart = false;
                 self.voters = Voters::default();
                 self.flow = flow::Flow::default();
                 self.confirmed_at = None;
                 self.standby.started_at = now;
             }
+            Action::Begin(job) if job.replaces_data() => self.rests_until = None,
             Action::Adopt | Action::Forget => self.progress = Progress::default(),
             Action::CancelJob if now < self.jobs.next => return None,
             Action::CancelJob => self.jobs.next = now + BACKOFF.0,
@@ -667,6 +694,9 @@ impl Member {
             inquiry: self.inquiry(),
             instances: Some(self.policy.instances),
             is_candidate: self.score.is_some(),
+            is_requested: self.is_requested(),
+            read_score: self.read_score(),
+            pace: self.replay_meter.pace,
             is_promoted: self.wanted == Role::Primary,
             is_impaired: self.is_impaired(local),
             is_blocked: self.is_blocked() || self.relief.relieved_at.is_some(),

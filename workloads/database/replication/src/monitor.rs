@@ -12,10 +12,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Health, Role};
+use crate::{Health, Position, Report, Role, State};
 
 /// The driver counts as hung after a step this long. It may have to wait for an adopted server to shut down.
 const STEP_TIME_MAX: Duration = Duration::from_secs(120);
+/// A replay counts as advancing for this long after its last record. The member itself fails a stalled one no sooner.
+const REPLAY_TIME: Duration = Duration::from_secs(15);
 
 /// A supervisor outlives a package upgrade, so the encoding must stay backward compatible.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +29,8 @@ pub enum Status {
     Primary,
     /// A promotion or demotion is in progress.
     Changing,
+    /// A promotion is in progress, and waits for a replay that advances.
+    Replaying,
     Failed {
         reason: String,
         is_primary: bool,
@@ -60,12 +64,16 @@ pub struct Monitor {
     /// The number of role changes that the member has not been given yet.
     pending_orders: u32,
     is_primary: bool,
+    /// The position of the latest step, and when a promotion has last seen it advance.
+    position: Option<Position>,
+    replayed_at: Option<Duration>,
 }
 
 impl Monitor {
     /// Notes that the cluster has assigned a role.
     pub fn order(&mut self, role: Role) {
         self.status = Status::Changing;
+        self.replayed_at = None;
         self.pending_orders = self.pending_orders.saturating_add(1);
         self.is_primary |= role == Role::Primary;
     }
@@ -78,6 +86,16 @@ impl Monitor {
 
     pub fn step_begins(&mut self, now: Duration) {
         self.stepped_at = now;
+    }
+
+    /// Takes the report of each step.
+    pub fn track_replay(&mut self, now: Duration, report: &Report) {
+        let earlier = std::mem::replace(&mut self.position, report.position);
+        if !report.is_promoted || report.state == State::Primary {
+            self.replayed_at = None;
+        } else if earlier.is_some() && report.position > earlier {
+            self.replayed_at = Some(now);
+        }
     }
 
     /// The duration of the driver's present step.
@@ -130,6 +148,10 @@ impl Monitor {
             failed(reason, false)
         } else if self.step_time(now) >= STEP_TIME_MAX {
             failed("the supervisor is hung".to_owned(), false)
+        } else if self.status == Status::Changing
+            && self.replayed_at.is_some_and(|at| now < at + REPLAY_TIME)
+        {
+            Status::Replaying
         } else {
             self.status.clone()
         }
@@ -174,6 +196,23 @@ mod tests {
 
         monitor.decided(&STANDBY);
         assert!(status(&monitor) == Status::Standby && !monitor.is_primary());
+    }
+
+    #[test]
+    fn a_promotion_counts_as_replaying_only_while_its_position_advances() {
+        let mut monitor = Monitor::default();
+        monitor.order(Role::Primary);
+        let mut status_at = |second, offset| {
+            let now = Duration::from_secs(second);
+            let position = Some(Position { timeline: 1, offset });
+            monitor.step_begins(now);
+            monitor.track_replay(now, &Report { is_promoted: true, position, ..Report::default() });
+            monitor.status(now, Faults::default())
+        };
+
+        assert_eq!(status_at(0, 100), Status::Changing);
+        assert_eq!(status_at(900, 200), Status::Replaying);
+        assert_eq!(status_at(920, 200), Status::Changing);
     }
 
     #[test]

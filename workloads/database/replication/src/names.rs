@@ -8,7 +8,7 @@ pub fn record(id: &str) -> String {
     format!("systole-database-{id}")
 }
 
-/// The start of the names of all node attributes here, except the score.
+/// The start of the names of all node attributes here, except the scores.
 pub const PREFIX: &str = "#database-";
 
 /// The start of the names of all [`report`] attributes.
@@ -47,6 +47,12 @@ pub fn address(id: &str) -> String {
 /// The node attribute with the promotion score.
 pub fn score(id: &str) -> String {
     format!("master-{id}")
+}
+
+/// The node attribute with [`Report::read_score`](crate::Report::read_score), which a location rule adds to the score of
+/// the address for readers.
+pub fn read_score(id: &str) -> String {
+    format!("reads-{id}")
 }
 
 /// The private node attribute that asks a node whether it could run a database: see

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{History, Position, Profile, Record};
+use crate::stakes::Stakes;
+use crate::{History, Pace, Position, Profile, Record};
 
 /// Several times the interval at which a member repeats an unchanged report.
 const STALE_AFTER_S: i64 = 30;
@@ -118,6 +119,15 @@ pub struct Report {
     pub is_rewind_source: bool,
     /// Whether the member has a promotion score.
     pub is_candidate: bool,
+    /// An operator has asked for its promotion, so the present primary is about to become a standby.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_requested: bool,
+    /// How much the address for readers prefers this member. One with stale rows has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub read_score: Option<u32>,
+    /// For a standby whose replay is behind, and advances.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pace: Option<Pace>,
     /// The cluster has told the member to be the primary, whether or not its server accepts writes.
     pub is_promoted: bool,
     /// The member's storage, replay or receiver is stalled, or its server rejects connections.
@@ -195,6 +205,9 @@ pub struct Details {
     pub host: String,
     /// The server's port.
     pub port: u16,
+    /// Set while the member waits for data that it has in another directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moved_data: Option<crate::MovedData>,
     /// Progress of a copy, in percent.
     pub progress: Option<u8>,
     /// The text of the server settings that the member last tried to apply.
@@ -241,8 +254,14 @@ pub struct Details {
     pub kept_data: Vec<String>,
     /// The supervisor leaves the server to the operator.
     pub is_hands_off: bool,
-    /// For the primary: the permanent logical slots that it has.
+    /// For the primary: its logical slots, for the guard of release 0.5.0. That release names only the permanent ones.
     pub logical_slots: BTreeSet<String>,
+    /// Release 0.5.0 does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stakes: Option<Stakes>,
+    /// For the primary, or a follower: the first rules of `pg_hba.conf`, without their options and the agent's own rules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_rules: Option<Vec<String>>,
     /// Why slots cannot be created, by their names. Release 0.2.0 does not report it.
     pub slot_errors: Option<BTreeMap<String, String>>,
     /// The number of connected standbys that are no members. Release 0.2.0 does not report it.

@@ -86,6 +86,8 @@ pub enum Activity {
     Idle,
     /// The log is complete and has been sent to the standbys. Only the archiver is left.
     Archiving,
+    /// The log is complete, sent and archived. The server waits at most for connections that have sent nothing.
+    Finished,
 }
 
 /// What the archiver has done with its current file since the last observation.
@@ -247,7 +249,7 @@ impl Shutdown {
             return false;
         }
 
-        self.idle.observe(elapsed, activity == Activity::Idle);
+        self.idle.observe(elapsed, matches!(activity, Activity::Idle | Activity::Finished));
         self.archiving.observe(elapsed, activity == Activity::Archiving);
 
         let archive_time = if is_urgent { URGENT_ARCHIVE_TIME } else { ARCHIVE_TIME };

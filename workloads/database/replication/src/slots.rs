@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::stakes::{ConsumerSlot, Listed, SLOTS_MAX};
 use crate::{Reports, State};
 
 /// Name prefix of the members' slots.
@@ -91,6 +92,31 @@ pub struct Slot {
     pub holds_back_vacuum: bool,
     /// How long it has had no consumer.
     pub idle: Duration,
+    /// Empty for a physical slot.
+    pub database: String,
+}
+
+/// The value of [`Stakes::slots`](crate::stakes::Stakes::slots). Those that fail over come last, because a standby that
+/// lacks one of them reports that by itself.
+pub fn of_consumers(
+    existing: &BTreeMap<String, Slot>,
+    permanent: &[Permanent],
+) -> Listed<ConsumerSlot> {
+    let mut found = Vec::new();
+    for (name, slot) in existing {
+        let is_own = name.starts_with(PREFIX) || permanent.iter().any(|own| own.name == *name);
+        if slot.is_lost || (slot.is_physical && is_own) {
+            continue;
+        }
+        found.push(ConsumerSlot {
+            name: name.clone(),
+            is_physical: slot.is_physical,
+            database: slot.database.clone(),
+            fails_over: slot.fails_over,
+        });
+    }
+    found.sort_by_key(|slot| slot.fails_over);
+    Listed::first(SLOTS_MAX, found)
 }
 
 /// The inputs of a decision.
@@ -257,8 +283,12 @@ mod tests {
         is_copy: false,
         holds_back_vacuum: false,
         idle: Duration::ZERO,
+        database: String::new(),
     };
-    const LOGICAL: Slot = Slot { is_physical: false, ..PHYSICAL };
+
+    fn logical() -> Slot {
+        Slot { is_physical: false, ..PHYSICAL }
+    }
 
     /// The plan of a member whose peer `b` needs offset 20, and whose peer `c` is down.
     fn decide(
@@ -327,7 +357,7 @@ mod tests {
 
     #[test]
     fn a_former_primary_drops_a_failover_slot_only_if_its_successor_has_it() {
-        let existing = [("sub", Slot { fails_over: true, ..LOGICAL }), ("plain", LOGICAL)];
+        let existing = [("sub", Slot { fails_over: true, ..logical() }), ("plain", logical())];
         let changes = |on_primary: &[(&str, Option<u64>)]| {
             decide(State::Streaming, &existing, "", on_primary, &mut BTreeSet::new()).changes
         };
@@ -353,6 +383,21 @@ mod tests {
     #[test]
     fn a_restored_server_gets_no_slots_before_it_is_recorded() {
         assert_eq!(decide(State::Restoring, &[], "dr", &[], &mut BTreeSet::new()).changes, []);
+    }
+
+    #[test]
+    fn every_usable_slot_that_the_members_do_not_create_is_at_stake() {
+        let existing = [
+            ("barman", PHYSICAL),
+            ("cdc", logical()),
+            ("dr", PHYSICAL),
+            ("gone", Slot { is_lost: true, ..logical() }),
+            ("systole_node_b", PHYSICAL),
+        ];
+        let existing = existing.map(|(name, slot)| (name.to_owned(), slot)).into();
+
+        let listed = of_consumers(&existing, &parse("dr,cdc:pgoutput:app").unwrap());
+        assert_eq!(Vec::from_iter(listed.items.iter().map(|slot| &slot.name)), ["barman", "cdc"]);
     }
 
     #[test]

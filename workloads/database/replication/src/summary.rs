@@ -6,7 +6,7 @@ use crm_service::{
 };
 
 use crate::database::{Database, LAG_MAX_BYTES};
-use crate::{Commits, Durability, Record, Report, State, election};
+use crate::{Backlog, Commits, Durability, Record, Report, State, election};
 
 impl Database {
     /// `now_s` is the wall clock, by which reports become stale.
@@ -20,7 +20,8 @@ impl Database {
             instances: self.instances,
             needed: self.servers_needed(),
             leader: self.record.as_ref().map(|record| record.primary.clone()),
-            lost_with_primary: self.lost_with_primary(),
+            lost_with_primary: self.lost_with(None),
+            risks: self.risks(),
             lack_of_copies: self.missing_data(),
             ..Service::default()
         };
@@ -39,6 +40,10 @@ impl Database {
             return None;
         }
 
+        if let Some(problem) = self.data_left_behind() {
+            return Some(problem);
+        }
+
         let id = &self.id;
         let restore = ["database", "restore", id, "--command", "COMMAND"];
         let remedy = Remedy::after_repair(
@@ -51,14 +56,6 @@ impl Database {
         );
         let cause = format!("No node has the data of the database {id}");
         Some(Problem::new(Code::DataMissing, cause, remedy).of(id))
-    }
-
-    fn lost_with_primary(&self) -> Option<String> {
-        match &self.slots_bound_to_primary()[..] {
-            [] => None,
-            [slot] => Some(format!("the logical slot {slot}")),
-            slots => Some(format!("the logical slots {}", slots.join(", "))),
-        }
     }
 
     fn mode(&self) -> Mode {
@@ -89,6 +86,7 @@ impl Database {
 
         let is_standby = matches!(report.state, State::Streaming | State::Detached);
         let writes = self.writes_on(node, report);
+        let backlog = self.backlog_of(node);
         Member {
             report: if report.is_stale(now_s) { Freshness::Stale } else { Freshness::Current },
             serves: self.serves_on(node),
@@ -96,6 +94,9 @@ impl Database {
             unready: report.unready.clone(),
             refuses_connections: report.details.refuses_connections,
             lag_bytes: self.lag_of(node),
+            backlog: backlog.map(Backlog::roughly),
+            replay_s: backlog.and_then(Backlog::replay_s),
+            would_lose: if is_standby { self.lost_with(Some(node)) } else { None },
             is_primary: self.primary().is_some_and(|(primary, _)| primary == node),
             writes,
             alarms: alarms(report, writes),
@@ -172,6 +173,7 @@ impl Database {
                 found.extend(lagging(id, node, standby, lag));
             }
         }
+        found.extend(self.unreplicated_commits());
         found
     }
 

@@ -21,7 +21,10 @@ impl Database {
         let mut reports = self.reports.clone();
         reports.retain(|node, _| survivors.contains(node.as_str()));
         match election::outlook(record, &reports) {
-            Ok(_) => Survival::Elects { may_lose_commits: record.is_async },
+            Ok(_) => {
+                let may_lose_commits = record.is_async || self.has_exempt_commits();
+                Survival::Elects { may_lose_commits }
+            }
             Err(obstacle) => Survival::NoWinner {
                 reason: obstacle.to_string(),
                 remedy: self.remedy_for_election(record.quorum.voters.len(), survivors.len()),

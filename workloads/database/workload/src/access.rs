@@ -16,13 +16,14 @@ use crate::primitives::{databases, settings_of};
 
 const PASSWORDS: [&str; 3] = ["password", "follow_password", "pooler_password"];
 
-fn attributes_of(id: &str) -> [String; 6] {
+fn attributes_of(id: &str) -> [String; 7] {
     [
         names::report(id),
         names::request(id),
         names::restore_order(id),
         names::unready(id),
         names::score(id),
+        names::read_score(id),
         format!("{PROBLEM_PREFIX}{id}"),
     ]
 }
@@ -152,6 +153,7 @@ impl workload::Access for DatabaseAccess<'_> {
         report.details.settings_error = None;
         report.details.reload_error = None;
         report.details.hba_digest = None;
+        report.details.access_rules = None;
         report.profile = None;
         Some(report.encode())
     }

@@ -10,7 +10,9 @@ pub mod creation;
 pub mod database;
 mod database_restore;
 pub mod follow;
+pub mod needs;
 mod primitives;
+pub mod read_address;
 mod refusals;
 mod settings;
 mod sites;
@@ -22,6 +24,7 @@ use cib_store::Requester;
 use cib_xml::Doc;
 use crm_api::secret::{Change, Place};
 use crm_procedures::kinds::Reader;
+use crm_procedures::needs::Needs;
 use crm_procedures::replicated::Replicated;
 use crm_procedures::workload::{Access, Preflight, Replication, Workload};
 use crm_service::{Service, Survival};
@@ -31,7 +34,7 @@ pub use self::adoption::Adoption;
 pub use self::database_restore::DatabaseRestore;
 pub use self::primitives::{databases, settings_of};
 pub use self::refusals::Refusals;
-pub use self::settings::{Selection, Settings};
+pub use self::settings::{Selection, Settings, successor_for_restart};
 pub use self::switchover::Switchover;
 
 const KINDS: &[Reader] = &[
@@ -48,6 +51,10 @@ pub struct Postgresql;
 impl Workload for Postgresql {
     fn kinds(&self) -> &'static [Reader] {
         KINDS
+    }
+
+    fn needs(&self, cib: &Doc) -> Vec<Needs> {
+        needs::all(cib)
     }
 
     fn is_unused_secret(&self, cib: &Doc, place: &Place) -> bool {

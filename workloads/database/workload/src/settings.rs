@@ -20,7 +20,7 @@ use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
 use database_replication::{Position, Report, State, list, slots};
 use serde::{Deserialize, Serialize};
 
-use crate::database::{self, Database, best_standby};
+use crate::database::{self, Database};
 use crate::refusals::Refusals;
 use crate::switchover::Switchover;
 
@@ -96,6 +96,28 @@ fn is_running(report: &Report) -> bool {
 
 fn needs_restart(report: &Report) -> bool {
     !report.details.pending_restart.is_empty()
+}
+
+/// The standby that takes over when the primary has to restart.
+///
+/// # Errors
+/// If the primary restarts in place, with the reason unless there is simply no standby that is ready.
+pub fn successor_for_restart(database: &Database) -> Result<&str, Option<String>> {
+    let standby = database.best_successor(&database.barred).ok_or(None)?;
+    if let Some(loss) = database.lost_with(Some(standby)) {
+        return Err(Some(would_lose(&loss)));
+    }
+    if database.stakes().is_none() {
+        return Err(Some("it is unknown what another primary would lose".to_owned()));
+    }
+    if database.reports[standby].unready.is_some() {
+        return Err(None);
+    }
+    Ok(standby)
+}
+
+fn would_lose(loss: &str) -> String {
+    format!("another primary would lose {loss}")
 }
 
 fn wait(database: &Database, limit_s: u64, what: &str) -> Step {
@@ -359,27 +381,25 @@ impl Settings {
         if self.is_primary_done || !self.wants_restart(primary, report) {
             return self.finish(database);
         }
-        match self.successor(database, report) {
-            Some(standby) => {
+        let successor = match self.only_node() {
+            Some(_) => Err(None),
+            None => successor_for_restart(database),
+        };
+        match successor {
+            Ok(standby) if !needs_restart(&database.reports[standby]) => {
                 self.switch_over(Switchover::new(&self.database, standby), seen, Age::default())
             }
-            None => Ok(self.restart(primary, report, 0)),
+            Ok(_) | Err(None) => Ok(self.restart(primary, report, 0)),
+            Err(Some(reason)) => Ok(self.restart_in_place(primary, report, &reason)),
         }
     }
 
-    /// The standby that takes over, unless the primary has to restart in place.
-    fn successor<'a>(&self, database: &'a Database, primary: &Report) -> Option<&'a str> {
-        let standby = best_standby(primary, &database.reports, &database.barred)?;
-        let report = &database.reports[standby];
-        let would_lose_slot = !database.slots_bound_to_primary().is_empty();
-        if self.only_node().is_some()
-            || would_lose_slot
-            || needs_restart(report)
-            || report.unready.is_some()
-        {
-            return None;
+    fn restart_in_place(&mut self, primary: &str, report: &Report, reason: &str) -> Step {
+        let mut step = self.restart(primary, report, 0);
+        if let Step::Act(action) = &mut step {
+            action.note += &format!(" without a switchover, because {reason}");
         }
-        Some(standby)
+        step
     }
 
     /// A node that still runs an instance, but whose server is no longer in service.
@@ -460,9 +480,18 @@ impl Settings {
         seen: &Observation<'_>,
         age: Age,
     ) -> Result<Step, Failure> {
+        // The account that the switchover has asked for may show more than the earlier one.
+        let database = &database::find(seen, &self.database)?;
+        if !switchover.is_applied()
+            && let Some(loss) = switchover.loss(database)
+            && let Some((primary, report)) = database.primary()
+        {
+            return Ok(self.restart_in_place(primary, report, &would_lose(&loss)));
+        }
+
         let step = switchover.step(seen, age)?;
         if let Step::Done(_) = step {
-            return Ok(self.let_standbys_catch_up(&database::find(seen, &self.database)?));
+            return Ok(self.let_standbys_catch_up(database));
         }
         self.phase = Phase::SwitchingOver(switchover);
         Ok(step)

@@ -1,17 +1,17 @@
 //! Makes a standby the primary of a database.
 
 use cib_xml::Doc;
-use common_text::command;
+use common_text::{CommandLine, command};
 use crm_api::Request;
 use crm_procedures::claims::Claims;
 use crm_procedures::guard::{Disruption, Interruption};
 use crm_procedures::kinds::Stored;
 use crm_procedures::observation::Observation;
 use crm_procedures::step::{Action, Age, Cause, Failure, Kind, Step};
-use database_replication::Report;
+use database_replication::{Backlog, Report};
 use serde::{Deserialize, Serialize};
 
-use crate::database;
+use crate::database::{self, Database};
 use crate::refusals::Refusals;
 
 /// A supervisor bids for the promotion for a minute, and its bid cannot be withdrawn.
@@ -20,12 +20,21 @@ const BID_S: u64 = 65;
 const PROMOTION_S: u64 = 150;
 /// Several times the 10 s after which a consumer usually reports its position.
 const CATCH_UP_S: u64 = 60;
+/// How often the progress of a successor's replay is shown. Each time is a write to the CIB.
+const PROGRESS_S: u64 = 10;
+/// A backlog is given up on if it has not shrunk for this long. A burst of writes may let it grow for a while.
+const BACKLOG_STALL_S: u64 = 60;
+/// How often its progress is shown at most, which limits the wait to about two hours.
+const PROGRESS_NOTES_MAX: u32 = 720;
+/// How long to wait for a new account. A primary that gives none is ailing, and its last account then has to do.
+const ACCOUNT_S: u64 = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Switchover {
     database: String,
     to: String,
-    /// Proceed even if the standby reports that it is not ready for the primary's clients, or a logical consumer lags.
+    /// Proceed even if the standby reports that it is not ready for the primary's clients, has a backlog or lacks
+    /// something that the primary has, or if a logical consumer lags.
     accepts_unready: bool,
     /// The former primary, once the promotion has been requested.
     from: Option<String>,
@@ -35,6 +44,18 @@ pub struct Switchover {
     /// What the logical consumers must have read before the promotion is requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     owed: Option<Owed>,
+    /// The successor's backlog when its progress was last shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shown: Option<Shown>,
+    /// The log offset that the primary's account of what is at stake must cover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    asked_at: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Shown {
+    bytes: u64,
+    count: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +87,8 @@ impl Switchover {
             from: None,
             timeline: None,
             owed: None,
+            shown: None,
+            asked_at: None,
         }
     }
 
@@ -77,7 +100,7 @@ impl Switchover {
         database::request(&self.database, &self.to, database_replication::Request::Switchover)
     }
 
-    fn request(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
+    fn request(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
         let id = &self.database;
         let to = &self.to;
         let database = &database::find(seen, id)?;
@@ -109,24 +132,15 @@ impl Switchover {
             node: primary.to_owned(),
             interruption: Interruption::Switchover,
         };
-
-        // A shutdown cannot be called off, and would cut off a blocked consumer. So wait for it while writes go on.
-        let owed = self.owed.or_else(|| Owed::by(report));
-        if !self.accepts_unready && owed.is_some_and(|owed| !owed.is_delivered(report)) {
-            if self.owed.is_none() {
-                self.owed = owed;
-                return Ok(Action::new("Waiting for the logical consumers to catch up")
-                    .disrupts(disruption)
-                    .into());
+        if !self.accepts_unready {
+            match self.prepare(database, primary, age)? {
+                Some(Step::Act(action)) => return Ok(action.disrupts(disruption).into()),
+                Some(waiting) => return Ok(waiting),
+                None => {}
             }
-            let failure = Cause::Refused.because(format!(
-                "a logical consumer of {id} has not caught up in {CATCH_UP_S} s, and would miss changes; find it in \
-                 pg_replication_slots on {primary}, or use {}",
-                command!("systole database switchover {} --force", id)
-            ));
-            return Ok(Step::Wait { limit_s: CATCH_UP_S, failure });
         }
 
+        let to = &self.to;
         let wait = match report.details.consumers {
             0 => String::new(),
             1 => "; writes pause until its outside consumer has all WAL".to_owned(),
@@ -137,6 +151,93 @@ impl Switchover {
         self.from = Some(primary.to_owned());
         self.timeline = database.record.as_ref().map(|record| record.timeline);
         Ok(action.disrupts(disruption).into())
+    }
+
+    /// A shutdown cannot be called off. So everything that it would wait for, or cut off, is awaited while writes go on.
+    fn prepare(
+        &mut self,
+        database: &Database,
+        primary: &str,
+        age: Age,
+    ) -> Result<Option<Step>, Failure> {
+        if let Some(loss) = self.loss(database) {
+            let Switchover { database: id, to, .. } = self;
+            return Err(Cause::Refused.because(format!(
+                "with {to} as its primary, the database {id} loses {loss}; see {}, or use --force on the command line",
+                command!("systole database status {}", id)
+            )));
+        }
+        if let Some(backlog) = database.backlog_of(&self.to) {
+            return Ok(Some(self.await_replay(backlog, age)));
+        }
+
+        let report = &database.reports[primary];
+        Ok(self.await_consumers(primary, report).or_else(|| self.await_account(report, age)))
+    }
+
+    /// Describes what the switchover would destroy.
+    pub(crate) fn loss(&self, database: &Database) -> Option<String> {
+        database.lost_with(Some(&self.to))
+    }
+
+    fn forced(&self) -> CommandLine {
+        command!("systole database switchover {} --to {} --force", self.database, self.to)
+    }
+
+    fn await_replay(&mut self, backlog: Backlog, age: Age) -> Step {
+        let to = &self.to;
+        let is_progress_due = self.shown.is_none_or(|shown| {
+            age.elapsed.as_secs() >= PROGRESS_S
+                && backlog.bytes < shown.bytes
+                && shown.count < PROGRESS_NOTES_MAX
+        });
+        if is_progress_due {
+            let count = self.shown.map_or(0, |shown| shown.count).saturating_add(1);
+            self.shown = Some(Shown { bytes: backlog.bytes, count });
+            return Action::new(format!("Waiting while writes go on: {to} has {backlog}")).into();
+        }
+
+        let failure = Cause::Refused.because(format!(
+            "{to} does not catch up: it has {backlog}; reduce the load, or accept a pause of the writes for that long \
+             with {}",
+            self.forced()
+        ));
+        Step::Wait { limit_s: BACKLOG_STALL_S, failure }
+    }
+
+    fn await_consumers(&mut self, primary: &str, report: &Report) -> Option<Step> {
+        let owed = self.owed.or_else(|| Owed::by(report))?;
+        if owed.is_delivered(report) {
+            return None;
+        }
+        if self.owed.replace(owed).is_none() {
+            return Some(Action::new("Waiting for the logical consumers to catch up").into());
+        }
+
+        let failure = Cause::Refused.because(format!(
+            "a logical consumer of {} has not caught up in {CATCH_UP_S} s, and would miss changes; find it in \
+             pg_replication_slots on {primary}, or use {}",
+            self.database,
+            self.forced()
+        ));
+        Some(Step::Wait { limit_s: CATCH_UP_S, failure })
+    }
+
+    /// Waits until the account covers all that had been written when the switchover was otherwise ready.
+    fn await_account(&mut self, report: &Report, age: Age) -> Option<Step> {
+        let as_of = report.details.stakes.as_ref()?.as_of;
+        let asked_at = self.asked_at.unwrap_or(report.position?.offset);
+        if as_of >= Some(asked_at) {
+            return None;
+        }
+        if self.asked_at.replace(asked_at).is_none() {
+            return Some(Action::new("Asking the primary what a switchover would lose").into());
+        }
+
+        if age.elapsed.as_secs() >= ACCOUNT_S {
+            return None;
+        }
+        Some(Step::wait(2 * ACCOUNT_S, "the primary gave no account"))
     }
 }
 
@@ -162,12 +263,15 @@ impl Kind for Switchover {
     }
 
     fn is_new(&self) -> bool {
-        self.from.is_none() && self.owed.is_none()
+        self.from.is_none()
+            && self.owed.is_none()
+            && self.shown.is_none()
+            && self.asked_at.is_none()
     }
 
     fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
         let Switchover { database: id, to, from: Some(from), .. } = &*self else {
-            return self.request(seen);
+            return self.request(seen, age);
         };
         let database = &database::find(seen, id)?;
         if database.commits_on(to) && !seen.busy.contains(id) {
@@ -189,7 +293,7 @@ impl Kind for Switchover {
                 return Ok(Step::stalled(format!("{id} no longer runs on {to}")));
             }
             if age.suggests_lost_request() && database.commits_on(from) {
-                return self.request(seen);
+                return self.request(seen, age);
             }
         }
 

@@ -5,6 +5,7 @@ use crm_api::Request;
 use crm_attributes::{Change, Update};
 use crm_executor::Agent;
 use crm_node::Input;
+use database_replication::stakes::Stakes;
 use database_replication::{
     Details, Outcome, Position, Quorum, Record, Report, RestoreOrder, State, names,
 };
@@ -205,7 +206,12 @@ impl Trial {
             system: Some(self.system.to_string()),
             restore: server.restore.as_ref().map(|own| (own.order.id, own.outcome.clone())),
             hand_back: server.hand_back.clone(),
-            details: Details { settings, version: VERSION, ..Details::default() },
+            details: Details {
+                settings,
+                version: VERSION,
+                stakes: Some(Stakes { as_of: Some(1), ..Stakes::default() }),
+                ..Details::default()
+            },
             ..Report::default()
         };
         if let Some((_, Outcome::Running)) = report.restore {

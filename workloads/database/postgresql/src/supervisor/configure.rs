@@ -84,7 +84,9 @@ impl Supervisor {
         if let Some(refusal) = &self.settings_refusal {
             bail!("its settings are not applied: {}", refusal.reason());
         }
-        self.run_trial().context("its server keeps the former files")?;
+        let trial = self.run_trial();
+        self.unusable_files = trial.as_ref().err().map(|error| format!("{error:#}"));
+        trial.context("its server keeps the former files")?;
 
         let was_reachable = self.try_own_login().is_ok();
         self.reload();
@@ -128,6 +130,10 @@ impl Supervisor {
         let may_retry = self.settings_refusal.as_ref().is_some_and(Refusal::may_retry);
         if is_due && may_retry && self.try_settings().is_ok() {
             self.apply_settings();
+        }
+
+        if self.unusable_files.is_some() {
+            self.unusable_files = self.run_trial().err().map(|error| format!("{error:#}"));
         }
     }
 

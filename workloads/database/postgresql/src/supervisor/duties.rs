@@ -1,4 +1,4 @@
-//! The work beside the member: WAL archiving, the choice of the password, and closing the order to create the database.
+//! The work beside the member: WAL archiving, the choice of the password, and the edits of the configuration.
 
 use std::time::{Duration, Instant};
 
@@ -10,6 +10,8 @@ use crate::archive::Instance;
 use crate::cluster;
 
 const HAND_OVER_POLL: Duration = Duration::from_millis(50);
+/// The former rule only returns with a saved configuration, and still keeps the address on a standby meanwhile.
+const READ_ADDRESS_EVERY: Duration = Duration::from_secs(60);
 
 impl Supervisor {
     /// Keeps any copy of the configuration from creating the database again. This also covers a database from release
@@ -30,6 +32,26 @@ impl Supervisor {
         std::thread::spawn(move || {
             if let Err(error) = cluster::close_creation_order(&id) {
                 journal.note(&format!("cannot set the parameter adopt: {error:#}"));
+            }
+        });
+    }
+
+    /// Gives the read address of an earlier release's database its present rule, once all instances report their fitness.
+    pub(super) fn upgrade_read_address(&mut self, shared: &Shared) {
+        let is_due =
+            self.read_address_checked_at.is_none_or(|at| at.elapsed() >= READ_ADDRESS_EVERY);
+        let are_all_upgraded = shared.reports.len() >= self.config.policy.instances
+            && shared.reports.values().all(|report| report.details.stakes.is_some());
+        if !is_due || !are_all_upgraded || self.cluster.is_hands_off {
+            return;
+        }
+
+        self.read_address_checked_at = Some(Instant::now());
+        let id = self.config.policy.id.clone();
+        let journal = self.journal.clone();
+        std::thread::spawn(move || {
+            if let Err(error) = cluster::upgrade_read_address(&id) {
+                journal.note(&format!("cannot update the rule of the read address: {error:#}"));
             }
         });
     }
@@ -68,7 +90,7 @@ impl Supervisor {
             installation: &self.installation,
             sql: self.sql.as_ref(),
             postmaster: self.postmaster.as_ref().map(|postmaster| postmaster.pid),
-            segment_bytes: self.directory.control().segment_bytes(),
+            segment_bytes: self.directory.segment_bytes(),
             local,
             shared,
         };

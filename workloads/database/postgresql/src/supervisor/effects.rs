@@ -9,6 +9,7 @@ use database_replication::{Action, Job, OUTSIDE, Position, Quorum, Repair, Repor
 use database_replication::{Record, Server, Shared};
 
 use super::{Event, Supervisor, setup};
+use crate::census::Census;
 use crate::directory::Marker;
 use crate::histories::Comparison;
 use crate::inspection::Inspection;
@@ -197,6 +198,7 @@ impl Supervisor {
             (Some(postmaster), Observer::default(), Checked::default());
         (self.upkeep_at, self.checked_at) = (None, None);
         self.inspection = Inspection::default();
+        self.census = Census::default();
         self.slots.forget_errors();
         Ok(())
     }

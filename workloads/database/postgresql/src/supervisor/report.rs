@@ -3,10 +3,13 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use common_text::command;
 use database_replication::login::Refusal;
+use database_replication::stakes::{ITEMS_MAX, Listed, Stakes};
 use database_replication::{Details, Report, State};
 
 use super::{MEDIUM_PAUSE, Supervisor, UPKEEP_EVERY};
+use crate::census::Findings;
 use crate::room;
 use crate::server::Postmaster;
 
@@ -23,6 +26,13 @@ impl Supervisor {
         report.slots.clone_from(&self.slots.report);
         report.details = self.details(report.state);
         report.details.refuses_connections = refusal.is_some();
+        if report.awaits_data
+            && let Some(moved) = crate::layout::Layout::moved_data(&self.config.place)
+        {
+            // The member's own text would offer an empty database.
+            report.problem = Some(moved.describe());
+            report.details.moved_data = Some(moved);
+        }
         report.problem = self.problem(report.problem.take(), refusal);
     }
 
@@ -59,9 +69,15 @@ impl Supervisor {
             is_outside_running: self.outside.is_running,
             ..Details::default()
         };
+        let stakes = self.stakes(state);
         if state == State::Primary {
-            details.logical_slots.clone_from(&self.slots.logical);
+            let logical = stakes.slots.items.iter().filter(|slot| !slot.is_physical);
+            details.logical_slots = logical.map(|slot| slot.name.clone()).collect();
         }
+        if state == State::Primary || self.cluster.record.is_none() {
+            details.access_rules.clone_from(&self.checked.access_rules);
+        }
+        details.stakes = Some(stakes);
 
         // Tools treat the settings as applied, so the server must have had time to process them.
         let is_checked = self.checked_at.is_some_and(|at| at >= self.reloaded_at + MEDIUM_PAUSE);
@@ -71,6 +87,21 @@ impl Supervisor {
             details.hba_digest = Some(earlier.unwrap_or_default());
         }
         details
+    }
+
+    fn stakes(&self, state: State) -> Stakes {
+        let findings = if state == State::Primary {
+            self.census.findings.clone()
+        } else {
+            Findings::default()
+        };
+        let exemptions = self.checked.exemptions.iter().cloned().chain(findings.exemptions);
+        Stakes {
+            as_of: findings.as_of,
+            slots: self.slots.of_consumers.clone(),
+            exemptions: Listed::first(ITEMS_MAX, exemptions),
+            unlogged: findings.unlogged,
+        }
     }
 
     fn pending_restart(&self) -> Vec<String> {
@@ -110,6 +141,12 @@ impl Supervisor {
 
         if let Some(refusal) = &self.settings_refusal {
             problems.push(format!("its settings are not applied: {}", refusal.reason()));
+        }
+        if let Some(reason) = &self.unusable_files {
+            problems.push(format!(
+                "its server would not start with its present files: {reason}; repair them, and run {}",
+                command!("systole database reload {}", self.config.policy.id)
+            ));
         }
         let is_resigning = self.config.policy.resigned_timeline.is_some();
         if self.config.outside.is_some() && self.cluster.record.is_some() && !is_resigning {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use database_replication::{Data, Log, Role, Server, Symptoms};
+use database_replication::{Data, Log, Role, Server, Symptoms, restore_command};
 use nix::sys::signal::Signal;
 
 use super::{SharedMonitor, Supervisor};
@@ -59,6 +59,8 @@ impl Supervisor {
             self.refusals.pause();
         }
 
+        self.watch_restore_command(server, is_detached);
+
         if matches!(server, Server::Standby { is_streaming: true, .. }) {
             self.has_unproven_copy = false;
         }
@@ -71,10 +73,46 @@ impl Supervisor {
             Server::Standby { log, .. }
                 if follows && log.received <= log.position.offset && is_quiet(log) =>
             {
-                let segment_bytes = self.directory.control().segment_bytes();
+                let segment_bytes = self.directory.segment_bytes();
                 self.outside.update(&self.config, &self.installation, log.position, segment_bytes);
             }
             _ => self.outside = Evidence::default(),
+        }
+    }
+
+    fn watch_restore_command(&mut self, server: &Server, is_detached: bool) {
+        // A promotion may run `recovery_end_command`, which is no concern of this deadline.
+        let mut command = None;
+        if is_detached
+            && !self.replication.is_primary
+            && let Some(postmaster) = &self.postmaster
+        {
+            let find = || {
+                let mut all = processes::children(postmaster.pid).into_iter();
+                all.find(|pid| processes::is_titled(*pid, "startup"))
+            };
+            let startup = self.observer.startup_pid.or_else(find);
+            command = startup.and_then(|pid| processes::children(pid).first().copied());
+        }
+
+        let seen = restore_command::Observation {
+            command,
+            is_streaming: matches!(server, Server::Standby { is_streaming: true, .. }),
+            has_upstream: self.upstream.is_some(),
+            refusals: self.refusals.count,
+        };
+        let was_overdue = self.restore_deadline.is_overdue();
+        self.restore_deadline.observe(self.monitor.now(), seen);
+        if self.restore_deadline.is_overdue() && !was_overdue {
+            self.journal
+                .note("restore_command does not end, so the server is restarted without it");
+        }
+
+        let bypasses_archive = self.restore_deadline.bypasses_archive();
+        if std::mem::replace(&mut self.replication.bypasses_archive, bypasses_archive)
+            != bypasses_archive
+        {
+            self.write_settings(false).unwrap_or_else(|error| self.note_error(&error));
         }
     }
 
@@ -101,7 +139,8 @@ impl Supervisor {
         }
 
         symptoms.lineage = self.comparison.lineage();
-        symptoms.refusals = self.refusals.count;
+        symptoms.refusals = self.restore_deadline.counted_refusals(self.refusals.count);
+        symptoms.has_hung_restore_command = self.restore_deadline.is_overdue();
         symptoms.storage_stall = self.watchdog.storage_stall();
         symptoms.rejection = self.watchdog.rejection();
         symptoms.silence = self.watchdog.silence();

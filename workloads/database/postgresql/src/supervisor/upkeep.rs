@@ -1,15 +1,18 @@
 //! The periodic work on a running server, and on the data that was moved aside.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use database_replication::{Local, Shared, State};
+use database_replication::{Local, Server, Shared, State};
 
 use super::{CHECK_EVERY, MEDIUM_PAUSE, Supervisor, UPKEEP_EVERY};
 use crate::directory::Control;
 use crate::layout::Layout;
 use crate::self_test::SelfTest;
-use crate::{aside, former, jobs, maintenance, room, server, settings, slots};
+use crate::{aside, former, jobs, maintenance, peers, room, server, settings, slots};
+
+/// How often the settings are checked while neither their files nor the data change. Only the expiry of saved WAL needs it.
+const CALM_CHECK_EVERY: Duration = Duration::from_secs(300);
 
 impl Supervisor {
     pub(super) fn upkeep(
@@ -21,7 +24,9 @@ impl Supervisor {
         let needs_role = state == State::Primary && self.role_hash.is_none();
         let is_recent = self.reloaded_at.elapsed() < UPKEEP_EVERY;
         let every = if is_recent { MEDIUM_PAUSE } else { UPKEEP_EVERY };
-        if !needs_role && self.upkeep_at.is_some_and(|at| at.elapsed() < every) {
+        let is_due = self.upkeep_at.is_none_or(|at| at.elapsed() >= every);
+        // A planned move may follow the creation of a slot at once.
+        if !needs_role && !is_due && !self.slots.have_changed(&self.config) {
             return Ok(());
         }
         self.list_kept_data();
@@ -71,25 +76,54 @@ impl Supervisor {
             });
         }
 
-        self.inspection.advance(&self.config);
-        self.test_own_login(state);
-        let is_checked = self
-            .checked_at
-            .is_some_and(|at| at >= self.reloaded_at + UPKEEP_EVERY && at.elapsed() < CHECK_EVERY);
-        if !is_checked {
+        if state == State::Primary
+            && let Some(shared) = shared
+        {
+            self.upgrade_read_address(shared);
+        }
+
+        self.advance_probes(state);
+        if self.is_check_due() {
             self.check_server(state)?;
             self.retry_settings();
         }
         maintained
     }
 
-    fn test_own_login(&mut self, state: State) {
+    fn is_check_due(&self) -> bool {
+        let Some(checked_at) = self.checked_at else { return true };
+        let is_unchanged = self.dozes_since().is_some_and(|since| checked_at > since);
+        let every = if is_unchanged { CALM_CHECK_EVERY } else { CHECK_EVERY };
+        checked_at < self.reloaded_at + UPKEEP_EVERY || checked_at.elapsed() >= every
+    }
+
+    /// Keeps a primary's account of what is at stake up to date.
+    pub(super) fn take_census(&mut self, local: &Local) -> anyhow::Result<()> {
+        self.census.collect();
+        let (Server::Primary { log, .. }, Some(sql)) = (&local.server, &self.sql) else {
+            return Ok(());
+        };
+
+        let end = log.position.offset;
+        let is_current = self.dozes_since().is_some() && self.census.findings.as_of == Some(end);
+        // The first one must not delay the promotion.
+        if is_current || self.last_report.state != State::Primary {
+            return Ok(());
+        }
+        Ok(self.census.advance(sql, &self.config, self.installation.version, end)?)
+    }
+
+    /// Starts and collects the checks that run on threads of their own.
+    pub(super) fn advance_probes(&mut self, state: State) {
+        self.inspection.advance(&self.config, self.dozes_since());
+
         // Only a primary of this cluster creates the role.
         let has_role =
             self.cluster.record.is_some() && matches!(state, State::Primary | State::Streaming);
         if has_role && self.config.policy.instances > 1 {
-            let login = self.own_login();
-            self.self_test.advance(self.monitor.now(), login);
+            let details = &self.last_report.details;
+            let login = || peers::login(&self.config, &self.installation, details);
+            self.self_test.advance(self.monitor.now(), details, self.dozes_since(), login);
         } else {
             self.self_test = SelfTest::default();
         }

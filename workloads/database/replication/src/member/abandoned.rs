@@ -7,12 +7,16 @@ use std::collections::BTreeSet;
 
 use super::{Member, Shared, View};
 use crate::election::{self, Obstacle};
-use crate::{Role, State};
+use crate::{Reports, Role, State};
 
 impl Member {
     /// Names the abandoned nodes, except those whose names new nodes have taken.
     pub fn set_abandoned(&mut self, nodes: BTreeSet<String>) {
         self.abandoned = nodes;
+    }
+
+    pub(super) fn has_promotable_survivor(&self, reports: &Reports) -> bool {
+        reports.keys().any(|node| self.policy.members.may_lead(node))
     }
 
     /// Whether the election waits only for abandoned nodes, and no other survivor has more of the log.

@@ -12,7 +12,7 @@ use super::standby::Standby;
 use super::{Action, Attempts, Member, Next, Shared, View};
 use crate::election::{self, Obstacle};
 use crate::voters::Voters;
-use crate::{Durability, Position, Progress, Quorum, Record, Report, Reports, Server, State};
+use crate::{Durability, Position, Progress, Quorum, Record, Report, Reports, Role, Server, State};
 
 /// How long a promotion waits for a required member that has no running instance.
 const ABSENCE_TIME: Duration = Duration::from_secs(3);
@@ -78,6 +78,10 @@ impl Member {
         let log = match &local.server {
             Server::Standby { log, .. } => log,
             Server::Starting(_) => return wait_for("the server to start"),
+            // The cluster may promote the instance that it has just demoted.
+            Server::Down if self.is_resting() && local.job.is_none() => {
+                return Next::Do(Action::Start(Role::Standby));
+            }
             _ => return self.fail("the server does not run as a standby".to_owned()),
         };
         let Some(Shared { record, reports }) = view.shared else { return wait_for("the cluster") };

@@ -26,6 +26,11 @@ const GRACE: Duration = Duration::from_secs(5);
 const FETCH_BYTES_MAX: u64 = 1 << 20;
 
 impl Member {
+    /// See [`Report::is_requested`](crate::Report::is_requested).
+    pub(super) fn is_requested(&self) -> bool {
+        self.score == Some(REQUESTED)
+    }
+
     pub(super) fn score(&self, view: View<'_>) -> Option<u32> {
         let View { now, local, shared } = view;
         if self.wanted == Role::Primary {

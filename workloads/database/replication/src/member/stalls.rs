@@ -174,6 +174,13 @@ impl Member {
             return None;
         }
 
+        if is_running && view.local.symptoms.has_hung_restore_command {
+            return Some(match self.wanted {
+                Role::Primary => self.fail("its restore_command does not end".to_owned()),
+                Role::Standby => Next::Do(Action::Stop),
+            });
+        }
+
         let is_standby = matches!(view.local.server, Server::Standby { .. });
         if view.local.symptoms.has_low_limits && is_standby && self.wanted == Role::Standby {
             return Some(Next::Do(Action::Stop));

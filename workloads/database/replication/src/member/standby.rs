@@ -17,6 +17,8 @@ use crate::{Replay, Role, Server, State};
 
 /// How long a demotion waits for its checkpoint, during which clients are still served.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(20);
+/// How long a demoted member waits for the order to stop, which follows at once unless the cluster is overloaded.
+const REST_TIME: Duration = Duration::from_secs(3);
 /// How long the creation of a database waits for all instances to report that they have no data.
 const CENSUS_TIME: Duration = Duration::from_secs(10);
 /// How long a standby may make no progress before the member looks for the cause.
@@ -152,7 +154,9 @@ impl Member {
         if local.server.role() == Some(Role::Primary) {
             return self.demote(view);
         }
-        self.term = None;
+        if self.term.take().is_some() {
+            self.rests_until = Some(view.now + REST_TIME);
+        }
 
         if let Some(next) = self.hand_back(view).or_else(|| self.restore(view)) {
             return next;
@@ -243,6 +247,9 @@ impl Member {
         }
 
         if local.server == Server::Down {
+            if self.expects_stop(now, record, reports) {
+                return Next::Wait("it has just been demoted".to_owned());
+            }
             if now < self.starts.next {
                 return Next::Wait(self.failed_start());
             }
@@ -269,6 +276,17 @@ impl Member {
             }
         }
         self.without_primary(record, reports, files)
+    }
+
+    /// Whether the demotion may be the first step of a stop. The successor's promotion waits for that stop, which a server
+    /// that has been started meanwhile would delay. Any sign of a successor shows that the instance is to stay.
+    pub(super) fn expects_stop(&self, now: Duration, record: &Record, reports: &Reports) -> bool {
+        let has_successor = record.candidate.is_some()
+            || record.primary != self.name
+            || reports.values().any(|report| report.is_requested || report.is_promoted);
+        // The other site needs the final position of a database that is about to follow it.
+        let is_awaited = has_successor || self.policy.follows_outside;
+        !is_awaited && self.rests_until.is_some_and(|until| now < until)
     }
 
     /// Why a standby's server does not start, and the remedy.
@@ -608,7 +626,21 @@ impl Member {
             ));
         }
 
+        let is_abandoned = |node: &String| self.abandoned.contains(node);
         match outlook {
+            Err(Obstacle::NeedsAny(nodes) | Obstacle::NeedsAll(nodes))
+                if nodes.iter().all(is_abandoned) && !self.has_promotable_survivor(reports) =>
+            {
+                Next::Stuck(format!(
+                    "only abandoned nodes had the latest commits, and never_promote or delay names every survivor: \
+                     to promote this one anyway, run {}",
+                    command!(
+                        "systole database promote {} --node {} --accept-data-loss",
+                        id,
+                        self.name
+                    )
+                ))
+            }
             Err(obstacle @ Obstacle::Lost(_)) => Next::Wait(format!(
                 "it cannot be promoted: {obstacle}; see {}",
                 command!("systole database promote {} --node {}", id, self.name)

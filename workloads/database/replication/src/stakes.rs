@@ -1,0 +1,439 @@
+//! The account of what a change of the primary would destroy, as the servers themselves have it.
+//!
+//! Each member reports its [`Stakes`]. The status, the checks, the guard and the procedures all judge them here.
+//!
+//! Invariant: what a primary has not reported is unknown, and is never taken for nothing.
+
+use common_text::{CommandLine, command};
+use crm_service::{Code, Command, Problem, Remedy};
+use serde::{Deserialize, Serialize};
+
+use crate::{Database, Durability, Report};
+
+/// The first major version of PostgreSQL that copies logical slots to its standbys.
+pub const FAILOVER_SLOTS_SINCE: u32 = 17;
+/// Every member reads every report several times a second, so each list is short.
+pub const SLOTS_MAX: usize = 32;
+pub const ITEMS_MAX: usize = 8;
+
+/// What one server has that replication does not protect. A standby reports only its slots and its files.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Stakes {
+    /// The log offset that the primary had reached when it was last examined. `None` before that, and for a standby.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<u64>,
+    /// The usable slots, except the physical ones that every member creates by itself.
+    #[serde(skip_serializing_if = "Listed::is_empty")]
+    pub slots: Listed<ConsumerSlot>,
+    #[serde(skip_serializing_if = "Listed::is_empty")]
+    pub exemptions: Listed<Exemption>,
+    /// The unlogged tables that hold data.
+    #[serde(skip_serializing_if = "Listed::is_empty")]
+    pub unlogged: Listed<Table>,
+}
+
+/// The beginning of a list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Listed<T> {
+    pub items: Vec<T>,
+    pub has_more: bool,
+}
+
+impl<T> Default for Listed<T> {
+    fn default() -> Self {
+        Listed { items: Vec::new(), has_more: false }
+    }
+}
+
+impl<T> Listed<T> {
+    /// The first `limit` of `all`.
+    pub fn first(limit: usize, all: impl IntoIterator<Item = T>) -> Listed<T> {
+        let mut all = all.into_iter();
+        let items = all.by_ref().take(limit).collect();
+        Listed { items, has_more: all.next().is_some() }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+}
+
+/// A replication slot of a consumer outside the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ConsumerSlot {
+    pub name: String,
+    pub is_physical: bool,
+    /// The database of a logical slot. It is empty if a primary of release 0.5.0 has reported the slot.
+    pub database: String,
+    /// The server copies it to the standbys.
+    pub fails_over: bool,
+}
+
+/// A setting with which commits are acknowledged before a standby has them. Names are quoted for SQL.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "of", rename_all = "kebab-case")]
+pub enum Exemption {
+    Subscription {
+        name: String,
+        database: String,
+    },
+    /// A default for the sessions of a role, of a database, of a role in a database, or for all.
+    Sessions {
+        role: Option<String>,
+        database: Option<String>,
+    },
+    /// `synchronous_commit` or `fsync` in the configuration of one server.
+    File {
+        name: String,
+        value: String,
+        origin: Origin,
+    },
+    /// A kind that only a later release knows.
+    #[serde(other)]
+    Other,
+}
+
+/// Who has written a line of a server's configuration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Origin {
+    /// The parameter `settings`.
+    Parameter,
+    AlterSystem,
+    /// An operator, in the file with this path.
+    Path(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Table {
+    /// The names are quoted for SQL, and that of the table has its schema.
+    Named { database: String, name: String },
+    /// Its database could not be asked for the name, or its creation is not committed yet.
+    Unnamed { file: String },
+}
+
+impl ConsumerSlot {
+    fn describe(&self) -> String {
+        let kind = if self.is_physical { "physical" } else { "logical" };
+        format!("the {kind} slot {}", self.name)
+    }
+
+    /// A logical slot that only has the same name, as on a former primary, is no copy.
+    fn is_on(&self, standby: &Report) -> bool {
+        if !self.is_physical {
+            let profile = standby.profile.as_ref();
+            return profile.is_some_and(|profile| profile.failover_slots.contains(&self.name));
+        }
+        let mut slots = standby.details.stakes.iter().flat_map(|stakes| &stakes.slots.items);
+        slots.any(|slot| slot.is_physical && slot.name == self.name)
+    }
+}
+
+impl Table {
+    fn describe(&self) -> String {
+        match self {
+            Table::Named { database, name } => {
+                format!("the unlogged table {name} in the database {database}")
+            }
+            Table::Unnamed { file } => format!("the unlogged table in the file {file}"),
+        }
+    }
+}
+
+impl Database {
+    /// The complete account of the running primary; `None` while it is unknown.
+    pub fn stakes(&self) -> Option<&Stakes> {
+        let stakes = self.primary()?.1.details.stakes.as_ref()?;
+        if stakes.as_of.is_some() { Some(stakes) } else { None }
+    }
+
+    /// Describes what is known to be destroyed if `successor` becomes the primary, or without one, whichever standby
+    /// does.
+    pub fn lost_with(&self, successor: Option<&str>) -> Option<String> {
+        let (_, primary) = self.primary()?;
+        let is_lost = |slot: &ConsumerSlot| {
+            let mut standbys = self.promotable_standbys();
+            !standbys.any(|(node, own)| successor.is_none_or(|one| one == node) && slot.is_on(own))
+        };
+        let slots = slots_of(primary);
+        let mut lost: Vec<String> =
+            slots.iter().filter(|slot| is_lost(slot)).map(ConsumerSlot::describe).collect();
+
+        let mut has_more = false;
+        match &primary.details.stakes {
+            Some(stakes) => {
+                has_more = (stakes.slots.has_more && !lost.is_empty()) || stakes.unlogged.has_more;
+                let tables = stakes.unlogged.items.iter();
+                lost.extend(tables.map(|table| format!("the rows of {}", table.describe())));
+            }
+            // Release 0.5.0 does not name a slot that a consumer has created, but shows that one is in use.
+            None if primary.details.subscribers_at.is_some() && slots.is_empty() => {
+                lost.push("the slot of a connected logical consumer".to_owned());
+            }
+            None => {}
+        }
+
+        if has_more {
+            lost.push("more".to_owned());
+        }
+        let last = lost.pop()?;
+        Some(if lost.is_empty() { last } else { format!("{} and {last}", lost.join(", ")) })
+    }
+
+    /// The names of the primary's slots that no promotable standby has.
+    pub fn slots_bound_to_primary(&self) -> Vec<&str> {
+        let Some((_, primary)) = self.primary() else { return Vec::new() };
+        let names: Vec<&String> = match &primary.details.stakes {
+            Some(stakes) => stakes.slots.items.iter().map(|slot| &slot.name).collect(),
+            None => primary.details.logical_slots.iter().collect(),
+        };
+
+        let mut bound = slots_of(primary);
+        bound.retain(|slot| !self.promotable_standbys().any(|(_, standby)| slot.is_on(standby)));
+        let is_bound = |name: &&String| bound.iter().any(|slot| slot.name == **name);
+        names.into_iter().filter(is_bound).map(String::as_str).collect()
+    }
+
+    fn promotable_standbys(&self) -> impl Iterator<Item = (&str, &Report)> {
+        let primary = self.primary().map(|(node, _)| node);
+        let all = self.reports.iter().map(|(node, report)| (node.as_str(), report));
+        all.filter(move |(node, _)| Some(*node) != primary && self.members.may_lead(node))
+    }
+
+    /// The whole account, each item with its remedy. It is empty for a database that has no other node.
+    pub fn risks(&self) -> Vec<Problem> {
+        let mut found = self.unreplicated_commits();
+        let Some((node, primary)) = self.primary() else { return found };
+        if self.instances < 2 {
+            return found;
+        }
+
+        for slot in slots_of(primary) {
+            found.extend(self.slot_risk(&slot, primary.details.version));
+        }
+
+        let id = &self.id;
+        let Some(stakes) = self.stakes() else {
+            let cause = format!(
+                "What a change of the primary of {id} would lose is unknown: {node} has not reported its slots, \
+                 subscriptions and unlogged tables"
+            );
+            let remedy = match primary.details.stakes {
+                Some(_) => Remedy::wait("It does so within seconds of its promotion"),
+                None => Remedy::repair("Upgrade Systole there, and restart its instance"),
+            };
+            found.push(Problem::new(Code::FailoverUnchecked, cause, remedy).of(id).on(node));
+            return found;
+        };
+
+        found.extend(stakes.unlogged.items.iter().map(|table| self.unlogged_risk(table)));
+        if stakes.unlogged.has_more {
+            let cause = format!("{id} may have further unlogged tables with data");
+            let remedy = Remedy::repair("They are named once those above are dealt with");
+            found.push(Problem::new(Code::TableUnlogged, cause, remedy).of(id));
+        }
+        if stakes.slots.has_more {
+            let cause = format!("Only the first {SLOTS_MAX} slots of {id} were checked");
+            let remedy = Remedy::repair("Compare pg_replication_slots on its nodes");
+            found.push(Problem::new(Code::FailoverUnchecked, cause, remedy).of(id));
+        }
+        found
+    }
+
+    /// `None` if every promotable standby has the slot.
+    fn slot_risk(&self, slot: &ConsumerSlot, version: u32) -> Option<Problem> {
+        let standbys = self.promotable_standbys();
+        let lacking: Vec<&str> =
+            standbys.filter(|(_, standby)| !slot.is_on(standby)).map(|(node, _)| node).collect();
+        if lacking.is_empty() && self.promotable_standbys().next().is_some() {
+            return None;
+        }
+
+        let id = &self.id;
+        let successors =
+            if lacking.is_empty() { "another node".to_owned() } else { lacking.join(" or ") };
+        let cause = format!(
+            "With {successors} as its primary, {id} would lose {}, and cut off its consumer",
+            slot.describe()
+        );
+        Some(Problem::new(Code::SlotUnreplicated, cause, self.slot_remedy(slot, version)).of(id))
+    }
+
+    fn slot_remedy(&self, slot: &ConsumerSlot, version: u32) -> Remedy {
+        let name = &slot.name;
+        if slot.is_physical {
+            let declared = self.declared_slots.split(',').map(str::trim);
+            let all: Vec<&str> =
+                declared.filter(|item| !item.is_empty()).chain([&**name]).collect();
+            let words = ["database", "set", &self.id, &format!("slots={}", all.join(","))];
+            return Remedy::run("To keep it on all nodes, run", Command::of_workload(&words, None));
+        }
+
+        if version < FAILOVER_SLOTS_SINCE {
+            return Remedy::repair(format!(
+                "Upgrade to PostgreSQL {FAILOVER_SLOTS_SINCE} or later, which can keep it; until then, synchronize the \
+                 consumer anew after each change of the primary. If it has no consumer, run \
+                 \"SELECT pg_drop_replication_slot('{name}')\""
+            ));
+        }
+        if slot.fails_over || slot.database.is_empty() {
+            return Remedy::repair(
+                "Let its consumer advance, after which PostgreSQL completes the copy on each standby that streams from \
+                 the primary",
+            );
+        }
+
+        let database = slot.database.replace('\\', "\\\\").replace('\'', "\\'");
+        let is_plain = database.chars().all(|c| c.is_alphanumeric() || c == '_');
+        let database = if is_plain { database } else { format!("'{database}'") };
+        let alter = CommandLine::new([
+            "psql".to_owned(),
+            format!("dbname={database} replication=database"),
+            "-c".to_owned(),
+            format!("ALTER_REPLICATION_SLOT \"{name}\" (FAILOVER true)"),
+        ]);
+        Remedy::repair(format!(
+            "To have PostgreSQL copy it, stop its consumer, run {alter} on the primary, and start the consumer. For a \
+             subscription, disable it and use 'ALTER SUBSCRIPTION ... SET (failover = true)' instead"
+        ))
+        .naming(&alter)
+    }
+
+    fn unlogged_risk(&self, table: &Table) -> Problem {
+        let id = &self.id;
+        let cause = format!("A change of the primary of {id} would empty {}", table.describe());
+        let remedy = match table {
+            Table::Named { database, name } => {
+                format!(
+                    "To keep its rows, run 'ALTER TABLE {name} SET LOGGED' in the database {database}"
+                )
+            }
+            Table::Unnamed { .. } => {
+                "To keep its rows, find it with oid2name, and run 'ALTER TABLE ... SET LOGGED'"
+                    .to_owned()
+            }
+        };
+        Problem::new(Code::TableUnlogged, cause, Remedy::repair(remedy)).of(id)
+    }
+
+    /// Whether the primary acknowledges some commits before a standby has them, whatever the durability.
+    pub fn has_exempt_commits(&self) -> bool {
+        let stakes = self.primary().and_then(|(_, primary)| primary.details.stakes.as_ref());
+        stakes.is_some_and(|stakes| !stakes.exemptions.is_empty())
+    }
+
+    /// The settings that break the promise of the durability. A standby's files count too, because it may be promoted.
+    pub(crate) fn unreplicated_commits(&self) -> Vec<Problem> {
+        let mut found: Vec<Problem> = Vec::new();
+        if self.durability == Durability::Async {
+            return found;
+        }
+
+        for (node, report) in &self.reports {
+            let Some(stakes) = &report.details.stakes else { continue };
+            for exemption in &stakes.exemptions.items {
+                // Without a standby, only a crash can lose commits, as with any PostgreSQL server.
+                if self.instances < 2 && !matches!(exemption, Exemption::File { .. }) {
+                    continue;
+                }
+
+                let problem = self.exemption_risk(node, exemption);
+                if !found.contains(&problem) {
+                    found.push(problem);
+                }
+            }
+
+            if stakes.exemptions.has_more && self.instances > 1 {
+                let cause = format!("{} has further commits that wait for no standby", self.id);
+                let remedy = Remedy::repair("They are named once those above are dealt with");
+                found.push(Problem::new(Code::CommitsUnreplicated, cause, remedy).of(&self.id));
+            }
+        }
+        found
+    }
+
+    fn exemption_risk(&self, node: &str, exemption: &Exemption) -> Problem {
+        let id = &self.id;
+        let (cause, remedy) = match exemption {
+            Exemption::Subscription { name, database } => (
+                format!(
+                    "A failover of {id} can lose rows of the subscription {name} for good: it confirms them to its \
+                     publisher before a standby has them"
+                ),
+                Remedy::repair(format!(
+                    "Run 'ALTER SUBSCRIPTION {name} SET (synchronous_commit = on)' in the database {database}"
+                )),
+            ),
+            Exemption::Sessions { role, database } => {
+                let (whose, target) = match (role, database) {
+                    (Some(role), Some(database)) => (
+                        format!("the role {role} in the database {database}"),
+                        format!("ROLE {role} IN DATABASE {database}"),
+                    ),
+                    (Some(role), None) => (format!("the role {role}"), format!("ROLE {role}")),
+                    (None, Some(name)) => {
+                        (format!("the database {name}"), format!("DATABASE {name}"))
+                    }
+                    (None, None) => ("all roles".to_owned(), "ROLE ALL".to_owned()),
+                };
+                (
+                    format!(
+                        "A failover of {id} can lose acknowledged commits of {whose}: their synchronous_commit does not \
+                         wait for a standby's disk"
+                    ),
+                    Remedy::repair(format!(
+                        "Run 'ALTER {target} RESET synchronous_commit', and reconnect those sessions"
+                    )),
+                )
+            }
+            Exemption::File { name, value, origin } => {
+                let lost = format!("acknowledged commits can be lost with {name}={value}");
+                let reload = command!("systole database reload {}", id);
+                match origin {
+                    Origin::Parameter => {
+                        let words = ["database", "set", id, &format!("{name}=")];
+                        let reset = Remedy::run("Run", Command::of_workload(&words, None));
+                        (format!("In {id}, {lost}"), reset)
+                    }
+                    Origin::AlterSystem => {
+                        let lead = format!("Run 'ALTER SYSTEM RESET {name}' there, and then");
+                        (
+                            format!("In {id} on {node}, {lost}"),
+                            Remedy::after_repair(&lead, reload.into()),
+                        )
+                    }
+                    Origin::Path(path) => {
+                        let lead = format!("Remove that from {path} there, and run");
+                        (
+                            format!("In {id} on {node}, {lost}"),
+                            Remedy::after_repair(&lead, reload.into()),
+                        )
+                    }
+                }
+            }
+            Exemption::Other => (
+                format!("A failover of {id} can lose acknowledged commits"),
+                Remedy::repair(format!("Run this command on {node}, whose release knows why")),
+            ),
+        };
+        Problem::new(Code::CommitsUnreplicated, cause, remedy).of(id)
+    }
+}
+
+/// The slots of a primary. Release 0.5.0 names only the permanent logical ones.
+fn slots_of(primary: &Report) -> Vec<ConsumerSlot> {
+    if let Some(stakes) = &primary.details.stakes {
+        return stakes.slots.items.clone();
+    }
+
+    let failover_slots = primary.profile.iter().flat_map(|profile| &profile.failover_slots);
+    let mut names = primary.details.logical_slots.clone();
+    names.extend(failover_slots.cloned());
+    names.into_iter().map(|name| ConsumerSlot { name, ..ConsumerSlot::default() }).collect()
+}
+
+#[cfg(test)]
+mod tests;
