@@ -12,19 +12,19 @@ use admin_base::secret_parameter;
 use admin_ops::ErrorKind;
 use admin_ops::shared::edit::refusal;
 use admin_ops::state::status::health::sentence;
-use admin_ops::workloads::database::{self, Selection};
+use admin_ops::workloads::database::{self, Difference, Selection};
 use common_text::{command, single_line};
 use crm_api::secret::Secret;
 
 use crate::outcome::CHANGES_PENDING;
 use crate::session::Session;
-use crate::{note, print_done};
+use crate::{note, print_done, print_json};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Verb {
     /// Check all nodes, and create a replicated database with its address
     Create(create::Args),
-    /// Show roles, lag and what would happen if the primary failed
+    /// Show roles, lag, settings, access rules and what would happen if the primary failed
     Status {
         /// The database (default: all)
         name: Option<String>,
@@ -44,13 +44,16 @@ pub(crate) enum Verb {
     Set {
         /// The database
         name: String,
-        /// PostgreSQL settings, or parameters such as durability; an empty value resets one. If none are given,
-        /// pending restarts are performed
+        /// PostgreSQL settings, or parameters such as durability; an empty value resets one. 'hba+=RULE' adds an
+        /// access rule, and 'hba-=RULE' removes one. If none are given, pending restarts are performed
         #[arg(value_name = "NAME=VALUE")]
         settings: Vec<String>,
         /// Leave restarts pending
         #[arg(long)]
         no_restart: bool,
+        /// Only show what would change, and whether servers would restart
+        #[arg(long = "dry-run")]
+        only_show: bool,
     },
     /// Restart the standbys one at a time, and then the primary by a switchover
     Restart {
@@ -160,7 +163,15 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
                 );
             }
         }
-        Verb::Set { name, settings, no_restart } => {
+        Verb::Set { name, settings, no_restart, only_show: true } => {
+            let difference =
+                database::preview_set(session, &name, &settings, !no_restart, consent, &Installed)?;
+            for warning in database::warnings_about(session, &name, &settings)? {
+                session.warn(&warning);
+            }
+            return Ok(show_difference(json, &name, &difference));
+        }
+        Verb::Set { name, settings, no_restart, only_show: false } => {
             database::set(session, &name, &settings, !no_restart, consent, &Installed, tell)?;
             for warning in database::warnings_about(session, &name, &settings)? {
                 session.warn(&warning);
@@ -253,6 +264,29 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
         }
     }
     Ok(0)
+}
+
+/// Returns the exit status.
+fn show_difference(json: bool, name: &str, difference: &Difference) -> i32 {
+    let Difference { changes, restarts, effect } = difference;
+    let (outcome, status) =
+        if changes.is_empty() { ("unchanged", 0) } else { ("outstanding", CHANGES_PENDING) };
+
+    if json {
+        print_json(&serde_json::json!({
+            "outcome": outcome,
+            "names": [name],
+            "changes": changes,
+            "restarts": restarts,
+        }));
+    } else if changes.is_empty() {
+        outln!("Nothing would change.");
+    } else {
+        for line in changes.iter().chain([effect]) {
+            outln!("{}", single_line(line));
+        }
+    }
+    status
 }
 
 fn progress_hint(name: &str) -> String {

@@ -1,9 +1,11 @@
 //! Databases: a promotable clone of `ocf:systole:postgresql` with its addresses.
 
+mod access_rules;
 mod adopt;
 pub(crate) mod check;
 mod choices;
 mod create;
+mod difference;
 mod follow;
 mod missing_data;
 mod operate;
@@ -43,6 +45,7 @@ pub use create::{create, delete};
 pub use database_replication::Position;
 pub use database_replication::State as Activity;
 pub use database_workload::Selection;
+pub use difference::Difference;
 pub use follow::{Source, follow};
 pub use missing_data::Initialization;
 pub use operate::{
@@ -54,7 +57,7 @@ pub use ready::{wait_until_ready, wait_until_serving};
 pub use reload::{reload, settings_without_effect};
 pub use request::{Created, New};
 pub use restore::{KeptData, Restore, discard, discardable, kept_data};
-pub use settings::{restart, set, warnings_about};
+pub use settings::{preview_set, restart, set, warnings_about};
 pub use status::{Archiver, Instance, Status, status};
 
 const AGENT: &str = "ocf:systole:postgresql";

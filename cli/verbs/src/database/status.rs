@@ -65,12 +65,40 @@ fn text(status: &Status) -> String {
         lines.push(row([node, role, &state, &timeline, &lag, sync, &pending_restart.join(", ")]));
     }
     lines.push(String::new());
+    lines.extend(in_effect(status));
     lines.extend(
         instances.iter().filter_map(|i| Some(format!("! {}: {}.", i.node, i.problem.as_ref()?))),
     );
+    lines.extend(status.risks.iter().map(|risk| format!("! {risk}")));
     lines.extend(notes(status));
     lines.extend([format!("Durability {durability}: {guarantee}."), status.outlook.clone()]);
     lines.iter().map(|line| single_line(line)).collect::<Vec<_>>().join("\n")
+}
+
+/// The settings and the access rules, followed by an empty line.
+fn in_effect(status: &Status) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(settings) = &status.settings
+        && !settings.is_empty()
+    {
+        let pending: Vec<&String> =
+            status.instances.iter().flat_map(|instance| &instance.pending_restart).collect();
+
+        lines.push("Settings:".to_owned());
+        for (name, value) in settings {
+            let note = if pending.contains(&name) { " (after a restart)" } else { "" };
+            lines.push(format!("  {name} = {value}{note}"));
+        }
+    }
+    if let Some(rules) = &status.access_rules {
+        lines.push("Access rules, of which the first match counts:".to_owned());
+        lines.extend(rules.iter().map(|rule| format!("  {rule}")));
+    }
+
+    if !lines.is_empty() {
+        lines.push(String::new());
+    }
+    lines
 }
 
 /// The sentences about all that the table does not show.
@@ -83,6 +111,14 @@ fn notes(status: &Status) -> Vec<String> {
             && !instance.problem.as_ref().is_some_and(|problem| problem.contains(reason))
         {
             notes.push(format!("! {node}: it is not ready to take over: {reason}."));
+        }
+
+        if let (Some(seconds), Some(change)) = (instance.replay_s, instance.lag_shrinks_by) {
+            let trend = if change > 0 { "shrinks" } else { "grows" };
+            let rate = bytes(change.unsigned_abs());
+            notes.push(format!(
+                "{node} needs about {seconds} s to replay its lag, which {trend} by {rate}/s."
+            ));
         }
 
         let mut traits = instance.special.clone();

@@ -162,7 +162,7 @@ pub(super) fn make(
     if new.adopt.is_none() && get(params, "hba").is_none() {
         warnings.push(format!(
             "only the rules of a pg_hba.conf in the copied data admit clients: add others with {}",
-            command!("systole database set {} hba=LINE", new.id)
+            command!("systole database set {} hba+=LINE", new.id)
         ));
     }
 

@@ -9,7 +9,6 @@ use crm_procedures::guard::{Disruption, Interruption};
 use crm_procedures::kinds::Work;
 use database_replication::{OUTSIDE, Position, Request, State, election};
 use database_workload::Switchover;
-use database_workload::database::best_standby;
 
 use super::{
     ProgressFn, Promotion, Snapshot, follow, no_primary, request_on_member, unsafe_refusal, wait,
@@ -49,7 +48,7 @@ pub fn switchover_target(
                 )));
             }
         },
-        None => best_standby(report, &snapshot.database.reports, &barred).ok_or_else(|| {
+        None => snapshot.database.best_successor(&barred).ok_or_else(|| {
             let mut reasons: Vec<&str> = barred.values().map(String::as_str).collect();
             reasons.dedup();
             unsafe_refusal(if reasons.is_empty() {

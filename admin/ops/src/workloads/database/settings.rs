@@ -4,20 +4,26 @@ use std::collections::BTreeMap;
 
 use admin_base::rules::{Agents, Review};
 use anyhow::bail;
+use cib_model::redaction;
 use cib_xml::Doc;
 use common_text::command;
 use crm_procedures::kinds::Work;
 use database_replication::list;
 use database_workload::{Selection, Settings};
 
-use super::{ProgressFn, Snapshot, find, nodes_of, parameters, reload, unsafe_refusal};
+use super::access_rules::AccessRules;
+use super::difference::Difference;
+use super::{ProgressFn, Snapshot, find, nodes_of, parameter, parameters, reload, unsafe_refusal};
 use crate::shared::edit::{pairs_of, refused};
-use crate::writing::disruption::DisruptionPolicy;
+use crate::writing::disruption::{self, DisruptionPolicy};
 use crate::writing::preview;
 use crate::writing::procedure::{self, Follower};
 use crate::{Cluster, ErrorKind};
 
-/// Applies `NAME=VALUE` items; an empty value resets one. With `restarts`, also restarts the servers that need it.
+const HBA: &str = "hba";
+
+/// Applies `NAME=VALUE` items; an empty value resets one. `hba+=RULE` and `hba-=RULE` add and remove an access rule. With
+/// `restarts`, also restarts the servers that need it.
 ///
 /// # Errors
 /// If a setting is invalid, a server does not start with it, or a restart would not be safe. The former settings
@@ -32,29 +38,84 @@ pub fn set(
     on_progress: ProgressFn<'_>,
 ) -> anyhow::Result<()> {
     let snapshot = Snapshot::read(cluster, id)?;
-    let cib = &snapshot.cib;
-    let changes = parse(id, items)?;
-    let settings = Settings::new(id, changes.parameters.clone(), changes.settings, restarts);
-
-    let edit = settings.edit(cib).map_err(procedure::error)?;
-    let after = preview::after(cib, &edit).map_err(refused)?;
-    check_parameters(cluster, &snapshot, &changes.parameters, &after)?;
-
-    // ACLs may hide parts that the schema requires, so only the daemon validates against it.
-    if let Some(reasons) = Review::of(cib, &after, agents).refusal("; ") {
-        bail!("nothing was changed: {reasons}");
+    let Prepared { settings, after, dropped_rules } =
+        prepare(cluster, &snapshot, items, restarts, agents)?;
+    for rule in dropped_rules {
+        on_progress(&dropping(id, &rule));
     }
 
     procedure::run(cluster, Work::new(settings), policy, Follower::to_the_end(on_progress))?;
 
     // Without a change nothing has been reloaded, but the files that the settings name may be new.
-    if find(cib, id)?.is_written_as(find(&after, id)?) {
+    if find(&snapshot.cib, id)?.is_written_as(find(&after, id)?) {
         let snapshot = Snapshot::read(cluster, id)?;
         if reload::outdated_node(&snapshot).is_none() {
             reload::reload_all(cluster, &snapshot)?;
         }
     }
     Ok(())
+}
+
+/// The dry run of [`set`]. Only that has the servers try the new values.
+///
+/// # Errors
+/// If the change would be refused at once.
+pub fn preview_set(
+    cluster: &mut Cluster,
+    id: &str,
+    items: &[String],
+    restarts: bool,
+    policy: DisruptionPolicy,
+    agents: &dyn Agents,
+) -> anyhow::Result<Difference> {
+    let snapshot = Snapshot::read(cluster, id)?;
+    let Prepared { settings, after, .. } = prepare(cluster, &snapshot, items, restarts, agents)?;
+
+    let objections = procedure::objections(cluster, &Work::new(settings), policy)?;
+    if !objections.is_empty() {
+        return Err(disruption::refusal(&objections));
+    }
+    Ok(Difference::of(&snapshot, find(&snapshot.cib, id)?, find(&after, id)?, restarts))
+}
+
+/// A change that has passed the checks which need no server.
+struct Prepared {
+    settings: Settings,
+    /// The configuration with the change.
+    after: Doc,
+    /// The access rules that a replacement of the whole list drops.
+    dropped_rules: Vec<String>,
+}
+
+fn prepare(
+    cluster: &mut Cluster,
+    snapshot: &Snapshot,
+    items: &[String],
+    restarts: bool,
+    agents: &dyn Agents,
+) -> anyhow::Result<Prepared> {
+    let Snapshot { id, cib, .. } = snapshot;
+    let mut changes = parse(id, items)?;
+    let dropped_rules = changes.edit_rules(parameter(find(cib, id)?, HBA).as_deref())?;
+    let settings = Settings::new(id, changes.parameters.clone(), changes.settings, restarts);
+
+    let edit = settings.edit(cib).map_err(procedure::error)?;
+    let after = preview::after(cib, &edit).map_err(refused)?;
+    check_parameters(cluster, snapshot, &changes.parameters, &after)?;
+
+    // ACLs may hide parts that the schema requires, so only the daemon validates against it.
+    if let Some(reasons) = Review::of(cib, &after, agents).refusal("; ") {
+        bail!("nothing was changed: {reasons}");
+    }
+    Ok(Prepared { settings, after, dropped_rules })
+}
+
+fn dropping(id: &str, rule: &str) -> String {
+    let rule = redaction::value(HBA, rule);
+    format!(
+        "Dropping the access rule '{rule}', which locks out the clients that only it admits. To have it back, run {}",
+        command!("systole database set {} {}", id, format!("hba+={rule}"))
+    )
 }
 
 /// What the operator should know about these `NAME=VALUE` items.
@@ -139,13 +200,50 @@ struct Changes {
     parameters: BTreeMap<String, String>,
     /// The server's settings, with `None` for a reset.
     settings: Vec<(String, Option<String>)>,
+    /// The values of `hba+=` and `hba-=`.
+    added_rules: Vec<String>,
+    removed_rules: Vec<String>,
+}
+
+impl Changes {
+    /// Turns added and removed rules into a new value of the parameter, whose value is `present`. Returns the rules that
+    /// are dropped without having been named.
+    fn edit_rules(&mut self, present: Option<&str>) -> anyhow::Result<Vec<String>> {
+        let present = AccessRules::parse(present.unwrap_or_default());
+        let replacement = self.parameters.get(HBA).map(|text| AccessRules::parse(text));
+        let mut rules = replacement.unwrap_or_else(|| present.clone());
+
+        for text in &self.added_rules {
+            rules.add(text)?;
+        }
+        let dropped = present.without(&rules).into_iter().map(str::to_owned).collect();
+        for text in &self.removed_rules {
+            rules.remove(text)?;
+        }
+
+        if !self.added_rules.is_empty() || !self.removed_rules.is_empty() {
+            self.parameters.insert(HBA.to_owned(), rules.text());
+        }
+        Ok(dropped)
+    }
 }
 
 fn parse(id: &str, items: &[String]) -> anyhow::Result<Changes> {
     let usage = |reason: String| ErrorKind::Usage.error(reason);
     let mut parameters = BTreeMap::new();
     let mut settings = Vec::new();
+    let mut added_rules = Vec::new();
+    let mut removed_rules = Vec::new();
     for item in items {
+        if let Some(text) = item.strip_prefix("hba+=") {
+            added_rules.push(text.to_owned());
+            continue;
+        }
+        if let Some(text) = item.strip_prefix("hba-=") {
+            removed_rules.push(text.to_owned());
+            continue;
+        }
+
         let own = item.split_once('=').map(|(name, value)| (name.replace('-', "_"), value));
         if let Some((name, value)) = own.filter(|(name, _)| parameters::is_known(name)) {
             parameters::check(id, &name, value)?;
@@ -157,8 +255,14 @@ fn parse(id: &str, items: &[String]) -> anyhow::Result<Changes> {
             return Err(ErrorKind::Invalid
                 .error(format!("nothing was changed: {name} is managed by Systole")));
         }
+        if name == "data_dir" {
+            return Err(usage(format!(
+                "data_dir is the same on all nodes, and cannot change while {id} runs. To move the data to another \
+                 disk, mount that in its place, one node at a time: see \"Move to a larger disk\" in the manual"
+            )));
+        }
         let is_reset = item.ends_with('=');
         settings.push((name, if is_reset { None } else { Some(value) }));
     }
-    Ok(Changes { parameters, settings })
+    Ok(Changes { parameters, settings, added_rules, removed_rules })
 }

@@ -1,13 +1,14 @@
 //! The state of a database, and what would happen if its primary failed.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use cib_model::redaction;
 use cib_xml::Node;
 use common_text::command;
-use crm_health::ClusterState;
 use crm_health::failover::promotion;
 use crm_health::forecast::{Effort, Failure, Forecast, Kind, Need, Outcome};
-use crm_service::Service;
-use database_replication::{Durability, OUTSIDE, Record, Report, State, election};
+use crm_service::{Problem, Service};
+use database_replication::{Backlog, Durability, OUTSIDE, Record, Report, State, election, list};
 use database_workload::database::Database;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -46,6 +47,12 @@ pub struct Status {
     pub follows: Option<String>,
     /// The primary's archiver, if it archives WAL.
     pub archiver: Option<Archiver>,
+    /// What a change of the primary would lose, or that this is unknown.
+    pub risks: Vec<Problem>,
+    /// The settings of `database set` that the primary has accepted; `None` if no server tells.
+    pub settings: Option<BTreeMap<String, String>>,
+    /// The primary's rules for logins, in their order and without their options; `None` if no server tells.
+    pub access_rules: Option<Vec<String>>,
     /// One instance per node.
     pub instances: Vec<Instance>,
 }
@@ -81,6 +88,10 @@ pub struct Instance {
     pub timeline: Option<u32>,
     /// WAL not yet flushed or replayed, in bytes.
     pub lag_bytes: Option<u64>,
+    /// How long the replay of a large lag would take, in seconds.
+    pub replay_s: Option<u64>,
+    /// By how many bytes per second that lag shrinks; negative if it grows.
+    pub lag_shrinks_by: Option<i64>,
     /// Whether the instance's acknowledgements count towards commits.
     pub synchronous: bool,
     /// Settings that take effect with a restart.
@@ -124,6 +135,10 @@ pub fn status(cluster: &mut Cluster, id: &str) -> anyhow::Result<Status> {
     };
     let (can_fail_over, outlook) = outlook(&snapshot);
     let source = parameter(primitive, "follow").filter(|_| database.follows_outside);
+    let leading = match snapshot.primary() {
+        Some((_, primary)) => Some(primary),
+        None => database.reports.values().find(|report| report.details.access_rules.is_some()),
+    };
     Ok(Status {
         id: id.to_owned(),
         address: address(create::address_id(id)),
@@ -138,8 +153,29 @@ pub fn status(cluster: &mut Cluster, id: &str) -> anyhow::Result<Status> {
         paused: database.is_paused,
         follows: source.map(|text| redaction::value("follow", &text)),
         archiver: snapshot.primary().and_then(|(_, primary)| archiver(primary)),
+        risks: database.risks(),
+        settings: leading.and_then(|report| settings_in_effect(primitive, report)),
+        access_rules: leading.and_then(|report| report.details.access_rules.clone()),
         instances: nodes.into_iter().map(|node| instance(&snapshot, database, node)).collect(),
     })
+}
+
+/// `None` if the server has refused the configured settings, or ACLs hide them.
+fn settings_in_effect(primitive: Node<'_>, report: &Report) -> Option<BTreeMap<String, String>> {
+    let details = &report.details;
+    let is_hidden = details.hba_digest.is_none() && parameter(primitive, "settings").is_none();
+    if details.settings_error.is_some() || is_hidden {
+        return None;
+    }
+
+    let mut settings = BTreeMap::new();
+    for (name, value) in list::settings(&details.settings).ok()? {
+        if !details.overridden.contains(&name) {
+            let value = redaction::value(&name, &value);
+            settings.insert(name, value);
+        }
+    }
+    Some(settings)
 }
 
 fn archiver(primary: &Report) -> Option<Archiver> {
@@ -191,6 +227,8 @@ fn instance(snapshot: &Snapshot, database: &Database, node: String) -> Instance 
         state: report.map_or("stopped", |report| report.state.name()).to_owned(),
         timeline: report.and_then(|report| report.position).map(|position| position.timeline),
         lag_bytes: database.lag_of(&node),
+        replay_s: database.backlog_of(&node).and_then(Backlog::replay_s),
+        lag_shrinks_by: database.backlog_of(&node).and_then(Backlog::shrinks_by),
         synchronous: snapshot.database.record.as_ref().is_some_and(counts),
         pending_restart: details.pending_restart,
         copy_progress: details.progress,
@@ -238,6 +276,13 @@ fn outlook(snapshot: &Snapshot) -> (bool, String) {
         return (false, text);
     }
     if database.awaits_data() {
+        if let Some((paths, _)) = database.moved_data() {
+            let text = format!(
+                "The database waits: {}; 'systole health' names the remedy.",
+                paths.describe()
+            );
+            return (false, text);
+        }
         return (
             false,
             "No node has the data of the database; 'systole health' names the remedies.".to_owned(),
@@ -253,9 +298,19 @@ fn outlook(snapshot: &Snapshot) -> (bool, String) {
 
     let forecast = Forecast::new(cluster, Effort::THOROUGH);
     let after = |kind| forecast.after(&Failure::new(kind, [primary])).outcome_of(id).cloned();
-    let (is_recovered, mut text) = describe(cluster, service, record, after(Kind::SwitchedOff));
+    let switched_off = after(Kind::SwitchedOff);
+    let (is_recovered, mut text) = describe(snapshot, service, record, switched_off.as_ref());
+
+    // An obstacle that has just been named is no difference between the two failures.
     if is_recovered && let Some(Outcome::StaysDown(cause)) = after(Kind::LostPower) {
-        text += &format!(" But not if {primary} loses all power: {}.", cause.reason);
+        match switched_off {
+            Some(Outcome::StaysDown(named)) if named.need == cause.need => {}
+            Some(Outcome::StaysDown(_)) => {
+                text +=
+                    &format!(" If {primary} loses all power, none takes over: {}.", cause.reason);
+            }
+            _ => text += &format!(" But not if {primary} loses all power: {}.", cause.reason),
+        }
     }
     (is_recovered, text)
 }
@@ -264,6 +319,17 @@ fn without_primary(snapshot: &Snapshot, service: &Service, record: &Record) -> S
     let Snapshot { id, cluster, database, .. } = snapshot;
     if database.reports.is_empty() {
         return format!("The database is stopped. Its last primary was {}.", record.primary);
+    }
+
+    let is_barred = |node: &String| !database.members.may_lead(node);
+    if let Some(node) = database.reports.keys().next()
+        && database.reports.keys().all(is_barred)
+    {
+        return format!(
+            "There is no primary, and never_promote or delay names every running node. If no other node will return, \
+             see {}.",
+            command!("systole database promote {} --node {}", id, node)
+        );
     }
 
     match (promotion::successors(cluster, service), election::outlook(record, &database.reports)) {
@@ -284,19 +350,32 @@ fn without_primary(snapshot: &Snapshot, service: &Service, record: &Record) -> S
 
 /// Whether a standby would be promoted after the loss of the primary, and the outcome in words.
 fn describe(
-    cluster: &ClusterState,
+    snapshot: &Snapshot,
     service: &Service,
     record: &Record,
-    outcome: Option<Outcome>,
+    outcome: Option<&Outcome>,
 ) -> (bool, String) {
+    let Snapshot { cluster, database, .. } = snapshot;
     let primary = &record.primary;
     let names = promotion::successors(cluster, service).unwrap_or_default().join(" or ");
+
     let loss = if record.is_async {
         "might lose the latest commits"
+    } else if database.has_exempt_commits() {
+        "might lose the latest of the commits that wait for no standby"
+    } else if database.stakes().is_none() {
+        "lose no commit that has waited for a standby"
     } else {
         "lose no acknowledged commit"
     };
-    let takeover = format!("If {primary} failed now, {names} would take over and {loss}.");
+
+    let standbys = &service.reporting() - &BTreeSet::from([primary.as_str()]);
+    let replay = match service.replay_time(&standbys) {
+        Some(time) if time.is_zero() => String::new(),
+        Some(time) => format!(" Writes would wait about {} s for replay.", time.as_secs()),
+        None => " Writes would wait for replay.".to_owned(),
+    };
+    let takeover = format!("If {primary} failed now, {names} would take over and {loss}.{replay}");
 
     match outcome {
         None => {
