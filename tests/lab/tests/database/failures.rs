@@ -253,7 +253,11 @@ fn logical_failover_slots_follow_the_primary_and_other_slots_stay() {
         db.must_sql(&old, consume);
         db.must_sql(&new, is_synced) == "1"
     });
-    db.must(&old, &format!("database switchover pg --to {new}"));
+    let switchover = format!("database switchover pg --to {new}");
+    db.until("only the other slot is at stake", || {
+        db.must_fail(&old, &switchover).contains("loses the physical slot backup;")
+    });
+    db.must(&old, &format!("{switchover} --force"));
     db.wait_redundant();
     assert_ne!(db.must_sql(&new, consume), "0");
     assert_eq!(

@@ -153,22 +153,16 @@ impl Site {
         let rows = self.db.writers().numbers();
         self.db.until("the subscriber continues", || self.has_rows(&subscriber, &rows));
 
-        let blocked =
-            format!("psql '{subscriber} user=postgres' -c 'begin; lock done; select pg_sleep(80)'");
-        self.db.spawn(CLIENT, &["sh", "-c", &blocked]).unwrap();
-        std::thread::sleep(Duration::from_secs(4));
         let refusal =
             self.db.run(standby, "systole database switchover pg").unwrap_err().to_string();
-        assert!(refusal.contains("has not caught up"), "{refusal}");
-        let rows = self.db.writers().numbers();
-        self.db.until("the subscriber continues", || self.has_rows(&subscriber, &rows));
+        assert!(refusal.contains("loses the logical slot copy"), "{refusal}");
 
         let busy =
             format!("psql '{subscriber} user=postgres' -c 'begin; lock done; select pg_sleep(8)'");
         self.db.spawn(CLIENT, &["sh", "-c", &busy]).unwrap();
         self.sql("insert into done select -generate_series(1, 200000)");
         let rows = self.db.writers().numbers();
-        self.db.must(standby, &format!("node standby {primary} --wait=110"));
+        self.db.must(standby, &format!("node standby {primary} --force --wait=110"));
         assert!(self.has_rows(&subscriber, &rows));
         assert_eq!(
             client_sql(&self.db, &subscriber, "select count(*) from done where number < 0")
@@ -178,6 +172,9 @@ impl Site {
 
         self.run(CLIENT, "pg_ctl -D subscriber stop");
         self.db.must(standby, &format!("node unstandby {primary}"));
+        self.db.until("the slot is dropped", || {
+            self.db.sql(primary, "select pg_drop_replication_slot('copy')").is_ok()
+        });
     }
 
     fn cold_start(&self) {

@@ -1,0 +1,100 @@
+//! Previews, access rules, and a larger disk.
+
+use database_replication::list::MANAGED;
+use database_replication::restarts::{self, Restart};
+use tests_lab::{CLIENT, Database};
+
+use super::{as_postgres, assert_mentions, assert_no_failures, block, programs, refusal, start};
+
+const PAGE: &str = include_str!("../../../../manual/src/postgresql.md");
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_preview_changes_nothing_and_a_new_rule_locks_nobody_out() {
+    let db = start("db-changes", 2, "");
+    let primary = db.wait_redundant();
+    let status = || db.must(&primary, "database status pg");
+
+    let preview = "systole database set pg --dry-run shared_buffers=100MB work_mem=8MB 'hba=local all all peer'";
+    let shown = db.must_sh(&primary, &format!("{preview} || test $? = 10"));
+    let dropped = format!("drops '{}'", Database::HBA);
+    assert_mentions(&shown, &["'100MB' (needs a restart)", "'8MB'\n", &dropped, "would take over"]);
+    assert!(!status().contains("work_mem"));
+    assert_eq!(db.must(&primary, "database set pg --dry-run work_mem="), "Nothing would change.\n");
+
+    db.must(&primary, "database set pg work_mem=8MB");
+    db.must_sh(&primary, &block(PAGE, "Admit clients", 0));
+    db.until("the status shows the rule", || {
+        status().contains("host app app 192.168.5.0/24 scram")
+    });
+    assert_mentions(&status(), &["work_mem = 8MB", Database::HBA]);
+    db.must_sh(CLIENT, "psql -h 10.77.0.100 -U postgres -c 'select 1'");
+
+    let remove = block(PAGE, "Admit clients", 1);
+    db.must_sh(&primary, &remove);
+    db.until("the rule is gone", || !status().contains("192.168.5.0"));
+    assert_mentions(&refusal(&db, &primary, remove.trim()), &["no such rule"]);
+
+    let replaced = db.must_sh(&primary, "systole database set pg 'hba=local all all peer'");
+    assert_mentions(&replaced, &[&format!("hba+={}", Database::HBA)]);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn the_preview_knows_which_settings_need_a_restart() {
+    let db = Database::without_database(Database::lab("db-contexts", 1)).unwrap();
+    for version in 15..=18 {
+        let bin = programs(version);
+        let list = format!(
+            "cd; {bin}/initdb -N {version} >/dev/null
+             echo \"copy (select lower(name), context from pg_settings) to '$PWD/list'\" |
+                 {bin}/postgres --single -D {version} postgres >/dev/null
+             cat list"
+        );
+        let settings = as_postgres(&db, "node1", &list);
+        assert!(settings.contains("shared_buffers"), "{settings}");
+
+        for (name, context) in settings.lines().filter_map(|line| line.split_once('\t')) {
+            let expected = if context == "postmaster" { Restart::Yes } else { Restart::No };
+            if !MANAGED.contains(&name) {
+                assert_eq!(restarts::for_setting(name, version), expected, "{name} in {version}");
+            }
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn the_data_moves_to_a_larger_disk_one_node_at_a_time() {
+    let db = start("db-larger-disk", 3, "");
+    assert_mentions(&db.must_fail("node1", "database set pg data_dir=/srv/pg"), &["larger disk"]);
+
+    // The hosts have no spare disk, and share the machine's /etc/fstab.
+    let steps = block(PAGE, "Move to a larger disk", 0)
+        .replace("/dev/sdb1", "larger")
+        .replace("ext4", "tmpfs")
+        .replace("/etc/fstab", "/run/fstab")
+        .replace("\nmount ", "\nmount --fstab /run/fstab ");
+    for node in db.nodes() {
+        db.wait_redundant();
+        db.must_sh(node, &steps.replace("node3", node));
+        db.wait_redundant();
+        db.must_sh(node, &block(PAGE, "Move to a larger disk", 1));
+
+        let disk = db.must_sh(node, &format!("df --output=source {}/data", Database::HOME));
+        assert_mentions(&disk, &["larger"]);
+        assert_eq!(db.agent_log(node).matches("Repair(").count(), 2 * usize::from(node != "node1"));
+    }
+
+    // Another path needs a stop of the whole database.
+    let moved = format!("{}/moved", Database::HOME);
+    let update = format!("resource update pg data_dir={moved}");
+    assert_mentions(&db.must_fail("node1", &update), &["resource disable", "--force"]);
+    db.must("node1", "resource disable pg-clone --wait=60");
+    super::on_all(&db, &format!("mv {}/data {moved}", Database::HOME));
+    db.must("node1", &format!("{update} --force"));
+    db.must("node1", "resource enable pg-clone");
+
+    assert_eq!(db.must_sql(&db.wait_redundant(), "show data_directory"), moved);
+    assert_no_failures(&db, "node1");
+}

@@ -1,0 +1,219 @@
+//! A database that subscribes, publishes and has a writing client loses no row, unless `check` has named that risk.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::Value;
+use tests_lab::{CLIENT, Database, Writers};
+
+use super::{as_postgres, assert_mentions, client_sql, fail_over, programs, start};
+
+/// The server on the client's host, which is both the publisher of `orders` and the subscriber of `done`.
+const OUTSIDE: &str = "host=127.0.0.1 port=6000";
+
+/// The problems of `check` with this code.
+fn named(db: &Database, code: &str) -> Vec<Value> {
+    let report = db.must_sh("node1", "systole check --json || :");
+    let report: Value = serde_json::from_str(&report).unwrap();
+    let all = report["problems"].as_array().cloned().unwrap_or_default();
+    all.into_iter().filter(|problem| problem["code"] == code).collect()
+}
+
+#[track_caller]
+fn wait_until_named(db: &Database, code: &str, name: &str) -> Value {
+    let find =
+        || named(db, code).into_iter().find(|problem| problem["cause"].to_string().contains(name));
+    db.until(&format!("check names {name}"), || find().is_some());
+    find().unwrap()
+}
+
+/// The first statement that a problem's remedy has in quotes.
+fn statement_of(problem: &Value) -> &str {
+    problem["remedy"].as_str().unwrap().split('\'').nth(1).unwrap()
+}
+
+fn outside_sql(db: &Database, sql: &str) -> String {
+    client_sql(db, OUTSIDE, sql).unwrap_or_else(|error| panic!("{error}\n{}", db.logs()))
+}
+
+/// Both subscriptions have PostgreSQL's defaults.
+fn start_with_subscriptions(name: &str, version: u32, scripts: &std::path::Path) -> Database {
+    let lab = Database::lab(name, 3).reboots(scripts).unwrap();
+    let bin = programs(version);
+    let options =
+        format!("bin_dir={bin} 'settings=wal_level=logical; wal_retrieve_retry_interval=500'");
+    let db = Database::start(lab, &options).unwrap();
+
+    db.must_sh(CLIENT, "install -d -o postgres /run/outside");
+    let settings = "-p 6000 -k $PWD -c listen_addresses=* -c wal_level=logical -c fsync=off \
+                    -c wal_retrieve_retry_interval=500 -c wal_receiver_timeout=5s -c wal_sender_timeout=5s";
+    let serve = format!(
+        "cd /run/outside; {bin}/initdb -N -A trust data; echo 'host all all all trust' >>data/pg_hba.conf
+         {bin}/pg_ctl -D data -l log -o \"{settings}\" start"
+    );
+    as_postgres(&db, CLIENT, &serve);
+
+    outside_sql(&db, "create table orders (number serial primary key)");
+    outside_sql(&db, "create publication shop for table orders");
+    let publisher = format!("host={} port=6000 user=postgres", db.address(CLIENT).unwrap());
+    db.must_sql("node1", "create table orders (number int primary key)");
+    db.must_sql(
+        "node1",
+        &format!("create subscription inbound connection '{publisher}' publication shop"),
+    );
+    let order = format!(
+        "echo 'insert into orders default values \\watch 0.1' | psql '{OUTSIDE} user=postgres'"
+    );
+    db.spawn(CLIENT, &["sh", "-c", &format!("{order} >/dev/null")]).unwrap();
+
+    db.must_sql("node1", "create publication everything for table done");
+    outside_sql(&db, Writers::TABLE);
+    let source = format!("host={} user=postgres connect_timeout=2", Database::ADDRESS);
+    outside_sql(
+        &db,
+        &format!("create subscription outbound connection '{source}' publication everything"),
+    );
+
+    assert_outbound_is_complete(&db);
+    protect_inbound(&db);
+    db
+}
+
+fn protect_inbound(db: &Database) {
+    let risk = wait_until_named(db, "commits-unreplicated", "inbound");
+    assert!(!db.must("node1", "database status pg").contains("lose no acknowledged commit"));
+
+    db.must_sql("node1", statement_of(&risk));
+    db.until("the remedy works", || named(db, "commits-unreplicated").is_empty());
+}
+
+#[track_caller]
+fn assert_outbound_is_complete(db: &Database) {
+    let acknowledged = db.writers().numbers();
+    db.until("the subscriber has all rows", || {
+        let rows = outside_sql(db, "table done");
+        let rows: BTreeSet<u64> = rows.lines().flat_map(str::parse).collect();
+        acknowledged.iter().all(|number| rows.contains(number))
+    });
+}
+
+/// Checks the rows of the writers too, and returns the primary.
+#[track_caller]
+fn assert_inbound_is_complete(db: &Database) -> String {
+    let primary = db.wait_redundant();
+    let last = outside_sql(db, "select max(number) from orders");
+    let count = format!("select count(*) from orders where number <= {last}");
+    db.until("all orders have arrived", || {
+        db.sql(&primary, &count).is_ok_and(|count| count == last)
+    });
+    primary
+}
+
+fn reboot_all(db: &Database, options: &str) {
+    let primary = db.wait_redundant();
+    let local = db.another(&[&primary]);
+
+    // The command ends with the reboot of its own node, which is the last.
+    let command = format!("systole node reboot --all --yes {options}");
+    let output = db.exec(local, &["sh", "-c", &command], Duration::from_secs(600)).unwrap();
+    assert!(output.stdout.contains("(3 of 3)"), "{}{}{}", output.stdout, output.stderr, db.logs());
+    db.until("the reboot ends", || {
+        db.json(&primary, "node reboot --status").is_ok_and(|left| left.is_null())
+    });
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn after_the_remedies_no_row_is_missing_on_18() {
+    let scripts = tempfile::tempdir().unwrap();
+    let db = start_with_subscriptions("db-stakes-18", 18, scripts.path());
+
+    let risk = wait_until_named(&db, "slot-unreplicated", "outbound");
+    let words: Vec<String> = serde_json::from_value(risk["steps"][0]["command"].clone()).unwrap();
+    let remedy = Vec::from_iter(words.iter().map(|word| format!("'{word}'"))).join(" ");
+    outside_sql(&db, "alter subscription outbound disable");
+    db.until("the consumer has stopped", || {
+        db.must_sql("node1", "select active from pg_replication_slots where slot_name = 'outbound'")
+            == "f"
+    });
+    as_postgres(&db, "node1", &remedy);
+    outside_sql(&db, "alter subscription outbound enable");
+
+    // PostgreSQL completes a copy only after a record of the running transactions, which it writes every 15 s.
+    let wait_for_copies =
+        || db.until("no slot is at stake", || named(&db, "slot-unreplicated").is_empty());
+    wait_for_copies();
+    assert_mentions(
+        &db.must_sh("node1", "systole database set pg shared_buffers=100MB"),
+        &["Switching over"],
+    );
+    assert_ne!(assert_inbound_is_complete(&db), "node1");
+    assert_outbound_is_complete(&db);
+
+    wait_for_copies();
+    reboot_all(&db, "");
+    assert_inbound_is_complete(&db);
+    assert_outbound_is_complete(&db);
+
+    wait_for_copies();
+    fail_over(&db);
+    assert_inbound_is_complete(&db);
+    assert_outbound_is_complete(&db);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn only_the_named_subscriber_is_cut_off_and_only_by_force_on_15() {
+    let scripts = tempfile::tempdir().unwrap();
+    let db = start_with_subscriptions("db-stakes-15", 15, scripts.path());
+    wait_until_named(&db, "slot-unreplicated", "outbound");
+
+    let changed = db.must_sh("node1", "systole database set pg shared_buffers=100MB");
+    assert_mentions(&changed, &["without a switchover", "outbound"]);
+    assert_eq!(assert_inbound_is_complete(&db), "node1");
+
+    for words in ["node reboot --all --yes", "node standby node1", "database switchover pg"] {
+        assert_mentions(&db.must_fail("node2", words), &["loses the logical slot outbound"]);
+    }
+    assert_outbound_is_complete(&db);
+
+    reboot_all(&db, "--force");
+    assert_inbound_is_complete(&db);
+    fail_over(&db);
+    assert_inbound_is_complete(&db);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn the_remedies_for_tables_roles_and_physical_slots_work() {
+    let db = start("db-stakes", 2, "");
+    let primary = db.wait_redundant();
+    for sql in [
+        r#"create unlogged table "Odd Name" as select repeat('x', 10)::text as text"#,
+        "create unlogged table unused (number int primary key)",
+        r#"create role "Bulk Loader"; alter role "Bulk Loader" set synchronous_commit = off"#,
+        "select pg_create_physical_replication_slot('backup', true)",
+    ] {
+        db.must_sql(&primary, sql);
+    }
+
+    let table = wait_until_named(&db, "table-unlogged", "Odd Name");
+    let role = wait_until_named(&db, "commits-unreplicated", "Bulk Loader");
+    let slot = wait_until_named(&db, "slot-unreplicated", "backup");
+    assert_eq!(named(&db, "table-unlogged").len(), 1);
+    assert_mentions(&db.must_fail(&primary, "database switchover pg"), &["Odd Name", "backup"]);
+
+    db.must(&primary, "database restart pg");
+    assert_eq!(db.wait_redundant(), primary);
+
+    db.must_sql(&primary, statement_of(&table));
+    db.must_sql(&primary, statement_of(&role));
+    db.must_sh(&primary, statement_of(&slot));
+    db.until("nothing is at stake", || db.status()["risks"] == serde_json::json!([]));
+
+    db.must(&primary, "database switchover pg");
+    let successor = db.wait_redundant();
+    assert_eq!(db.must_sql(&successor, r#"select count(*) from "Odd Name""#), "1");
+    let slots = "select count(*) from pg_replication_slots where slot_name = 'backup'";
+    assert_eq!(db.must_sql(&successor, slots), "1");
+}
