@@ -1,14 +1,18 @@
-//! Compares the database with Patroni: write downtime after a fault.
+//! Compares the database with Patroni: write downtime after a fault or a planned move, and the cost when idle.
 //!
 //! Both run the same PostgreSQL with quorum commit on three hosts. Patroni has no virtual IP address, so its
 //! client tries the nodes in turn.
+
+mod idle;
+mod silent_client;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use tests_lab::{CLIENT, Cluster, Database, Lab, Writers};
+use tests_lab::{CLIENT, Cluster, Database, Lab, SlowReplay, Writers};
 
+use self::silent_client::SilentClient;
 use crate::patroni;
 use crate::report::Report;
 
@@ -24,6 +28,8 @@ const WARM_UP: Duration = Duration::from_secs(15);
 /// The size of one unit of pgbench's scale, with a fill factor of 10.
 const SPARSE_SCALE_MB: u32 = 132;
 const FILL_TIME_MAX: Duration = Duration::from_secs(3600);
+/// Several times as long as the wait for a backlog.
+const SWITCHOVER_TIME_MAX: Duration = Duration::from_secs(600);
 /// The node whose packets may be delayed. No fault is applied to it, because switching it off would end the delay.
 const DISTANT: &str = "node3";
 
@@ -62,6 +68,11 @@ enum Scenario {
     Large,
     /// Four faults at 300 transactions per second, with one standby behind a delay. Needs iputils-ping
     Distant,
+    /// Planned moves without load: plain, with a silent client, and with a backlog of about a minute. Needs the
+    /// controller cpu of cgroup v1
+    Planned,
+    /// The processor time of a database without clients
+    Idle,
 }
 
 #[derive(Clone, Copy)]
@@ -70,6 +81,8 @@ enum Fault {
     Switchover,
     KilledPostmaster,
     LostStandby,
+    /// The primary's node is put in standby, which Patroni has no command for.
+    Drain,
 }
 
 impl Fault {
@@ -82,6 +95,7 @@ impl Fault {
             Fault::Switchover => "switchover",
             Fault::KilledPostmaster => "postmaster killed",
             Fault::LostStandby => "standby switched off",
+            Fault::Drain => "node standby",
         }
     }
 }
@@ -95,6 +109,7 @@ struct Subject<'a> {
     hosts: &'a str,
     data: &'a str,
     switchover: &'a dyn Fn(&str, &str) -> String,
+    can_drain: bool,
     /// The primary, once it has two synchronous standbys.
     primary: &'a dyn Fn() -> Option<String>,
 }
@@ -121,6 +136,10 @@ fn with_systole(args: &Args, report: &mut Report) -> anyhow::Result<()> {
     let mut db = Database::without_database(Database::lab("bench-db", 3))?;
     create(&db)?;
     db.sql("node1", Writers::TABLE)?;
+    if args.scenario == Scenario::Idle {
+        return idle::measure("Systole", &db, args.runs, report);
+    }
+
     db.start_writers(1, PAUSE)?;
     let subject = Subject {
         name: "Systole",
@@ -129,6 +148,7 @@ fn with_systole(args: &Args, report: &mut Report) -> anyhow::Result<()> {
         hosts: &Database::ADDRESS.to_string(),
         data: &format!("{}/data", Database::HOME),
         switchover: &|_, to| format!("systole database switchover pg --to {to}"),
+        can_drain: true,
         primary: &|| db.redundant_primary(),
     };
     subject.measure_all(args, report)
@@ -136,6 +156,10 @@ fn with_systole(args: &Args, report: &mut Report) -> anyhow::Result<()> {
 
 fn with_patroni(args: &Args, patroni: &Path, report: &mut Report) -> anyhow::Result<()> {
     let cluster = patroni::start(Lab::builder("bench-patroni", 3), patroni, &args.etcd)?;
+    if args.scenario == Scenario::Idle {
+        return idle::measure("Patroni", &cluster, args.runs, report);
+    }
+
     let control = format!("{}ctl -c /var/lib/postgresql/patroni.yml", patroni.display());
     let primary = || patroni::primary(&cluster);
     let addresses =
@@ -149,6 +173,7 @@ fn with_patroni(args: &Args, patroni: &Path, report: &mut Report) -> anyhow::Res
         switchover: &|from, to| {
             format!("{control} switchover --force --leader {from} --candidate {to}")
         },
+        can_drain: false,
         primary: &primary,
     };
     subject.measure_all(args, report)
@@ -205,7 +230,42 @@ impl Subject<'_> {
                 let condition = format!("a standby {} ms away", args.delay_ms);
                 self.measure_faults(&Fault::ALL, &condition, args, report)
             }
+            Scenario::Planned => self.measure_planned_moves(args, report),
+            Scenario::Idle => unreachable!("an idle database has no writers, and so is no subject"),
         }
+    }
+
+    fn measure_planned_moves(&self, args: &Args, report: &mut Report) -> anyhow::Result<()> {
+        let moves: &[Fault] =
+            if self.can_drain { &[Fault::Switchover, Fault::Drain] } else { &[Fault::Switchover] };
+        self.measure_faults(moves, "idle", args, report)?;
+
+        for _ in 0..args.runs {
+            for fault in moves {
+                let primary = self.steady_primary()?;
+                let _client = SilentClient::start(self.cluster, &primary)?;
+                self.record(*fault, "silent client", &primary, report)?;
+            }
+        }
+
+        for _ in 0..args.runs {
+            let primary = self.steady_primary()?;
+            let _slow = self.give_backlog(self.standby_of(&primary))?;
+            self.record(Fault::Switchover, "backlog", &primary, report)?;
+        }
+        Ok(())
+    }
+
+    /// The pause makes the amount independent of the machine's speed.
+    fn give_backlog(&self, standby: &str) -> anyhow::Result<SlowReplay> {
+        self.call_on(standby, "pg_wal_replay_pause")?;
+        self.query(SlowReplay::BULK_LOAD)?;
+        let slow = SlowReplay::of(self.cluster, standby)?;
+        self.call_on(standby, "pg_wal_replay_resume")?;
+
+        // The writers' longest wait must not be one for the bulk load.
+        std::thread::sleep(Duration::from_secs(3));
+        Ok(slow)
     }
 
     fn measure_faults(
@@ -224,13 +284,29 @@ impl Subject<'_> {
                     primary = self.steady_primary()?;
                 }
 
-                let gap = self.measure(*fault, &primary)?;
-                let name = format!("{}, {condition}", fault.name());
-                eprintln!("{}, {name}: {gap:.2?}", self.name);
-                report.add_time(self.name, &name, gap);
+                self.record(*fault, condition, &primary, report)?;
             }
         }
         Ok(())
+    }
+
+    fn record(
+        &self,
+        fault: Fault,
+        condition: &str,
+        primary: &str,
+        report: &mut Report,
+    ) -> anyhow::Result<()> {
+        let gap = self.measure(fault, primary)?;
+        let name = format!("{}, {condition}", fault.name());
+        eprintln!("{}, {name}: {gap:.2?}", self.name);
+        report.add_time(self.name, &name, gap);
+        Ok(())
+    }
+
+    /// The standby that a fault or a switchover concerns.
+    fn standby_of(&self, primary: &str) -> &str {
+        self.cluster.another(&[primary, DISTANT])
     }
 
     /// The command line of a client program that connects to the primary.
@@ -296,13 +372,23 @@ impl Subject<'_> {
     }
 
     fn measure(&self, fault: Fault, primary: &str) -> anyhow::Result<Duration> {
-        let standby = self.cluster.another(&[primary, DISTANT]);
+        let standby = self.standby_of(primary);
         let since = Instant::now();
         match fault {
             Fault::HostOff => self.cluster.power_off(primary)?,
             Fault::LostStandby => self.cluster.power_off(standby)?,
             Fault::Switchover => {
-                _ = self.cluster.sh(primary, &(self.switchover)(primary, standby))?
+                // Patroni's command may give up on a slow promotion, which then still takes place.
+                let command = (self.switchover)(primary, standby);
+                let output =
+                    self.cluster.exec(primary, &["sh", "-c", &command], SWITCHOVER_TIME_MAX)?;
+                if !output.success() {
+                    eprintln!("{}: {command}: {}{}", self.name, output.stdout, output.stderr);
+                }
+                self.wait("the promotion", || self.is_primary(standby))?;
+            }
+            Fault::Drain => {
+                self.cluster.sh(standby, &format!("systole node standby {primary} --wait=50"))?;
             }
             Fault::KilledPostmaster => {
                 self.cluster
@@ -313,6 +399,19 @@ impl Subject<'_> {
         self.wait("writes", || self.writers.count_since(after) > 20)?;
         let gap = self.writers.longest_gap(since);
         self.cluster.power_on_nodes()?;
+        if let Fault::Drain = fault {
+            self.cluster.sh(standby, &format!("systole node unstandby {primary}"))?;
+        }
         Ok(gap)
+    }
+
+    fn is_primary(&self, node: &str) -> bool {
+        self.call_on(node, "pg_is_in_recovery").is_ok_and(|answer| answer == "f\n")
+    }
+
+    /// Calls a function without arguments on a node's own server.
+    fn call_on(&self, node: &str, function: &str) -> anyhow::Result<String> {
+        let psql = format!("cd /; runuser -u postgres -- {PROGRAMS}/psql -h /run/postgresql");
+        self.cluster.sh(node, &format!("{psql} -Atc 'select {function}()'"))
     }
 }

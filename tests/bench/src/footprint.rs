@@ -61,8 +61,13 @@ pub(crate) fn cpu_time(testbed: &Testbed) -> anyhow::Result<Duration> {
             ticks += fields.skip(11).take(2).filter_map(|n| n.parse::<u64>().ok()).sum::<u64>();
         }
     }
+    Ok(tick()?.mul_f64(ticks as f64))
+}
+
+/// The unit of the times in `/proc`.
+pub(crate) fn tick() -> anyhow::Result<Duration> {
     let hz = sysconf(SysconfVar::CLK_TCK)?.context("no clock tick length")?;
-    Ok(Duration::from_secs_f64(ticks as f64 / hz as f64))
+    Ok(Duration::from_secs_f64(1.0 / hz as f64))
 }
 
 #[cfg(test)]

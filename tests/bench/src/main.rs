@@ -42,7 +42,7 @@ use clap::Parser;
 /// Benchmarks Systole against Pacemaker and Corosync on this machine.
 #[derive(Parser)]
 enum Verb {
-    /// PostgreSQL write downtime after four faults, compared with Patroni. Needs root and postgresql-15
+    /// PostgreSQL write downtime after faults and planned moves, and its idle cost, compared with Patroni. Needs root and postgresql-15
     Database(database::Args),
     /// A database in two rooms: its commits, and the loss of the primary's room. Needs root, postgresql-15 and
     /// iputils-ping
