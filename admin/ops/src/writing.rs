@@ -5,6 +5,7 @@
 
 pub mod deletion;
 pub mod disruption;
+pub mod effects;
 pub mod needs;
 pub mod preview;
 pub mod procedure;

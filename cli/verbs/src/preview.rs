@@ -3,7 +3,7 @@
 use admin_ops::Cluster;
 use admin_ops::writing::deletion;
 use admin_ops::writing::disruption::objections;
-use admin_ops::writing::preview::{differences, effects};
+use admin_ops::writing::preview::{differences, effects_of_change};
 use cib_xml::Doc;
 use serde::Serialize;
 
@@ -58,7 +58,7 @@ impl Preview {
             (Vec::new(), Vec::new(), Outcome::NothingToDo);
         if !changes.is_empty() {
             outcome = Outcome::Outstanding;
-            actions = effects(after);
+            actions = effects_of_change(before, after);
             warnings.extend(deletion::warning(before, after));
             warnings.extend(objections(cluster, before, after)?.iter().map(ToString::to_string));
         }

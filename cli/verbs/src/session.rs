@@ -243,7 +243,7 @@ impl Session {
         }
         let mut lines = shortened(if done.is_empty() { entries } else { done.to_vec() });
         if self.is_live() && !self.waits() {
-            let effects = shortened(preview::effects(after));
+            let effects = shortened(preview::effects_of_change(before, after));
             if !effects.is_empty() {
                 lines.push("Planned actions:".to_owned());
             }
@@ -431,8 +431,11 @@ impl Session {
 
         let shows_progress = !self.json && std::io::stderr().is_terminal();
         let mut last_progress = Instant::now();
+        let mut shown = Vec::new();
         let after = settle::settle(&mut self.cluster, max_wait, |remaining| {
-            if shows_progress && last_progress.elapsed() >= PROGRESS_INTERVAL {
+            if shows_progress && last_progress.elapsed() >= PROGRESS_INTERVAL && shown != remaining
+            {
+                shown = remaining.to_vec();
                 errln!("waiting for the cluster: {}", remaining.join(", "));
                 last_progress = Instant::now();
             }

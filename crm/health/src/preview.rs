@@ -1,7 +1,7 @@
 //! What the cluster does after a change of its configuration.
 //!
 //! The plan is made for the state that will really exist: the DC adds its members again at once if a change has removed
-//! them. The simulator compares these plans with the actions that follow.
+//! them.
 
 use std::sync::Arc;
 
@@ -15,13 +15,18 @@ pub fn plan(after: &Doc, now: Time) -> Plan {
     schedule_model(model(after, now), now, PlanFlags::for_explanation(), 0)
 }
 
-/// The model of a CIB that is about to be written, as the DC will complete it.
+/// The model of the [`completed`] CIB.
 pub fn model(after: &Doc, now: Time) -> Arc<Model> {
+    Arc::new(Model::from_doc(&Arc::new(completed(after)), now))
+}
+
+/// A CIB that is about to be written, as the DC will complete it.
+pub fn completed(after: &Doc) -> Doc {
     let mut cib = after.clone();
     if !mutant(Mutant::PreviewWithoutMembers) {
         restore_members(&mut cib);
     }
-    Arc::new(Model::from_doc(&Arc::new(cib), now))
+    cib
 }
 
 /// Gives each cluster node that the status knows an entry with its id and name.

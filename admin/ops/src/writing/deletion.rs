@@ -19,11 +19,10 @@ use crm_procedures::pause::Pause;
 use crm_scheduler::DELETING;
 use crm_scheduler::overview::{Overview, RscView};
 
-use crate::shared::edit::KINDS;
+use crate::shared::edit::{KINDS, after};
 use crate::state::node;
 use crate::state::status::{primitives, view_of};
 use crate::writing::disruption;
-use crate::writing::preview::after;
 use crate::{Cluster, ErrorKind};
 
 /// Timeout for the stops. The stop requests expire after it, even if the command is killed.
@@ -95,36 +94,21 @@ fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
 
 /// The preview warning about the resources that a change stops before it deletes them.
 pub fn warning(before: &Doc, after: &Doc) -> Option<String> {
-    let stopped = stopped_first(before, after);
-    if stopped.is_empty() {
-        return None;
-    }
-
-    let ids = Vec::from_iter(stopped.iter().map(String::as_str)).join(", ");
-    let dependents = match interrupted_dependents(before, after, &stopped) {
-        names if names.is_empty() => "all dependent resources".to_owned(),
-        names => Vec::from_iter(names).join(", "),
-    };
-    Some(format!("the deletion first stops {ids}, which temporarily stops {dependents}"))
+    let ids = Vec::from_iter(stopped_first(before, after)).join(", ");
+    (!ids.is_empty()).then(|| {
+        format!("the deletion first stops {ids}, which temporarily stops all dependent resources")
+    })
 }
 
-/// The resources that outlast the change, but that are interrupted while those with these ids are stopped.
-fn interrupted_dependents(
-    before: &Doc,
-    after: &Doc,
-    stopped: &BTreeSet<String>,
-) -> BTreeSet<String> {
+/// The CIB while the resources are stopped that a change stops before it deletes them; `None` if there are none.
+pub(crate) fn while_stopping(before: &Doc, next: &Doc) -> Option<Doc> {
+    let ids = stopped_first(before, next);
+    if ids.is_empty() {
+        return None;
+    }
     let pauses =
-        stopped.iter().filter_map(|id| Some(Pause::of(edit::resource(before, id)?, NEVER).begin));
-    let Ok(stopping) = self::after(before, &edit::all(pauses)) else { return BTreeSet::new() };
-
-    let plan = crm_health::preview::plan(&stopping, Date::now().time());
-    let changes = plan.summary().iter().filter(|change| change.interrupts());
-    let names = changes.filter_map(|change| change.resource.as_deref()).map(cib_model::base_name);
-    let outlasts = |name: &&str| {
-        edit::resource(after, cib_model::container::bundle_of(name).unwrap_or(name)).is_some()
-    };
-    names.filter(outlasts).map(str::to_owned).collect()
+        ids.iter().filter_map(|id| Some(Pause::of(edit::resource(before, id)?, NEVER).begin));
+    after(before, &edit::all(pauses)).ok()
 }
 
 fn updates(ids: &BTreeSet<String>, change: &Change) -> Vec<Update> {

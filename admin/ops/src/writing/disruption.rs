@@ -19,8 +19,8 @@ use crm_procedures::edit::if_same_status;
 use crm_procedures::guard::{self, Objection, Rule, listed};
 use crm_scheduler::disruption;
 
+use crate::shared::edit::after;
 use crate::state::{facts, node};
-use crate::writing::preview::after;
 use crate::{Cluster, ErrorKind};
 
 /// Interval between checks while a change waits for a hold or limit.

@@ -7,13 +7,13 @@ use anyhow::bail;
 use cib_store::Version;
 use cib_xml::Doc;
 use crm_readiness::Verdict;
-use crm_scheduler::explain;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Cluster;
 pub use crate::shared::edit::after;
 use crate::syntax::diff::between;
+use crate::writing::effects;
 
 /// The predicted effects of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,7 +63,11 @@ pub fn preview(before: &Doc, after: &Doc, agents: &dyn Agents) -> anyhow::Result
     if let Some(reasons) = review.refusal("; ") {
         bail!("nothing was changed: {reasons}");
     }
-    Ok(Preview { changes, effects: effects(after), warnings: review.warning_texts() })
+    Ok(Preview {
+        changes,
+        effects: effects_of_change(before, after),
+        warnings: review.warning_texts(),
+    })
 }
 
 /// The differences between two CIBs, one per line. Their versions are not compared.
@@ -81,7 +85,12 @@ pub fn schema_problems(doc: &Doc) -> Vec<String> {
 
 /// The actions that the cluster would take for the CIB `after`.
 pub fn effects(after: &Doc) -> Vec<String> {
-    explain::effects(&crm_health::preview::plan(after, Date::now().time()))
+    effects::of(after).into_iter().map(|effect| effect.line).collect()
+}
+
+/// As [`effects()`], with the stops that precede a deletion.
+pub fn effects_of_change(before: &Doc, after: &Doc) -> Vec<String> {
+    effects::of_change(before, after).into_iter().map(|effect| effect.line).collect()
 }
 
 /// A warning for each service that the CIB `after` would start on a node that has failed a readiness check for it.

@@ -3,12 +3,11 @@
 //! A plan can continue a migration that has begun, but not redirect or reverse it: it then stops the resource on both
 //! nodes. A migration that is only planned counts too, because it may begin before the change is written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cib_xml::{Doc, Node};
 use crm_procedures::guard::{Objection, Rule};
 use crm_scheduler::Change;
-use crm_scheduler::overview::Overview;
 use membership_base::mutant::{Mutant, mutant};
 
 /// Whether any resource of this CIB may migrate. The connections of remote nodes do by default.
@@ -22,13 +21,9 @@ pub(super) fn are_possible(cib: &Doc) -> bool {
 }
 
 /// The resources that are migrating, each with a description. `plan` is that for the present CIB.
-pub(super) fn in_flight<'a>(view: &'a Overview, plan: &'a [Change]) -> BTreeMap<&'a str, String> {
-    let mut found = BTreeMap::new();
-    for rsc in &view.resources {
-        if rsc.pending.as_deref().is_some_and(|action| action.starts_with("migrate_")) {
-            found.insert(&*rsc.id, format!("{} is migrating", rsc.shown_id));
-        }
-    }
+pub(super) fn in_flight<'a>(cib: &'a Doc, plan: &'a [Change]) -> BTreeMap<&'a str, String> {
+    let mut found =
+        BTreeMap::from_iter(recorded(cib).into_iter().map(|id| (id, format!("{id} is migrating"))));
 
     for change in plan.iter().filter(|change| change.what == "Migrate" && !change.blocked) {
         if let (Some(id), Some(target)) = (change.resource.as_deref(), &change.to) {
@@ -36,6 +31,31 @@ pub(super) fn in_flight<'a>(view: &'a Overview, plan: &'a [Change]) -> BTreeMap<
         }
     }
     found
+}
+
+/// The resources whose history shows a migration that has not ended. It ends with the stop on its source.
+fn recorded(cib: &Doc) -> BTreeSet<&str> {
+    let elements = cib.root().children_named("status").flat_map(Node::descendants);
+    let operations = elements.filter(|element| element.name() == "lrm_rsc_op");
+
+    let mut begun = BTreeSet::new();
+    let mut sources = BTreeSet::new();
+    let mut stopping = BTreeSet::new();
+    for op in operations {
+        let Some(id) = op.parent().and_then(|history| history.attr("id")) else { continue };
+        let is_pending = op.attr("op-status") == Some("-1");
+        let is_latest = op.attr("id").is_some_and(|own| own.ends_with("_last_0"));
+
+        match op.attr("operation") {
+            Some("migrate_to") if is_pending || is_latest => begun.insert(id),
+            Some("migrate_from") if is_pending => begun.insert(id),
+            Some("migrate_from") => sources.insert((id, op.attr("migrate_source"))),
+            Some("stop") if is_pending => stopping.insert((id, op.attr("on_node"))),
+            _ => continue,
+        };
+    }
+    begun.extend(sources.intersection(&stopping).map(|(id, _)| *id));
+    begun
 }
 
 /// Objects to each of these migrations that the plan `after` would not carry on like the plan `before`.

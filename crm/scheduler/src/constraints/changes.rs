@@ -29,7 +29,9 @@ impl Constrained {
             _ => None,
         }));
         for node in self.node_order.clone() {
-            if !self[node].maintenance && !self.available(node) {
+            // The resources of such a node are stopped anyway, unless they migrate.
+            let is_vacated = !self[node].maintenance && !self.available(node);
+            if is_vacated && !self[node].running.iter().any(|rsc| self.may_migrate_live(*rsc)) {
                 continue;
             }
             let name = self[node].name.clone();
@@ -54,7 +56,10 @@ impl Constrained {
                 };
                 let agent = agent_of(entry);
                 for rsc in by_id.get(id).into_iter().flatten().rev().copied() {
-                    if self.is_primitive(rsc) {
+                    if self.may_migrate_live(rsc) && self[rsc].active.contains(&node) {
+                        self.check_migration(entry, (at as u32, r as u32), rsc, node);
+                    }
+                    if self.is_primitive(rsc) && !is_vacated {
                         self.check_history(entry, agent, (at as u32, r as u32), rsc, node);
                     }
                 }
@@ -70,6 +75,34 @@ impl Constrained {
             into.entry(id.clone()).or_default().push(rsc);
         }
         r.children.iter().for_each(|c| self.index_ids(*c, into));
+    }
+
+    /// Whether [`Self::check_migration`] applies. A connection has no state that its parameters could invalidate.
+    fn may_migrate_live(&self, rsc: RscIx) -> bool {
+        self.config.production_mode
+            && self.is_primitive(rsc)
+            && self[rsc].is(RscFlags::MIGRATABLE)
+            && !self[rsc].is(RscFlags::REMOTE_CONNECTION)
+    }
+
+    /// The executor refuses to migrate a resource with other parameters than it was started with. Pacemaker plans
+    /// that migration anyway.
+    fn check_migration(
+        &mut self,
+        entry: &ResourceHistory,
+        at: (u32, u32),
+        rsc: RscIx,
+        node: NodeIx,
+    ) {
+        let is_start = |op: &OpRef| {
+            matches!(entry.ops[op.op as usize].operation(), Some("start" | "migrate_from"))
+        };
+        let Some(start) = sorted_ops(entry, at).into_iter().rfind(is_start) else { return };
+
+        let found = self.compare_digest(rsc, start, node).matches;
+        if matches!(found, DigestMatch::Restart | DigestMatch::Mismatch) {
+            self[rsc].clear(RscFlags::MIGRATABLE);
+        }
     }
 
     fn check_history(
