@@ -50,7 +50,8 @@ pub fn connect() -> Result<Client, Error> {
     Ok(client)
 }
 
-/// The usual advice, to start the daemon, is wrong on a host that is only a witness, or has been abandoned.
+/// The usual advice, to start the daemon, is wrong on a host that is only a witness, has been abandoned, or has
+/// never been set up.
 fn with_true_remedy(error: Error) -> Error {
     if !matches!(error, Error::Connect { .. }) {
         return error;
@@ -62,10 +63,22 @@ fn with_true_remedy(error: Error) -> Error {
     } else if Path::new(ABANDONED).exists() {
         "the cluster has abandoned this node, so its daemon does not start. To use the host again, run \
          'systole cluster node add' on a member, and 'systole cluster join --start --force' here"
+    } else if is_not_set_up() {
+        "cannot reach the cluster daemon, because this host is not part of a cluster yet: create one with \
+         'systole cluster setup', join one with 'systole cluster join', or try 'systole demo'"
     } else {
         return error;
     };
     Error::Failed { code: exit::DISCONNECT, reason: reason.to_owned() }
+}
+
+/// Whether the host has the files of neither a cluster node nor a remote node. A file that this user may not see may
+/// exist, and a daemon with its own socket directory has its files elsewhere.
+fn is_not_set_up() -> bool {
+    let is_missing = |path| Path::new(path).try_exists().is_ok_and(|exists| !exists);
+    env("SYSTOLE_RUN_DIR").is_none()
+        && is_missing("/etc/corosync/corosync.conf")
+        && is_missing("/etc/pacemaker/authkey")
 }
 
 fn wrong(reason: impl Into<String>) -> Error {

@@ -68,7 +68,9 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     }
 
     let before = session.cib()?;
-    let context = || format!("{} cannot be applied", args.file.display());
+    let name =
+        if args.file == Path::new("-") { "the input".into() } else { args.file.to_string_lossy() };
+    let context = || format!("{name} cannot be applied");
     let xml = if is_xml(&file) { Some(read_xml(&file).with_context(context)?) } else { None };
     let after = match xml.as_ref().and_then(|xml| xml.roots().next()) {
         Some(root) => with_file(&before, &Doc::from_node(root))
@@ -79,14 +81,14 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let mut notes = Notes::on_saved_configuration(&before, &mut after, &args.agent_state);
 
     // This comes first, because it also explains most refusals.
-    if let Some(warning) = deletion_warning(&before, &after, &args.file) {
+    if let Some(warning) = deletion_warning(&before, &after, &name) {
         session.warn(&warning);
         if session.json {
             notes.warnings.insert(0, warning);
         }
     }
     if let Some(xml) = &xml {
-        xml.validate(&after).with_context(|| format!("nothing was changed: {}", context()))?;
+        xml.validate(&after).with_context(|| format!("nothing was changed: {name}"))?;
     }
 
     let rolling = if args.rolling.rolling { Some(&args.rolling) } else { None };
@@ -108,7 +110,7 @@ fn read_xml(text: &str) -> anyhow::Result<XmlFile<'_>> {
 }
 
 /// Names the entries that a file deletes by not having them.
-fn deletion_warning(before: &Doc, after: &Doc, file: &Path) -> Option<String> {
+fn deletion_warning(before: &Doc, after: &Doc, file: &str) -> Option<String> {
     const NAMES_MAX: usize = 10;
 
     let mut names = summary::deleted(before, after);
@@ -120,8 +122,7 @@ fn deletion_warning(before: &Doc, after: &Doc, file: &Path) -> Option<String> {
         names.push(format!("and {more} more"));
     }
     Some(format!(
-        "this deletes what {} does not mention: {}; 'systole import' adds and updates without deleting",
-        file.display(),
+        "this deletes what {file} does not mention: {}; 'systole import' adds and updates without deleting",
         names.join(", ")
     ))
 }

@@ -345,6 +345,9 @@ impl Demo {
             print_line(&format!(
                 "\n'systole check' says what the next failure would do:\n\n{table}"
             ));
+            print_line(
+                "The demo's hosts have no watchdogs, so advice to enable them applies only to real servers.\n",
+            );
         }
         Ok(())
     }
@@ -420,7 +423,7 @@ impl Demo {
         for (node, words) in [
             (NODES[0], "status --watch"),
             (NODES[0], "cluster status"),
-            (survivor, "stonith history"),
+            (survivor, "history"),
             (NODES[0], "node standby beta"),
             (NODES[1], "crm_mon -1"),
         ] {

@@ -27,7 +27,7 @@ use crate::session::Session;
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The daemon's state directory
-    #[arg(long, global = true, default_value = "/var/lib/pacemaker")]
+    #[arg(long, global = true, default_value = record::STATE_DIR)]
     state_dir: PathBuf,
     #[command(subcommand)]
     verb: Option<Verb>,

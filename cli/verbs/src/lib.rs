@@ -66,6 +66,7 @@ mod help;
 mod history;
 mod import;
 mod incident;
+mod listing;
 mod manual;
 mod membership;
 mod node;

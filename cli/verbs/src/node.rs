@@ -13,6 +13,7 @@ use common_text::command;
 use crm_api::Request;
 use serde::Serialize;
 
+use crate::listing;
 use crate::session::Session;
 use crate::{print_list, print_pairs};
 
@@ -146,11 +147,21 @@ fn list(session: &mut Session) -> anyhow::Result<()> {
             dc: info.dc.as_ref() == Some(name),
         })
         .collect();
-    print_list(session.json, &nodes, |n| {
-        let state = if n.member { "member" } else { "lost" };
-        let dc = if n.dc { " (DC)" } else { "" };
-        format!("{} {} {state}{dc}", n.id, n.name)
-    });
+    let line = |node: &Listed| {
+        let state = if node.member { "member" } else { "lost" };
+        let dc = if node.dc { " (DC)" } else { "" };
+        format!("{} {} {state}{dc}", node.id, node.name)
+    };
+
+    let Some(status) = listing::status_for_terminal(session) else {
+        print_list(session.json, &nodes, line);
+        return Ok(());
+    };
+    let state = |node: &Listed| {
+        let found = status.nodes.iter().find(|known| known.name == node.name);
+        found.map(|known| known.state.to_string()).unwrap_or_default()
+    };
+    listing::print_columns(&Vec::from_iter(nodes.iter().map(|node| (line(node), state(node)))));
     Ok(())
 }
 

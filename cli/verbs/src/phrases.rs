@@ -1,10 +1,11 @@
 //! Phrases of pcs and crm: each is rewritten to the `systole` command with the same effect, or answered with
-//! the closest one.
+//! the closest one. Other [`guesses`] are answered too.
 //!
 //! No phrase matches a command of our own, unless that names a resource like a keyword, such as a group
 //! `add`. Nothing is rewritten in a command line with `--`.
 
 mod constraints;
+mod guesses;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -27,7 +28,11 @@ pub(crate) fn translated(args: Vec<OsString>, command: &Command) -> Result<Vec<O
     let texts: Option<Vec<&str>> = args.iter().skip(1).map(|arg| arg.to_str()).collect();
     let Some(texts) = texts.filter(|texts| !texts.contains(&"--")) else { return Ok(args) };
     let (words, mut options) = separate(&texts, command);
-    let Some(translation) = translate(&words) else { return Ok(args) };
+    if asks_for_own_help(&words, &options, command) {
+        return Ok(args);
+    }
+    let guess = || guesses::answer(&words, command).map(Err);
+    let Some(translation) = translate(&words).or_else(guess) else { return Ok(args) };
 
     // A new resource gets no default operations but its monitors, as in pcs with this option.
     options.retain(|option| *option != "--no-default-ops");
@@ -35,6 +40,12 @@ pub(crate) fn translated(args: Vec<OsString>, command: &Command) -> Result<Vec<O
     rewritten.extend(translation?.into_iter().map(OsString::from));
     rewritten.extend(options.into_iter().map(OsString::from));
     Ok(rewritten)
+}
+
+/// Without its argument, a command of our own can look like a phrase, such as `resource show`.
+fn asks_for_own_help(words: &[&str], options: &[&str], command: &Command) -> bool {
+    let verb = words.iter().try_fold(command, |parent, word| parent.find_subcommand(word));
+    verb.is_some() && options.iter().any(|option| matches!(*option, "-h" | "--help"))
 }
 
 /// Splits arguments into words and options with their values. A negative score is a word.

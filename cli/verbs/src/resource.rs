@@ -21,7 +21,6 @@ use admin_ops::state::status::view_of;
 use admin_ops::time;
 use anyhow::ensure;
 use cib_model::Role;
-use cib_xml::Style;
 use clap::{Args, Subcommand, ValueEnum};
 use common_text::command;
 use crm_scheduler::overview::RscView;
@@ -98,7 +97,7 @@ pub(crate) enum Verb {
         #[arg(required = true)]
         ids: Vec<String>,
     },
-    /// List all resources
+    /// List all resources, on a terminal with their state
     List,
     /// List the agents installed on this node
     Agents {
@@ -111,7 +110,7 @@ pub(crate) enum Verb {
         /// The agent: CLASS:PROVIDER:NAME, CLASS:NAME, or an OCF agent's name alone
         agent: String,
     },
-    /// Print a resource's configuration as XML
+    /// Show a resource's configuration and state; redirected output is its XML
     Show {
         /// Resource name
         id: String,
@@ -447,9 +446,7 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
             print_json(&crate::cib::as_json(find(&session.cib()?, &id)?));
             Ok(())
         }
-        Verb::Show { id } => {
-            session.print_configuration(false, |cib| Ok(find(cib, &id)?.to_xml(Style::Pretty)))
-        }
+        Verb::Show { id } => show::one(session, &id),
         Verb::Update { id, words, rolling } if rolling.rolling => {
             let words = resource::interpreted_for(find(&session.cib()?, &id)?, &words);
             rolling.resource(session, &id, &words)

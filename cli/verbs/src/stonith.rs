@@ -21,6 +21,7 @@ use common_text::command;
 use crm_api::Request;
 
 use crate::apply::prompt_yes_no;
+use crate::listing;
 use crate::outcome::DECLINED;
 use crate::preview::paragraphs;
 use crate::session::Session;
@@ -185,11 +186,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Level(verb) => level(session, verb),
         Verb::Sbd(verb) => sbd::run(session, &verb),
         Verb::Watchdog(verb) => watchdog::run(session, &verb),
-        Verb::List { node } => {
-            let ids = session.fence_devices(node)?;
-            print_list(session.json, &ids, Clone::clone);
-            Ok(())
-        }
+        Verb::List { node } => list(session, node),
         Verb::Fence { node, action, timeout, yes } => {
             if !yes && action != "on" {
                 confirm_fence(session, &node, &action)?;
@@ -217,6 +214,21 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Drill(args) => drill::run(session, &args).map(|_| ()),
         Verb::Audit(args) => audit::run(session, &args).map(|_| ()),
     }
+}
+
+fn list(session: &mut Session, node: Option<String>) -> anyhow::Result<()> {
+    let ids = session.fence_devices(node)?;
+    let Some(status) = listing::status_for_terminal(session) else {
+        print_list(session.json, &ids, Clone::clone);
+        return Ok(());
+    };
+
+    let row = |id: &String| match listing::find(&status.resources, id) {
+        Some(device) => (format!("{id} ({})", device.agent), listing::state(device)),
+        None => (id.clone(), String::new()),
+    };
+    listing::print_columns(&Vec::from_iter(ids.iter().map(row)));
+    Ok(())
 }
 
 fn fence(session: &mut Session, node: &str, action: String, timeout_s: u64) -> anyhow::Result<()> {

@@ -165,11 +165,12 @@ impl Merge<'_> {
             _ => false,
         };
         let blocks = own.map(|block| doc.node(block)).into_iter().chain(others);
-        let Some(known) =
-            blocks.flat_map(|block| block.children_named("nvpair")).find(is_same).map(Node::id)
-        else {
-            return false;
-        };
+        let pairs = blocks.flat_map(|block| block.children_named("nvpair"));
+
+        // A block may have a name twice. The rules then report that.
+        let candidates = pairs.filter(|known| is_same(known) && !self.found.is_new(known.id()));
+        let best = candidates.min_by_key(|known| known.attr("id") != pair.attr("id"));
+        let Some(known) = best.map(Node::id) else { return false };
 
         if let Some(value) = pair.attr("value") {
             self.found.doc.set_attr(known, "value", value);

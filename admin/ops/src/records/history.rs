@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_xml::Doc;
+use crm_api::{Request, Response};
 use crm_history::incident::{Event, HOST, Kind};
 use crm_history::{Absence, Action, Change, Entry, Transition};
 
@@ -11,6 +12,8 @@ use crate::state::status;
 use crate::syntax::diff;
 use crate::{Cluster, ErrorKind};
 
+/// The client under whose name the DC writes.
+const CONTROLLER: &str = "controller";
 /// Tolerance for times from different nodes.
 const SKEW_MS: u64 = 2000;
 /// An agent's change of its state belongs to an incident if it is this close to one of its events.
@@ -59,6 +62,25 @@ impl Context {
     /// Whether a change only affects state that resource agents own.
     pub fn is_agent_state(&self, change: &Change) -> bool {
         self.cib.as_ref().is_some_and(|cib| diff::is_agent_state(change, cib))
+    }
+
+    /// Whether the cluster has made a change by itself, or as a step of what a person has asked for.
+    pub fn is_bookkeeping(&self, change: &Change) -> bool {
+        let is_record = diff::is_only_records(change) && !diff::begins_update(change);
+        change.client == CONTROLLER
+            || is_record
+            || diff::is_of_procedure(change)
+            || self.is_agent_state(change)
+    }
+
+    /// Whether people care about an entry. An agent's change of its state matters only as a part of an incident.
+    pub fn is_of_interest(&self, entry: &Entry) -> bool {
+        match entry {
+            Entry::Change(change) => {
+                !self.is_bookkeeping(change) || self.incident_of(entry).is_some()
+            }
+            _ => true,
+        }
     }
 
     pub fn incident_of_transition(&self, id: &str) -> Option<&Incident> {
@@ -177,6 +199,18 @@ impl Context {
         groups.iter_mut().for_each(|group| group.entries.sort_by_key(Entry::at_ms));
         groups
     }
+}
+
+/// The newest entries of the node that `cluster` is connected to, oldest first.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn from_daemon(cluster: &mut Cluster, limit: u32) -> anyhow::Result<Vec<Entry>> {
+    let Response::History(lines) = cluster.ask(Request::History { id: None, limit })? else {
+        anyhow::bail!("unexpected response from the daemon");
+    };
+    // A later release may have written other kinds.
+    Ok(lines.iter().filter_map(|line| serde_json::from_str(line).ok()).collect())
 }
 
 /// Removes the steps of rolling updates and reboots. Their transitions show what happened.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use admin_base::agent_state::{self, Kind, marks};
 use cib_model::redaction;
+use cib_store::acl::PROCEDURE_PREFIX;
 use cib_xml::patch::{self, Positions};
 use cib_xml::{Doc, Node};
 use crm_history::Change;
@@ -76,14 +77,39 @@ pub fn is_progress(change: &Change) -> bool {
         })
 }
 
+/// Whether a recorded change begins, advances or ends a procedure, whose request is an entry of its own.
+pub fn is_of_procedure(change: &Change) -> bool {
+    let Some(patch) = parse(change.patch.as_deref()) else { return false };
+    changes(&patch).any(|(_, path, change)| {
+        block_id(path, change).is_some_and(|id| id.starts_with(PROCEDURE_PREFIX))
+    })
+}
+
+/// Whether a recorded change affects only records of procedures and workloads, so that there is nothing to undo.
+pub fn is_only_records(change: &Change) -> bool {
+    let Some(patch) = parse(change.patch.as_deref()) else { return false };
+    let mut own = changes(&patch).filter(|(_, path, _)| *path != "/cib").peekable();
+    own.peek().is_some() && own.all(|(_, path, change)| procedure(path, change).is_some())
+}
+
+/// Whether a recorded change begins a rolling update.
+pub fn begins_update(change: &Change) -> bool {
+    parse(change.patch.as_deref())
+        .is_some_and(|patch| changes(&patch).any(|(.., change)| begun_update(change).is_some()))
+}
+
+/// The id of the block of cluster options that a change affects.
+fn block_id<'a>(path: &'a str, change: Node<'a>) -> Option<&'a str> {
+    let place = Place::of(path);
+    if place.section != "crm_config" {
+        return None;
+    }
+    place.entry.map_or_else(|| result(change)?.attr("id"), |(_, id)| id)
+}
+
 /// The procedure whose record a change affects. The content of these records is not meant for users.
 fn procedure(path: &str, change: Node<'_>) -> Option<&'static str> {
-    let place = Place::of(path);
-    let id = place.entry.map_or_else(|| result(change)?.attr("id"), |(_, id)| id);
-    match (place.section, id?) {
-        ("crm_config", block) => crm_procedures::registry::recorded_in(workloads_list::ALL, block),
-        _ => None,
-    }
+    crm_procedures::registry::recorded_in(workloads_list::ALL, block_id(path, change)?)
 }
 
 /// Describes the rolling update that a change begins, with its images.

@@ -129,9 +129,24 @@ pub(crate) fn is_unprintable(c: char) -> bool {
     c.is_control() && !matches!(c, '\n' | '\t')
 }
 
+/// A node without the empty blocks that the removal of an attribute leaves behind, as at the end of a standby.
+pub(crate) fn without_empty_blocks(node: Node<'_>) -> Doc {
+    let mut own = Doc::from_node(node);
+    let is_empty =
+        |block: &Node<'_>| block.children().next().is_none() && block.attr("id-ref").is_none();
+    for block in Vec::from_iter(own.root().children().filter(is_empty).map(Node::id)) {
+        own.detach(block);
+    }
+    own
+}
+
 /// Strips child resources, which have their own entries, and cluster-maintained options. Also returns the
 /// children's ids.
 pub(crate) fn without_others(element: Node<'_>) -> (Doc, Vec<String>) {
+    if element.name() == "node" {
+        return (without_empty_blocks(element), Vec::new());
+    }
+
     let mut own = Doc::from_node(element);
     let is_option = |child: &Node<'_>| {
         child.attr("name").is_some_and(|n| CLUSTER_MAINTAINED_OPTIONS.contains(&n))

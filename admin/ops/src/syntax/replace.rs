@@ -8,6 +8,8 @@ use cib_store::unconfirmed;
 use cib_xml::{Doc, Node, NodeId};
 use crm_procedures::registry::is_record;
 
+use crate::syntax::entry::without_empty_blocks;
+
 /// Options that the cluster maintains; a file need not contain them.
 pub const CLUSTER_MAINTAINED_OPTIONS: [&str; 4] =
     ["have-watchdog", "dc-version", "cluster-infrastructure", "cluster-name"];
@@ -41,6 +43,7 @@ pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
         doc.attach(configuration, new, before);
         if section.name() == "nodes" {
             keep_members(&mut doc, new);
+            keep_unchanged_nodes(&mut doc, live, new);
         }
         if section.name() == "crm_config" {
             keep_maintained_options(&mut doc, live, new);
@@ -62,6 +65,22 @@ fn keep_members(doc: &mut Doc, nodes: NodeId) {
         }
     }
     crm_health::preview::restore_members(doc);
+}
+
+/// A node that differs from the file only in empty blocks stays as it is.
+fn keep_unchanged_nodes(doc: &mut Doc, live: &Doc, nodes: NodeId) {
+    for present in cib_model::section(live.root(), "nodes").into_iter().flat_map(Node::children) {
+        let plain = without_empty_blocks(present);
+        let is_same = |wanted: &Node<'_>| {
+            wanted.attr("id") == present.attr("id")
+                && without_empty_blocks(*wanted).root().is_written_as(plain.root())
+        };
+        let Some(wanted) = doc.node(nodes).children().find(is_same).map(Node::id) else { continue };
+
+        let copy = doc.copy_detached(present);
+        doc.attach(nodes, copy, Some(wanted));
+        doc.detach(wanted);
+    }
 }
 
 /// Keeps the live state of a change that awaits confirmation; the file may be older.

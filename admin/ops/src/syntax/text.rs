@@ -168,6 +168,13 @@ pub fn print(cib: &Doc) -> String {
     text
 }
 
+/// The entries of a resource and of its members.
+pub fn of_resource(resource: Node<'_>) -> String {
+    let mut entries = Vec::new();
+    render_element("resources", resource, &mut entries);
+    entries.iter().map(|rendered| rendered.text(resource.doc()) + "\n").collect()
+}
+
 /// The configuration as individual entries.
 pub fn objects(cib: &Doc) -> Vec<Object> {
     let object = |rendered: RenderedEntry| {

@@ -139,17 +139,19 @@ impl<'a> XmlFile<'a> {
     /// # Errors
     /// The first violations, each with its place in the file.
     pub fn validate(&self, cib: &Doc) -> anyhow::Result<()> {
-        self.refuse(cib, &cib_schema::validate(cib))
+        self.refuse(cib, cib_schema::validate(cib))
     }
 
-    fn refuse(&self, cib: &Doc, problems: &[Problem]) -> anyhow::Result<()> {
+    fn refuse(&self, cib: &Doc, mut problems: Vec<Problem>) -> anyhow::Result<()> {
         if problems.is_empty() {
             return Ok(());
         }
 
+        // One line is enough for a constraint that has lost both of its resources.
+        problems.dedup_by(|next, one| next.path == one.path && next.dangling.is_some());
+
         let mut lines =
             Vec::from_iter(problems.iter().take(PROBLEMS_MAX).map(|one| self.describe(cib, one)));
-        lines.dedup();
         if problems.len() > PROBLEMS_MAX {
             lines.push(format!("and {} more", problems.len() - PROBLEMS_MAX));
         }

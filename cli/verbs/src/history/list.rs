@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use admin_base::dates::Date;
 use admin_ops::records::history::{Context, effects, headline, is_among};
-use admin_ops::syntax::diff::of_record;
+use admin_ops::syntax::diff::{begins_update, is_only_records, of_record};
 use admin_ops::time;
 use anyhow::{Context as _, bail};
 use cib_xml::Doc;
@@ -28,7 +28,7 @@ pub(super) struct Args {
     /// Number of most recent entries to show (default: 50)
     #[arg(long)]
     limit: Option<usize>,
-    /// Only configuration changes
+    /// Only configuration changes, including those that procedures and resource agents have made
     #[arg(long, conflicts_with = "transitions")]
     changes: bool,
     /// Only transitions, including those that started and stopped nothing
@@ -58,7 +58,14 @@ pub(super) fn run(
         let is_outdated =
             matches!(entry, Entry::Absence(a) if !absences.insert((a.node.clone(), a.since_ms)));
         let is_idle = matches!(entry, Entry::Transition(t) if effects(t, ids).is_empty());
-        !is_outdated && (json || args.transitions || !is_idle) && args.matches_filter(entry, ids)
+        let is_hidden = match entry {
+            _ if json => false,
+            Entry::Change(change) if args.changes => {
+                is_only_records(change) && !begins_update(change)
+            }
+            _ => (is_idle && !args.transitions) || !context.is_of_interest(entry),
+        };
+        !is_outdated && !is_hidden && args.matches_filter(entry, ids)
     })?;
     admin_ops::records::history::hide_progress(&mut found);
     context.complete_outages(&mut found);

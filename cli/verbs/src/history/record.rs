@@ -3,9 +3,16 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use admin_ops::records::history;
 use anyhow::{Context, bail};
 use crm_history::{Entry, missed};
 
+use crate::session::Session;
+
+/// The daemon's default.
+pub(super) const STATE_DIR: &str = "/var/lib/pacemaker";
+/// How many entries the daemon is asked for if its files cannot be found.
+const ASKED_MAX: u32 = 1000;
 /// Number of rotated files that the daemon keeps.
 const FULL_FILES: u32 = 8;
 
@@ -80,10 +87,30 @@ impl Record {
             }
         }
         if !found {
+            self.ask_daemon(wanted)?;
+        }
+        Ok(())
+    }
+
+    /// A daemon with a socket directory of its own, such as one of the demo, has its state elsewhere too.
+    fn ask_daemon(&self, mut wanted: impl FnMut(Entry) -> bool) -> anyhow::Result<()> {
+        let ask = || history::from_daemon(&mut *Session::connect(false)?, ASKED_MAX);
+        let entries = if self.state_dir == Path::new(STATE_DIR) {
+            ask().unwrap_or_default()
+        } else {
+            Vec::new()
+        };
+        if entries.is_empty() {
             bail!(
                 "there is no history in {}; this node's daemon has not recorded any yet",
                 self.dir.display()
             );
+        }
+
+        for entry in entries.into_iter().rev() {
+            if !wanted(entry) {
+                break;
+            }
         }
         Ok(())
     }

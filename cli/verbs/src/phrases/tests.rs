@@ -107,3 +107,25 @@ fn our_own_commands_are_left_alone() {
         assert_eq!(rewritten(line).unwrap()[1..].join(" "), line);
     }
 }
+
+#[test]
+fn obvious_guesses_name_the_right_command() {
+    for (guess, meant) in [
+        ("node add gamma", "cluster node add"),
+        ("node drain alpha", "node standby"),
+        ("database list", "database status"),
+        ("database failover pg", "database switchover"),
+        ("db ls", "database status"),
+        ("app ps", "app list"),
+        ("app up", "app deploy"),
+        ("volume rm data", "volume delete"),
+        ("resources", "resource list"),
+        ("undo", "history undo"),
+        ("switchover pg", "database switchover"),
+        ("backup file", "cluster backup"),
+    ] {
+        assert_eq!(rewritten(guess), Err(format!("use 'systole {meant}'")), "{guess}");
+    }
+    assert!(rewritten("xyzzy").is_ok() && rewritten("resource help").is_ok());
+    assert_eq!(rewritten("resource show --help").unwrap()[1..], ["resource", "show", "--help"]);
+}

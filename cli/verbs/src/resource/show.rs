@@ -1,12 +1,16 @@
 //! Resource listings.
 
+use std::io::IsTerminal;
+
 use admin_ops::configure::relations;
-use admin_ops::configure::resource::{KINDS, resources};
+use admin_ops::configure::resource::{KINDS, find, resources};
 use admin_ops::syntax::entry::agent;
+use admin_ops::syntax::text;
+use cib_xml::Style;
 use serde::Serialize;
 
 use crate::session::Session;
-use crate::{print_json, print_list};
+use crate::{listing, print_json, print_list};
 
 #[derive(Serialize)]
 struct Listed {
@@ -32,10 +36,34 @@ pub(super) fn list(session: &mut Session) -> anyhow::Result<()> {
                 .collect(),
         })
         .collect();
-    print_list(session.json, &items, |i| match &i.agent {
-        Some(agent) => format!("{} ({agent})", i.id),
-        None => format!("{} ({} of {})", i.id, i.kind, i.members.join(", ")),
-    });
+    let line = |item: &Listed| match &item.agent {
+        Some(agent) => format!("{} ({agent})", item.id),
+        None => format!("{} ({} of {})", item.id, item.kind, item.members.join(", ")),
+    };
+
+    let Some(status) = listing::status_for_terminal(session) else {
+        print_list(session.json, &items, line);
+        return Ok(());
+    };
+    let state = |item: &Listed| {
+        listing::find(&status.resources, &item.id).map(listing::state).unwrap_or_default()
+    };
+    listing::print_columns(&Vec::from_iter(items.iter().map(|item| (line(item), state(item)))));
+    Ok(())
+}
+
+/// Prints a resource as text with its state on a terminal, and otherwise as XML.
+pub(super) fn one(session: &mut Session, id: &str) -> anyhow::Result<()> {
+    if !std::io::stdout().is_terminal() {
+        return session.print_configuration(false, |cib| Ok(find(cib, id)?.to_xml(Style::Pretty)));
+    }
+
+    session.print_configuration(false, |cib| Ok(text::of_resource(find(cib, id)?)))?;
+    if let Some(status) = listing::status_for_terminal(session)
+        && let Some(resource) = listing::find(&status.resources, id)
+    {
+        outln!("\n{}", listing::state(resource));
+    }
     Ok(())
 }
 

@@ -51,10 +51,13 @@ fn configured(reason: String) -> Failure {
 /// The address, and the interface if one is given: enough to find it.
 pub(super) fn address(context: &Context) -> Result<AddressSpec, Failure> {
     let text = context.required("ip")?;
-    let ip = text
-        .trim()
-        .parse()
-        .map_err(|_| configured(format!("ip={text} is not an IPv4 or IPv6 address")))?;
+    let Ok(ip) = text.trim().parse() else {
+        let advice = match text.trim().split_once('/') {
+            Some((address, prefix)) => format!("; write ip={address} cidr_netmask={prefix}"),
+            None => String::new(),
+        };
+        return Err(configured(format!("ip={text} is not an IPv4 or IPv6 address{advice}")));
+    };
     let nic = nic_and_label(context).0;
     Ok(AddressSpec { ip, prefix_len: None, nic })
 }

@@ -89,7 +89,7 @@ pub(super) async fn show(
         let text = "the history cannot be filtered by ACLs, so only unrestricted users can view it";
         return Err(Problem::new(StatusCode::FORBIDDEN, text).into());
     };
-    admin_ops::records::history::hide_progress(&mut entries);
+    entries.retain(|entry| context.is_of_interest(entry));
     context.complete_outages(&mut entries);
     let all = context.incidents.iter().rev().enumerate();
     let shown = all.filter(|(ix, it)| extent.all || *ix < INCIDENTS || it.state != State::Resolved);
@@ -152,11 +152,10 @@ fn change_event(past: Change, context: &Context) -> Event {
     let title = match &*past.user {
         _ if is_state => "Resource agent state changed".to_owned(),
         "" => "This node caught up with the cluster's configuration".to_owned(),
-        _ if past.client == "controller" => "The cluster updated its configuration".to_owned(),
         user => format!("{user} changed the configuration"),
     };
     let note = format!("{} {} from {}", past.client, past.command, past.node);
-    let undo = (lines.is_some() && !is_state).then_some(past.id);
+    let undo = (lines.is_some() && !is_state && !diff::is_only_records(&past)).then_some(past.id);
     let lines =
         lines.unwrap_or_else(|| vec!["The change was too large to be recorded.".to_owned()]);
     let is_folded = is_state || lines.len() > UNFOLDED_MAX;

@@ -128,7 +128,7 @@ impl XmlFile<'_> {
             }
         }
 
-        self.refuse(cib, &closest.unwrap_or_default())?;
+        self.refuse(cib, closest.unwrap_or_default())?;
         Ok((target, BTreeSet::new()))
     }
 
