@@ -1,6 +1,7 @@
 //! The verdicts of status, health, readiness and `check` on the same states.
 
 mod forecast;
+mod needs;
 mod rules;
 mod volumes;
 

@@ -107,9 +107,9 @@ impl Files {
         if step.elements.is_empty() {
             self.must(BY_XML, &step.commands);
         }
-        for element in &step.elements {
-            fs::write(self.directory.path().join("element.xml"), element).unwrap();
-            self.must(BY_XML, "systole apply --yes element.xml");
+        if !step.elements.is_empty() {
+            fs::write(self.directory.path().join("elements.xml"), step.elements.concat()).unwrap();
+            self.must(BY_XML, "systole import --yes elements.xml");
         }
 
         // The text form leaves out the ids of operations and name-value pairs, which may differ.
@@ -140,6 +140,17 @@ fn commands_and_xml_give_the_same_resources_and_constraints() {
     files.follow(deletion);
     let left = files.must(BY_XML, "systole config show");
     assert!(!left.contains("primitive") && !left.contains("location"), "{left}");
+}
+
+#[test]
+fn the_complete_xml_file_is_imported_once() {
+    let [step] = &steps("xml.md")[..] else { panic!("the page has one example") };
+    let files = Files::new();
+    fs::write(files.directory.path().join("site.xml"), &step.elements[0]).unwrap();
+
+    let output = files.must(BY_XML, &step.commands);
+    assert!(output.ends_with(&format!("{}done\n", step.output)), "{output}");
+    assert_eq!(files.must(BY_XML, &step.commands), "Already up to date.\ndone\n");
 }
 
 #[test]

@@ -48,6 +48,7 @@ pub fn of_address(id: &str, clone: &str) -> Vec<Constraint> {
 pub fn of_read_address(id: &str, clone: &str) -> Vec<Constraint> {
     let address = &read_address_id(id);
     let score = names::score(id);
+    let reads = names::read_score(id);
     let prefers = |suffix: &str, rule: &str, purpose: &str| {
         let purpose = format!("{address} prefers {purpose}");
         Constraint::adjustable_location(&format!("{address}-{suffix}"), address, rule, &purpose)
@@ -57,8 +58,8 @@ pub fn of_read_address(id: &str, clone: &str) -> Vec<Constraint> {
         prefers("on-replica", &format!("rule score=100 defined {score}"), "a current copy"),
         prefers(
             "on-standby",
-            &format!("rule score=100 defined {score} and {score} lt:number 1000"),
-            "a standby",
+            &format!("rule score-attribute={reads} defined {reads}"),
+            "a standby that is current",
         ),
     ]
 }
@@ -98,8 +99,9 @@ fn of(cib: &Doc, id: &str, primitive: Node<'_>) -> Needs {
         settings: settings(id, clone, primitive),
         primary_addresses: vec![names::address(id)],
         how_to_change: format!(
-            "keep what {} shows for it, or delete the address itself",
-            command!("systole constraint list {}", clone)
+            "add your own constraints beside those, as with {}, and give up an address with {}",
+            command!("systole import FILE"),
+            command!("systole resource delete ADDRESS")
         ),
         how_to_delete: format!("delete it with {delete}"),
     }

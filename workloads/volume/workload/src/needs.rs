@@ -29,7 +29,10 @@ fn of(cib: &Doc, volume: &Definition) -> Needs {
         constraints,
         settings: settings(cib, volume),
         primary_addresses: Vec::new(),
-        how_to_change: "keep that, or delete the resource that it restricts".to_owned(),
+        how_to_change: format!(
+            "add your own constraints beside those, as with {}, or delete the resource that uses the volume",
+            command!("systole import FILE")
+        ),
         how_to_delete: format!("delete it with {}", command!("systole volume delete {}", name)),
     }
 }

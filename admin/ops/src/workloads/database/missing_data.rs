@@ -69,6 +69,12 @@ impl Initialization {
                 command!("systole database status {}", id)
             )));
         }
+        if !force && let Some((paths, _)) = database.moved_data() {
+            return Err(unsafe_refusal(format!(
+                "{id} has not lost anything: {}; see 'systole health', or use --force to give that data up",
+                paths.describe()
+            )));
+        }
         if database.reports.len() < database.instances && !force {
             return Err(unsafe_refusal(format!(
                 "{id} runs on only {} of its {} nodes, and the others may have its data; start them, or use --force",
