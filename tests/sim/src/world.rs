@@ -24,6 +24,7 @@ mod host;
 mod logs;
 mod orders;
 mod past;
+mod previews;
 mod procedures;
 mod randomness;
 mod reconfiguration;
@@ -78,6 +79,7 @@ pub use fault_plan::{Planned, draw};
 pub use forgetting::forgetful_node;
 use host::Host;
 pub use past::{Tally, forecasts, past, preferences, sites, splits};
+pub use previews::{CHANGES_PER_RUN, previews, reversed_migrations};
 pub use procedures::{procedure_pairs, verdicts};
 pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade, upgrade_from_previous};
@@ -137,6 +139,8 @@ struct Faults {
     unheard: BTreeSet<(NodeId, NodeId, Option<u8>)>,
     /// Hosts on which no resource can start.
     not_ready: BTreeSet<NodeId>,
+    /// Resources that cannot start on one host.
+    defects: BTreeMap<(String, NodeId), failover::Defect>,
     /// Failed links.
     dead_links: BTreeSet<u8>,
     /// A host that can send but not receive.

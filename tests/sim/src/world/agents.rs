@@ -301,6 +301,7 @@ impl World {
         let code = match action.as_str() {
             _ if is_unready => code::ERROR,
             _ if ended.refused => code::NOT_CONFIGURED,
+            "start" if self.hits_defect(resource, id) => code::ERROR,
             _ if answer.is_some() => answer.unwrap_or_default(),
             "start"
                 if self.hooks.only_on.is_some_and(|(only, on)| only == resource && on != id) =>

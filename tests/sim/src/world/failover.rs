@@ -7,11 +7,22 @@ use cib_model::{Model, Time};
 use crm_health::failover::Survey;
 use crm_health::readiness::stranded;
 use crm_node::{Input, Node, ReadinessJob};
-use crm_readiness::Verdict;
+use crm_readiness::{Requirement, Verdict};
 use crm_scheduler::overview::{Overview, overview};
 use membership_base::NodeId;
 
 use super::{Report, Scenario, WALL_MS, What, World, draw, replicas};
+
+/// What the cluster can know about the reason why a resource cannot start on a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Defect {
+    /// The readiness check finds it.
+    Detectable,
+    /// Only a start would show it, and none has been tried.
+    Hidden,
+    /// A start has failed because of it.
+    Hit,
+}
 
 /// Like [`super::run`], with readiness checks, which fail on the second node. In the end, all members must
 /// have the same complete results.
@@ -36,10 +47,27 @@ impl World {
         self.hosts.values_mut().for_each(|host| host.readiness = Some(Verdict::Passed));
     }
 
+    /// Whether a start fails because of a defect of its host.
+    pub(super) fn hits_defect(&mut self, resource: &str, host: NodeId) -> bool {
+        let Some(defect) = self.faults.defects.get_mut(&(resource.to_owned(), host)) else {
+            return false;
+        };
+        if *defect == Defect::Hidden {
+            *defect = Defect::Hit;
+        }
+        true
+    }
+
     pub(super) fn readiness_job(&mut self, host: NodeId, incarnation: u64, job: ReadinessJob) {
         let input = match (job, self.hosts[&host].readiness.clone()) {
             (ReadinessJob::List { cib, now, node }, _) => {
                 Input::ChecksListed(crm_health::failover::checks(&cib, now, &node))
+            }
+            (ReadinessJob::Run(id, Requirement::Valid { resource, .. }), Some(_))
+                if self.faults.defects.get(&(resource.clone(), host))
+                    == Some(&Defect::Detectable) =>
+            {
+                Input::Checked(id, lacking())
             }
             (ReadinessJob::Run(id, _), Some(verdict)) => Input::Checked(id, verdict),
             _ => return,

@@ -4,6 +4,7 @@
 //! end, an [`operator`] repairs the hardware that is not [destroyed](disasters), and otherwise does only what the
 //! health says.
 
+mod defects;
 mod disasters;
 mod events;
 mod forecasts;

@@ -13,6 +13,9 @@ const CHOSEN: [u64; 1] = [110_053];
 /// The recorded seeds of histories, which had no disasters.
 pub(super) const HISTORIES: [u64; 5] = [264, 330, 644, 868, 888];
 
+/// The recorded seeds of forecasts, which had no defects of hosts, no splits and no preferences.
+pub(super) const FORECASTS: [u64; 5] = [4, 12, 435, 792, 935];
+
 /// What a recorded seed may lack.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Addition {

@@ -296,6 +296,10 @@ impl Driver for Surroundings<'_> {
         Ok(())
     }
 
+    fn save_starts(&mut self, starts: crm_readiness::Starts) {
+        self.world.host(self.id).recorded_starts = starts;
+    }
+
     fn check_readiness(&mut self, job: crm_node::ReadinessJob) {
         self.world.readiness_job(self.id, self.incarnation, job);
     }

@@ -1,4 +1,4 @@
-//! Compares the forecast with what then happens. Checks invariant 18.
+//! Compares the forecast with what then happens. Checks invariants 18 and 21.
 //!
 //! A history alternates between events that degrade the cluster, and comparisons. For each, the cluster first comes to
 //! rest, and its checks get the time to notice what is broken: no forecast can know of a fault that nothing has shown yet.
@@ -14,11 +14,13 @@ use crm_health::ClusterState;
 use crm_health::forecast::{Effort, Failure, Forecast, Kind, Outcome};
 use fence_agents_sbd::Timeouts;
 use membership_base::NodeId;
+use membership_qdevice::wire::TieBreaker;
 
 use super::Past;
 use super::events::Event;
+use crate::world::failover::Defect;
 use crate::world::resources::PROMOTED;
-use crate::world::{Fault, Report, Scenario, World, option};
+use crate::world::{Fault, Report, Scenario, World, option, recorded, scenario};
 
 const COMPARISONS: usize = 10;
 const TOLERANCE: Duration = Duration::from_secs(2);
@@ -71,21 +73,31 @@ const OPTIONS: [(&str, &[&str]); 3] = [
 static COMPARED: AtomicU64 = AtomicU64::new(0);
 static UNKNOWN: AtomicU64 = AtomicU64::new(0);
 static WITH_OUTAGE: AtomicU64 = AtomicU64::new(0);
+static WITH_DEFECT: AtomicU64 = AtomicU64::new(0);
+static SPLITS: AtomicU64 = AtomicU64::new(0);
 
 /// The comparisons of all runs in this process.
 pub struct Tally {
     pub compared: u64,
-    /// Those in which the outcome for some service was unknown.
+    /// Those in which the outcome for some service was unknown, unless a start had failed on its node.
     pub unknown: u64,
     /// Those in which some service stayed down.
     pub with_outage: u64,
+    /// Those in which some service could not start on some node.
+    pub with_defect: u64,
+    /// Those in which both sides of a split reached the witness.
+    pub splits: u64,
 }
 
 impl Tally {
     pub fn so_far() -> Tally {
-        let [compared, unknown, with_outage] =
-            [&COMPARED, &UNKNOWN, &WITH_OUTAGE].map(|count| count.load(Ordering::Relaxed));
-        Tally { compared, unknown, with_outage }
+        Tally {
+            compared: COMPARED.load(Ordering::Relaxed),
+            unknown: UNKNOWN.load(Ordering::Relaxed),
+            with_outage: WITH_OUTAGE.load(Ordering::Relaxed),
+            with_defect: WITH_DEFECT.load(Ordering::Relaxed),
+            splits: SPLITS.load(Ordering::Relaxed),
+        }
     }
 
     /// More than 2 %, of enough comparisons to tell.
@@ -96,10 +108,11 @@ impl Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Tally { compared, unknown, with_outage } = self;
+        let Tally { compared, unknown, with_outage, with_defect, splits } = self;
         write!(
             f,
-            "{compared} forecasts compared: {with_outage} with a lasting outage, {unknown} unknown"
+            "{compared} forecasts compared: {with_outage} with a lasting outage, {with_defect} with a node on which \
+             a service cannot start, {splits} splits before a witness, {unknown} unknown"
         )
     }
 }
@@ -118,15 +131,37 @@ pub fn forecasts(scenario: &Scenario) -> Report {
     let mut parts = FENCING[seed % FENCING.len()].to_vec();
     parts.extend(["pg", "net", "shop"].get(seed % 5));
 
-    let mut past = Past::boot(scenario, (nodes, has_witness, &parts), World::enable_readiness);
+    let is_recorded = recorded::FORECASTS.contains(&scenario.seed);
+    // Eleven shares no factor with the other choices.
+    let tie_breaker = match seed % 11 {
+        0 | 1 => Some(TieBreaker::Highest),
+        2 => Some(TieBreaker::Lowest),
+        _ => None,
+    };
+
+    let mut past = Past::boot(scenario, (nodes, has_witness, &parts), |world| {
+        world.enable_readiness();
+        if has_witness && !is_recorded {
+            world.witness.tie_breaker = tie_breaker;
+        }
+    });
     past.load_for_forecasts();
+    if !is_recorded && past.rng.chance(500) {
+        let service = past.pick(&super::SERVICES);
+        past.send(NodeId(1), scenario::meta(service, "priority", "100"));
+    }
 
     for _ in 0..COMPARISONS {
+        if !is_recorded && past.rng.chance(400) {
+            past.change_defects();
+        }
         for _ in 0..past.rng.below(3) {
             past.degrade_by(&DEGRADATIONS);
         }
         if let Some(cluster) = past.settle() {
-            let (kind, nodes) = past.draw_failure(&cluster);
+            let is_split = has_witness && !is_recorded && past.is_whole() && past.rng.chance(400);
+            let (kind, nodes) =
+                if is_split { past.draw_split() } else { past.draw_failure(&cluster) };
             past.compare(&cluster, kind, &nodes);
         }
         if past.has_failed() {
@@ -316,6 +351,15 @@ impl Past {
         Some(ClusterState::of(workloads_list::ALL, facts))
     }
 
+    /// Either half of the nodes.
+    fn draw_split(&mut self) -> (Kind, Vec<NodeId>) {
+        let mut half = self.nodes();
+        for _ in 0..half.len() / 2 {
+            half.remove(self.rng.below(half.len() as u64) as usize);
+        }
+        (Kind::Split, half)
+    }
+
     fn draw_failure(&mut self, cluster: &ClusterState) -> (Kind, Vec<NodeId>) {
         let members: Vec<NodeId> =
             cluster.info.nodes.iter().filter(|node| node.2).map(|node| node.0).collect();
@@ -383,8 +427,28 @@ impl Past {
         // What runs in another partition, or has died unmonitored, is not the forecast's to know.
         let members: Vec<NodeId> =
             cluster.info.nodes.iter().filter(|node| node.2).map(|node| node.0).collect();
+        let meets = |service: &str, defect| {
+            let is_needed = |name: &str| name == service || (service, name) == ("web", "db");
+            let mut needed = outlook.fates.iter().filter(|fate| is_needed(fate.service));
+            needed.any(|fate| {
+                !matches!(fate.outcome, Outcome::StaysUp) && self.defect_ahead(fate) == Some(defect)
+            })
+        };
+        let meeting = |defect| {
+            BTreeSet::from_iter(super::SERVICES.into_iter().filter(|id| meets(id, defect)))
+        };
+        let with_hidden_defect = meeting(Defect::Hidden);
+        let with_failed_start = meeting(Defect::Hit);
+
         let mut expected = BTreeMap::new();
         for fate in &outlook.fates {
+            // Such a recovery may be expected, and fail. It must only not be called proven.
+            let needs_hidden_defect = with_hidden_defect.contains(fate.service);
+            self.check_promise(fate, needs_hidden_defect);
+            if needs_hidden_defect {
+                continue;
+            }
+
             let is_promoted =
                 fate.service == "pg" && !self.world.checker.active(PROMOTED).is_empty();
             let name = if is_promoted { PROMOTED } else { fate.service };
@@ -410,11 +474,15 @@ impl Past {
             }
         }
 
-        let is_unknown = expected.values().any(|outcome| matches!(outcome, Outcome::Unknown(_)));
+        let is_unknown = expected.iter().any(|(service, outcome)| {
+            matches!(outcome, Outcome::Unknown(_)) && !with_failed_start.contains(service)
+        });
         let has_outage = observed.values().any(|seen| *seen == Observed::StayedDown);
         COMPARED.fetch_add(1, Ordering::Relaxed);
         UNKNOWN.fetch_add(is_unknown.into(), Ordering::Relaxed);
         WITH_OUTAGE.fetch_add(has_outage.into(), Ordering::Relaxed);
+        WITH_DEFECT.fetch_add((!self.world.faults.defects.is_empty()).into(), Ordering::Relaxed);
+        SPLITS.fetch_add((kind == Kind::Split).into(), Ordering::Relaxed);
     }
 
     /// Follows the agents from the failure on, until nothing more can happen.
