@@ -48,6 +48,22 @@ fn the_last_standby_takes_over_from_abandoned_nodes() {
 }
 
 #[test]
+fn a_survivor_that_may_not_lead_names_the_command_that_promotes_it() {
+    with_strict(3, |world| {
+        let name = world.record().unwrap().quorum.voters.last().unwrap().clone();
+        world.set_members(&[("never_promote", &name)]).unwrap();
+        inject_all(world, &[A, B], Fault::PowerOff);
+        world.allow_loss();
+        world.set_abandoned(&[A, B]);
+        wait(world, 30);
+
+        assert_eq!(world.primary(), None);
+        let problem = problem(world, C);
+        assert!(problem.contains("--accept-data-loss") && !problem.contains("back"), "{problem}");
+    });
+}
+
+#[test]
 fn a_node_that_is_only_absent_is_still_awaited() {
     with_strict(3, |world| {
         inject_all(world, &[A, B], Fault::PowerOff);

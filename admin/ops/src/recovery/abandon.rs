@@ -202,3 +202,29 @@ fn continue_volume(
         std::thread::sleep(POLL);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crm_service::Member;
+
+    use super::*;
+
+    #[test]
+    fn a_takeover_is_promised_only_if_a_survivor_may_lead() {
+        let never_promoted =
+            Member { barred: Some("never_promote".to_owned()), ..Member::default() };
+        let service = Service {
+            id: "pg".to_owned(),
+            instances: 3,
+            members: [("c".to_owned(), never_promoted)].into(),
+            ..Service::default()
+        };
+        let without = |gone: &[&str]| {
+            let gone = Vec::from_iter(gone.iter().map(|node| node.to_string()));
+            succession(&service, &gone, "")
+        };
+
+        assert!(without(&["a"]).contains("survivor takes over"));
+        assert!(without(&["a", "b"]).contains("database promote pg --node c --accept-data-loss"));
+    }
+}

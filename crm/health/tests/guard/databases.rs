@@ -511,6 +511,7 @@ fn a_switchover_waits_while_the_backlog_shrinks() {
 fn a_backlog_that_does_not_shrink_ends_the_switchover_unless_it_is_forced() {
     let mut facts = with(&[]);
     set_backlog(&mut facts, "b", 400);
+    report(&mut facts, "b").pace = Some(Pace { replayed: 2 << 20, received: 2 << 20 });
 
     let mut dc = Dc::begin(facts.clone(), switchover("b"));
     assert_eq!(dc.run(70).cause, Some(Cause::Refused));

@@ -1,10 +1,12 @@
-//! Previews, access rules, and a larger disk.
+//! Previews, access rules, a larger disk, and changes to an idle database.
 
 use database_replication::list::MANAGED;
 use database_replication::restarts::{self, Restart};
 use tests_lab::{CLIENT, Database};
 
-use super::{as_postgres, assert_mentions, assert_no_failures, block, programs, refusal, start};
+use super::{
+    as_postgres, assert_mentions, assert_no_failures, block, problem, programs, refusal, start,
+};
 
 const PAGE: &str = include_str!("../../../../manual/src/postgresql.md");
 
@@ -97,4 +99,29 @@ fn the_data_moves_to_a_larger_disk_one_node_at_a_time() {
 
     assert_eq!(db.must_sql(&db.wait_redundant(), "show data_directory"), moved);
     assert_no_failures(&db, "node1");
+}
+
+/// Each change is made after the supervisors have had the time to doze.
+#[test]
+#[ignore = "needs root and packages"]
+fn an_idle_database_is_hardly_queried_and_still_notices_changes() {
+    let db = Database::without_database(Database::lab("db-idle", 2)).unwrap();
+    db.must("node1", "database create pg postgresql --wait=100");
+    db.until("it is redundant", || db.redundant_primary().is_some());
+
+    // An awake supervisor would begin a query at least twice a second.
+    let dozes = |node: &str| {
+        let idle = "select max(now() - query_start) > '2s' from pg_stat_activity where application_name = 'systole'";
+        db.until("the supervisor dozes", || db.must_sql(node, idle) == "t");
+    };
+
+    dozes("node1");
+    db.must_sql("node1", "select pg_create_physical_replication_slot('backup', true)");
+    db.until("the slot is listed", || {
+        db.must("node1", "database status pg").contains("slot backup")
+    });
+
+    dozes("node2");
+    db.must_sql("node2", "alter system set primary_slot_name = 'other'");
+    db.until("it is undone", || problem(&db, "node2").contains("ALTER SYSTEM"));
 }

@@ -1,5 +1,7 @@
 //! Nodes that stay alive but make no progress, with default timeouts. `tests/database` checks the time bounds.
 
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use tests_lab::{Database, DiskFault};
@@ -57,6 +59,65 @@ fn hung_storage_is_named_and_bypassed() {
     db.until("it is no voter", || db.instance(&old)["synchronous"] == false);
     db.must_sh(&new, "systole database switchover pg");
     assert_ne!(wait_for_successor(&db, &new, since), old);
+}
+
+/// Lets a node's processes read one byte per second from its disk, until it is dropped. Needs cgroup v1.
+struct HungReads {
+    group: PathBuf,
+    device: String,
+}
+
+impl HungReads {
+    const CONTROLLER: &str = "/sys/fs/cgroup/blkio";
+
+    fn on(db: &Database, node: &str) -> HungReads {
+        let device = db.must_sh(node, &format!("mountpoint --fs-devno {DISK}")).trim().to_owned();
+        let group =
+            Path::new(HungReads::CONTROLLER).join(format!("hung-reads-{}", std::process::id()));
+        fs::create_dir(&group).unwrap();
+
+        for (pid, command) in db.processes(node).unwrap() {
+            if command.contains("postgres") {
+                // A session may have ended meanwhile.
+                let _ = fs::write(group.join("cgroup.procs"), pid.to_string());
+            }
+        }
+        let hung = HungReads { group, device };
+        hung.limit(1).unwrap();
+        hung
+    }
+
+    /// Zero stands for no limit.
+    fn limit(&self, bytes_per_second: u32) -> std::io::Result<()> {
+        let rule = format!("{} {bytes_per_second}", self.device);
+        fs::write(self.group.join("blkio.throttle.read_bps_device"), rule)
+    }
+}
+
+impl Drop for HungReads {
+    fn drop(&mut self) {
+        let _ = self.limit(0);
+        for pid in fs::read_to_string(self.group.join("cgroup.procs")).unwrap_or_default().lines() {
+            let _ = fs::write(Path::new(HungReads::CONTROLLER).join("cgroup.procs"), pid);
+        }
+        let _ = fs::remove_dir(&self.group);
+    }
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn storage_on_which_only_reads_hang_fails_the_primary() {
+    let db = start_on_disks("db-hung-reads");
+    let old = db.wait_redundant();
+    let other = db.another(&[&old]);
+
+    let hung = HungReads::on(&db, &old);
+    wait_for_report(&db, &old, "completes no read");
+    db.until("the instance fails", || db.must(other, "status").contains("not completed a read"));
+
+    // A process that waits for the disk could not be switched off with its host.
+    drop(hung);
+    db.wait_redundant();
 }
 
 #[test]

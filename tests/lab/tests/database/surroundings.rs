@@ -92,6 +92,11 @@ fn a_renewed_certificate_is_served_after_a_reload() {
         assert_mentions(&refusal(&db, "node1", command), &["keeps the former files", "site.key"]);
     }
     assert_all_serve(&db, "third");
+
+    let is_reported = || db.must_sh("node1", "systole health || :").contains("would not start");
+    db.until("health remembers the files", is_reported);
+    issue_certificate(&db, "fourth", "site.key");
+    db.until("the problem ends with its cause", || !is_reported());
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::directory::Marker;
 use super::installation::Installation;
 use super::password::Delivered;
 use super::untrusted::as_user;
-use super::{cluster, mounts, processes};
+use super::{cluster, mounts, processes, progress};
 use resource_agents_agents::ocf::{self, Context, ExitCode, Failure};
 use resource_agents_agents::process_tree::{self, Process, ProcessTree};
 use resource_agents_agents::statefile::StateFile;
@@ -54,8 +54,12 @@ fn ask(context: &Context, order: &Order) -> Result<Status, Failure> {
 
 /// Sends a command and returns the status once it has settled or `time` has passed.
 fn settle(context: &Context, order: &Order, time: Duration) -> Result<Status, Failure> {
-    // A promotion has to return before its timeout while replay goes on, and no other action waits for replay.
-    let replay_time = if matches!(order, Order::Promote) { time / 4 * 3 } else { Duration::ZERO };
+    // While replay goes on, a promotion has to return before its timeout, and a monitor need not wait at all.
+    let replay_time = match order {
+        Order::Promote => time / 4 * 3,
+        Order::Status => Duration::ZERO,
+        _ => time,
+    };
 
     let began = Instant::now();
     let mut status = ask(context, order)?;
@@ -273,12 +277,13 @@ fn end(context: &Context, grace: Duration, mut is_hung: bool) -> Result<(), Fail
 fn shut_down(context: &Context, tree: &ProcessTree, deadline: Instant) -> Option<Status> {
     let began = Instant::now();
     let mut status = ask(context, &Order::Stop).ok()?;
-    while !matches!(status, Status::Failed { .. })
-        && tree.living_leader().is_some()
-        && Instant::now() < deadline
-    {
+    while !matches!(status, Status::Failed { .. }) && Instant::now() < deadline {
         sleep(POLL.max(began.elapsed() / 100));
-        // The socket of a supervisor that has just exited stays open while one of its threads hangs on a disk.
+        if tree.living_leader().is_none_or(progress::is_all_that_remains) {
+            break;
+        }
+
+        // The socket of a supervisor that exits at this moment stays open while one of its threads hangs on a disk.
         status = control::ask(&control::path(context), &Order::Status, END_ANSWER_TIME).ok()?;
     }
     Some(status)
@@ -293,7 +298,12 @@ fn end_processes(
 ) -> anyhow::Result<()> {
     let has_run = tree.is_some();
     if let Some(mut tree) = tree {
-        processes::kill_all(|| Ok(tree.living(&Process::all()?)), stall_time)?;
+        let living = || {
+            let mut pids = tree.living(&Process::all()?);
+            pids.retain(|pid| !progress::is_all_that_remains(*pid));
+            Ok(pids)
+        };
+        processes::kill_all(living, stall_time)?;
     }
 
     let Ok(place) = Place::of(context) else { return Ok(()) };

@@ -48,6 +48,10 @@ impl Sample {
         self.state == Some('D')
     }
 
+    pub(super) fn has_exited(&self) -> bool {
+        matches!(self.state, Some('Z' | 'X'))
+    }
+
     pub(super) fn is_suspended(&self) -> bool {
         matches!(self.state, Some('T' | 't'))
     }

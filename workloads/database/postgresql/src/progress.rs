@@ -15,11 +15,14 @@ use anyhow::Context;
 use database_replication::Progress;
 use serde::{Deserialize, Serialize};
 
+use super::activity::Sample;
 use super::checksummed;
 use super::directory::write_file;
 use super::journal::Journal;
 
 const FILE: &str = "progress.json";
+/// The name of the writing thread.
+const THREAD: &str = "progress";
 /// The minimum time between two writes.
 const WRITE_PAUSE: Duration = Duration::from_millis(50);
 /// The same for new positions beside the CIB, whose own writes should not queue behind them.
@@ -179,6 +182,17 @@ impl ProgressFiles {
     }
 }
 
+/// Whether a supervisor has exited, apart from its writing thread, which hangs on a disk. That thread ends with its system
+/// call, and never touches the data, so the instance counts as stopped.
+pub(super) fn is_all_that_remains(supervisor: i32) -> bool {
+    let name = |thread| common_fs::processes::read_text(supervisor, &format!("task/{thread}/comm"));
+    let is_writer = |thread| name(thread).is_ok_and(|name| name.trim_end() == THREAD);
+
+    let threads = Sample::of_threads(supervisor);
+    !threads.is_empty()
+        && threads.iter().all(|(thread, sample)| sample.has_exited() || is_writer(*thread))
+}
+
 pub(super) struct ProgressWriter {
     latest: Arc<Mutex<Progress>>,
     wake: SyncSender<()>,
@@ -193,7 +207,7 @@ impl ProgressWriter {
         let (wake, woken) = sync_channel(1);
         let (running, ended) = sync_channel(0);
 
-        std::thread::Builder::new().spawn(move || {
+        std::thread::Builder::new().name(THREAD.to_owned()).spawn(move || {
             for () in woken {
                 let progress = shared.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 if files.save(progress, Instant::now()) {

@@ -96,6 +96,12 @@ impl Backlog {
         Some(replayed.cast_signed().saturating_sub(received.cast_signed()))
     }
 
+    /// Whether it would be gone in this time, at its present rate.
+    pub fn ends_within(self, seconds: u64) -> bool {
+        let rate = self.shrinks_by().and_then(|rate| u64::try_from(rate).ok());
+        rate.is_some_and(|rate| rate.saturating_mul(seconds) >= self.bytes)
+    }
+
     /// A description that seldom changes, because each new reason to wait is stored or printed.
     pub(crate) fn roughly(self) -> String {
         match self.replay_s() {

@@ -26,6 +26,8 @@ const PROGRESS_S: u64 = 10;
 const BACKLOG_STALL_S: u64 = 60;
 /// How often its progress is shown at most, which limits the wait to about two hours.
 const PROGRESS_NOTES_MAX: u32 = 720;
+/// A backlog counts as shrinking if its present rate would end it in this time. A lower rate may be noise.
+const ENDS_WITHIN_S: u64 = 3600;
 /// How long to wait for a new account. A primary that gives none is ailing, and its last account then has to do.
 const ACCOUNT_S: u64 = 10;
 
@@ -187,9 +189,9 @@ impl Switchover {
     fn await_replay(&mut self, backlog: Backlog, age: Age) -> Step {
         let to = &self.to;
         let is_progress_due = self.shown.is_none_or(|shown| {
-            age.elapsed.as_secs() >= PROGRESS_S
-                && backlog.bytes < shown.bytes
-                && shown.count < PROGRESS_NOTES_MAX
+            // After a burst of writes, it may take a while to get below the size that was last shown.
+            let shrinks = backlog.bytes < shown.bytes || backlog.ends_within(ENDS_WITHIN_S);
+            shrinks && age.elapsed.as_secs() >= PROGRESS_S && shown.count < PROGRESS_NOTES_MAX
         });
         if is_progress_due {
             let count = self.shown.map_or(0, |shown| shown.count).saturating_add(1);
@@ -198,8 +200,8 @@ impl Switchover {
         }
 
         let failure = Cause::Refused.because(format!(
-            "{to} does not catch up: it has {backlog}; reduce the load, or accept a pause of the writes for that long \
-             with {}",
+            "{to} does not catch up: it has {backlog}; reduce the load, end what holds up its replay, or accept a \
+             longer pause of the writes with {}",
             self.forced()
         ));
         Step::Wait { limit_s: BACKLOG_STALL_S, failure }
