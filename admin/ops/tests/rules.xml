@@ -317,6 +317,13 @@ An example for every rule in admin/base/src/rules.rs. src/verdict_tests/rules.rs
       </primitive>
     </resources>
   </example>
+  <example rule="lone-hypervisors" write="warns" says="asks only one hypervisor">
+    <resources>
+      <primitive id="hv" class="stonith" type="fence_virsh">
+        <instance_attributes id="hv-i"><nvpair id="hv-i-ip" name="ip" value="198.51.100.7"/><nvpair id="hv-i-missing_as_off" name="missing_as_off" value="1"/><nvpair id="hv-i-pcmk_host_list" name="pcmk_host_list" value="a"/></instance_attributes>
+      </primitive>
+    </resources>
+  </example>
   <example rule="fencing-delays" write="warns" says="may be delayed by 90 s">
     <crm_config><cluster_property_set id="cib-bootstrap-options">
       <nvpair id="o-priority-fencing-delay" name="priority-fencing-delay" value="90s"/>

@@ -164,8 +164,10 @@ impl Fencer {
             return;
         }
 
+        // An operator who asks for a check wants its result, and cannot wait for a second login.
+        let is_rechecked = self.verifier.recheck.awaits(now, device);
         let rejection = self.verifier.rejections.recent.entry(device.to_owned()).or_default();
-        rejection.is_single = rejection.count == 0;
+        rejection.is_single = rejection.count == 0 && !is_rechecked;
         rejection.members.insert(member.to_owned());
         if rejection.until <= now {
             let pause = PAUSES_AFTER_FAILURE[rejection.count.min(PAUSES_AFTER_FAILURE.len() - 1)];
@@ -175,7 +177,7 @@ impl Fencer {
             rejection.reason = with_advice(reason);
         }
 
-        if rejection.members.len() > 1 || self.verifier.recheck.awaits(now, device) {
+        if rejection.members.len() > 1 || is_rechecked {
             self.fail_checks_of(now, device, &with_advice(reason));
         } else {
             self.hasten_check(now, device);

@@ -48,7 +48,7 @@ impl Durations {
         let mut all = Durations::default();
         for entry in view.history.iter().flat_map(|node| &node.resources) {
             for op in view.ops(entry).iter().filter(|op| op.rc == Some(0)) {
-                if let Some(operation) = op.operation().filter(|name| *name != "monitor")
+                if let Some(operation) = op.operation()
                     && let Some(ms) = op.exec_time().and_then(|ms| ms.parse().ok())
                 {
                     all.add(&entry.id, operation, Duration::from_millis(ms));
@@ -140,10 +140,15 @@ impl Durations {
     fn time_of<'t>(&self, action: &'t Action) -> Result<Duration, &'t str> {
         let operation = &*action.operation;
         let Some(id) = agent_of(action) else { return Ok(Duration::ZERO) };
-        if matches!(operation, "monitor" | "cancel" | "notify") {
-            return Ok(Duration::ZERO);
+        let measured = self.0.get(id).and_then(|known| known.get(operation)).copied();
+
+        match operation {
+            "cancel" | "notify" => Ok(Duration::ZERO),
+            "monitor" if action.key.ends_with("_monitor_0") => Ok(Duration::ZERO),
+            // Nothing waits for the first run of a monitor, but it takes the room of other starts.
+            "monitor" => Ok(measured.unwrap_or_default()),
+            _ => measured.ok_or(id),
         }
-        self.0.get(id).and_then(|known| known.get(operation)).copied().ok_or(id)
     }
 }
 

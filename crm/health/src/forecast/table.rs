@@ -507,6 +507,11 @@ fn lines(
         }
     }
 
+    for same_failure in lines.chunk_by_mut(|one, next| {
+        one.kind == next.kind && one.sites.is_empty() == next.sites.is_empty()
+    }) {
+        same_failure.sort_by_key(Line::is_harmless);
+    }
     for kind in [Kind::SwitchedOff, Kind::CutOff, Kind::LostPower, Kind::Split] {
         join_good_news(&mut lines, kind);
     }

@@ -110,10 +110,10 @@ fn the_remedy_for_a_lost_hypervisor_is_no_watchdog() {
     assert!(!text.contains("watchdog"), "{text}");
 }
 
-/// The seconds of operations until the last of 30 services has started, if each start takes `start_s`.
-fn last_start(start_s: u64, node_limit: Option<u32>, options: &str) -> u64 {
+/// The seconds of operations until the last of 30 services has started, if each start and monitor takes this long.
+fn last_start((start_s, monitor_s): (u64, u64), node_limit: Option<u32>, options: &str) -> u64 {
     let services: String = (0..30)
-        .map(|n| format!("primitive r{n} ocf:x:y\nlocation l{n} r{n} node=n1 score=100\n"))
+        .map(|n| format!("primitive r{n} ocf:x:y op monitor interval=10s\nlocation l{n} r{n} node=n1 score=100\n"))
         .collect();
     let state = changed(fenced_by(&[PDU], &format!("{services}{options}")), |facts| {
         let limits = node_limit.map(|limit| ("n2".to_owned(), limit)).into_iter().collect();
@@ -124,6 +124,7 @@ fn last_start(start_s: u64, node_limit: Option<u32>, options: &str) -> u64 {
     let mut durations = Durations::default();
     for n in 0..30 {
         durations.add(&format!("r{n}"), "start", Duration::from_secs(start_s));
+        durations.add(&format!("r{n}"), "monitor", Duration::from_secs(monitor_s));
     }
     let mut forecast = Forecast::new(&state, Effort::QUICK);
     forecast.set_durations(durations);
@@ -134,8 +135,13 @@ fn last_start(start_s: u64, node_limit: Option<u32>, options: &str) -> u64 {
 
 #[test]
 fn starts_wait_for_the_limits_on_parallel_actions() {
-    assert_eq!(last_start(3, None, ""), 3);
-    assert_eq!(last_start(3, Some(4), ""), 8 * 3);
-    assert_eq!(last_start(60, Some(4), ""), 7 * 5 + 60, "a slow start leaves its node's count");
-    assert_eq!(last_start(60, Some(4), "property batch-limit=2"), 15 * 60);
+    assert_eq!(last_start((3, 0), None, ""), 3);
+    assert_eq!(last_start((3, 0), Some(4), ""), 8 * 3);
+    assert!(last_start((3, 3), Some(4), "") > 8 * 3, "the first monitors take room too");
+    assert_eq!(
+        last_start((60, 0), Some(4), ""),
+        7 * 5 + 60,
+        "a slow start leaves its node's count"
+    );
+    assert_eq!(last_start((60, 0), Some(4), "property batch-limit=2"), 15 * 60);
 }
