@@ -53,7 +53,7 @@ mod tests {
 
     fn cib(score: &str) -> Doc {
         let text = format!(
-            "<cib admin_epoch='0' epoch='1' num_updates='0'><configuration><constraints>\
+            "<cib admin_epoch='0' epoch='1' num_updates='0'><configuration><crm_config/><constraints>\
              <rsc_location id='pg-read-address-on-standby' rsc='pg-read-address'><rule id='r' score='{score}'>\
              <expression id='d' attribute='master-pg' operation='defined'/>\
              <expression id='s' attribute='master-pg' operation='lt' type='number' value='1000'/>\
