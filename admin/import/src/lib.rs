@@ -106,6 +106,7 @@ pub fn read(
         return Ok(found);
     }
 
+    ensure!(!text.trim().is_empty() || format.is_some(), "{shown} is empty");
     ensure!(
         text.len() <= SCRIPT_MAX,
         "cannot read {shown}: the file is larger than {} MiB",

@@ -73,7 +73,9 @@ impl Merge<'_> {
                 self.replace(old, element)
             }
             Some(old) => return Err(self.taken(element, old)),
-            None => drop(self.found.doc.append_copy(parent, element)),
+            None => {
+                self.found.doc.append_copy(parent, element);
+            }
         }
         Ok(())
     }

@@ -68,10 +68,9 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     }
 
     let before = session.cib()?;
-    let name =
-        if args.file == Path::new("-") { "the input".into() } else { args.file.to_string_lossy() };
+    let name = args.file.display();
     let context = || format!("{name} cannot be applied");
-    let xml = if is_xml(&file) { Some(read_xml(&file).with_context(context)?) } else { None };
+    let xml = if is_xml(&file) { Some(read_xml(&args.file, &file)?) } else { None };
     let after = match xml.as_ref().and_then(|xml| xml.roots().next()) {
         Some(root) => with_file(&before, &Doc::from_node(root))
             .map_err(|error| with_status(error, exit::DATAERR)),
@@ -81,14 +80,15 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let mut notes = Notes::on_saved_configuration(&before, &mut after, &args.agent_state);
 
     // This comes first, because it also explains most refusals.
-    if let Some(warning) = deletion_warning(&before, &after, &name) {
+    if let Some(warning) = deletion_warning(&before, &after) {
         session.warn(&warning);
         if session.json {
             notes.warnings.insert(0, warning);
         }
     }
     if let Some(xml) = &xml {
-        xml.validate(&after).with_context(|| format!("nothing was changed: {name}"))?;
+        xml.validate(&after).context("nothing was changed")?;
+        notes.is_validated = true;
     }
 
     let rolling = if args.rolling.rolling { Some(&args.rolling) } else { None };
@@ -96,11 +96,14 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
 }
 
 /// Parses a file that has one outermost element.
-fn read_xml(text: &str) -> anyhow::Result<XmlFile<'_>> {
-    let file = XmlFile::parse(text).map_err(|error| with_status(error, exit::DATAERR))?;
+fn read_xml<'a>(path: &Path, text: &'a str) -> anyhow::Result<XmlFile<'a>> {
+    let name = path.display();
+    let malformed = |error| refusal(exit::DATAERR, format!("{name} is not a CIB: {error}"));
+    let file = XmlFile::parse(text).map_err(malformed)?;
+
     if let Some(second) = file.roots().nth(1) {
         let reason = format!(
-            "{}: a second outermost element; 'systole import' adds any number of them. To replace several \
+            "{name} cannot be applied: {}: a second outermost element; 'systole import' adds any number of them. To replace several \
              sections, enclose them in <configuration>",
             file.place(second)
         );
@@ -110,7 +113,7 @@ fn read_xml(text: &str) -> anyhow::Result<XmlFile<'_>> {
 }
 
 /// Names the entries that a file deletes by not having them.
-fn deletion_warning(before: &Doc, after: &Doc, file: &str) -> Option<String> {
+fn deletion_warning(before: &Doc, after: &Doc) -> Option<String> {
     const NAMES_MAX: usize = 10;
 
     let mut names = summary::deleted(before, after);
@@ -122,7 +125,7 @@ fn deletion_warning(before: &Doc, after: &Doc, file: &str) -> Option<String> {
         names.push(format!("and {more} more"));
     }
     Some(format!(
-        "this deletes what {file} does not mention: {}; 'systole import' adds and updates without deleting",
+        "this deletes what the file does not mention: {}; 'systole import' adds and updates without deleting",
         names.join(", ")
     ))
 }
@@ -162,6 +165,8 @@ pub(crate) struct Notes {
     pub(crate) warnings: Vec<String>,
     /// An application whose secrets must be stored first.
     pub(crate) application: Option<Source>,
+    /// Whether the reader of an XML file has checked the result against the schema.
+    pub(crate) is_validated: bool,
 }
 
 impl Notes {
@@ -211,11 +216,8 @@ pub(crate) fn preview_and_change(
         return Ok(0);
     }
 
-    let problems = admin_ops::writing::preview::schema_problems(after);
-    if !problems.is_empty() {
-        return Err(
-            ErrorKind::Invalid.error(format!("nothing was changed: {}", problems.join("; ")))
-        );
+    if !notes.is_validated {
+        ensure_valid(after)?;
     }
     preview.warnings.splice(..0, session.check(before, after)?);
     preview.warnings.extend(admin_ops::judge::faults::resilience::warnings(session, before, after));
@@ -236,6 +238,15 @@ pub(crate) fn preview_and_change(
         None => apply_at_once(session, before, after, asking, preview, notes.application.as_ref())?,
     }
     Ok(0)
+}
+
+fn ensure_valid(cib: &Doc) -> anyhow::Result<()> {
+    let problems = admin_ops::writing::preview::schema_problems(cib);
+    if !problems.is_empty() {
+        let reason = format!("nothing was changed: {}", problems.join("; "));
+        return Err(ErrorKind::Invalid.error(reason));
+    }
+    Ok(())
 }
 
 /// Applies a confirmed change as a rolling update.

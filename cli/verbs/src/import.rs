@@ -132,13 +132,14 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let mut after = found.finish(Some(&before))?;
     found.notes.iter().for_each(|note| session.warn(note));
 
-    let notes = match found.application.take() {
+    let mut notes = match found.application.take() {
         Some(source) => notes_on_application(session, source, &before, &mut after)?,
         None if found.is_xml => {
             Notes::on_saved_configuration(&before, &mut after, &AgentState::KEPT)
         }
         None => Notes::default(),
     };
+    notes.is_validated = found.is_xml;
     let status = preview_and_change(session, &before, &after, &args.asking, notes, None)?;
 
     if !found.steps.is_empty() {

@@ -9,10 +9,14 @@ use crate::session::Session;
 
 /// The status for a list that a person reads. `None` otherwise, and if it is not available.
 pub(crate) fn status_for_terminal(session: &mut Session) -> Option<Status> {
-    if session.json || !session.is_live() || !std::io::stdout().is_terminal() {
+    if session.json || !std::io::stdout().is_terminal() {
         return None;
     }
-    status::of(session).ok()
+    let status = status::of(session).ok()?;
+
+    // A file may have only a configuration.
+    let is_known = session.is_live() || status.nodes.iter().any(|node| node.is_online());
+    is_known.then_some(status)
 }
 
 /// The resource with this id, at any depth. For the primitive of a clone, that is the clone.

@@ -30,14 +30,16 @@ pub fn completed(after: &Doc) -> Doc {
 }
 
 /// Gives each cluster node that the status knows an entry with its id and name.
-pub fn restore_members(cib: &mut Doc) {
+fn restore_members(cib: &mut Doc) {
     let Some(nodes) = section(cib.root(), "nodes").map(Node::id) else { return };
 
     for (id, name) in members(cib) {
         let known = cib.node(nodes).children().find(|node| node.attr("id") == Some(&id));
         match known.map(Node::id) {
             Some(known) => cib.set_attr(known, "uname", &name),
-            None => drop(cib.append_with(nodes, "node", &[("id", &id), ("uname", &name)])),
+            None => {
+                cib.append_with(nodes, "node", &[("id", &id), ("uname", &name)]);
+            }
         }
     }
 }

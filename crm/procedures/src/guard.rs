@@ -106,7 +106,7 @@ pub fn listed(objections: &[Objection]) -> String {
 pub fn refusal(objections: &[Objection]) -> String {
     let mut text = listed(objections);
     if objections.iter().all(|objection| objection.rule == Rule::Migration) {
-        text += "; repeat the command once the migration has ended, or with --wait";
+        text += "; repeat the command once the migration has ended";
     }
     if objections.iter().all(Objection::yields_to_force) {
         text += "; use --force on the command line to override";

@@ -1,7 +1,7 @@
 //! What the service of a workload needs from the configuration.
 //!
 //! Each workload states its [`Needs`] once, as a function of the CIB. Creation writes them, every native write asks
-//! for [`breaches`], and the health reports what is [unmet](Needs::unmet).
+//! for each [`Breach`], and the health reports what is [`unmet`].
 //!
 //! Invariants:
 //! - a need is about meaning, not spelling: a constraint with another id, or on the enclosing group, meets it;
@@ -18,7 +18,6 @@ use crm_service::{Class, Code, Command, Finding, Remedy};
 pub use self::constraint::Constraint;
 use self::constraint::Index;
 use crate::edit;
-use crate::workload::Workloads;
 
 /// The needs of one database, volume or application.
 #[derive(Clone, Debug, Default)]
@@ -65,11 +64,6 @@ impl Setting {
     fn is_broken_by(&self, new: &Setting) -> bool {
         new.value != self.value && (new.expected.is_none() || new.is_wrong())
     }
-}
-
-/// The needs of all services.
-pub fn all(workloads: Workloads, cib: &Doc) -> Vec<Needs> {
-    workloads.iter().flat_map(|workload| workload.needs(cib)).collect()
 }
 
 /// What a CIB lacks of a service's needs.
@@ -149,13 +143,17 @@ impl Needs {
 }
 
 /// What the change from `before` to `after` breaks. Deleting a service as a whole breaks nothing.
-pub fn breaches(workloads: Workloads, before: &Doc, after: &Doc) -> Vec<Breach> {
-    let former = all(workloads, before);
+pub(crate) fn breaches(
+    needs_of: impl Fn(&Doc) -> Vec<Needs>,
+    before: &Doc,
+    after: &Doc,
+) -> Vec<Breach> {
+    let former = needs_of(before);
     if former.is_empty() {
         return Vec::new();
     }
 
-    let present = all(workloads, after);
+    let present = needs_of(after);
     let present = BTreeMap::from_iter(present.iter().map(|one| ((one.noun, &one.name), one)));
     let old_index = Index::of(before);
     let new_index = Index::of(after);

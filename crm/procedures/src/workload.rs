@@ -13,7 +13,7 @@ use crm_api::secret::{Change, Place};
 use crm_service::{Service, Survival};
 
 use crate::kinds::{self, RawWork, Reader, Work};
-use crate::needs::Needs;
+use crate::needs::{self, Breach, Needs};
 use crate::replicated::Replicated;
 use crate::task::Observer;
 pub use crate::task::Preflight;
@@ -120,6 +120,16 @@ impl Workloads {
             all.extend(workload.services(cib).into_iter().map(|id| (id, workload)));
         }
         all
+    }
+
+    /// The needs of all services.
+    pub fn needs(self, cib: &Doc) -> Vec<Needs> {
+        self.iter().flat_map(|workload| workload.needs(cib)).collect()
+    }
+
+    /// The needs that the change from `before` to `after` breaks.
+    pub fn breaches(self, before: &Doc, after: &Doc) -> Vec<Breach> {
+        needs::breaches(|cib| self.needs(cib), before, after)
     }
 
     pub fn replicating(self) -> impl Iterator<Item = &'static dyn Replication> {

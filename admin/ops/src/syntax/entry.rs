@@ -21,7 +21,7 @@ use anyhow::{Context, bail, ensure};
 use cib_xml::{Doc, Node, NodeId};
 
 use crate::shared::edit::KINDS;
-use crate::syntax::replace::CLUSTER_MAINTAINED_OPTIONS;
+use crate::syntax::replace::{CLUSTER_MAINTAINED_OPTIONS, without_empty_blocks};
 
 pub(crate) use ids::{ids_in, with_ids};
 pub(crate) use merge::{add, remove, update};
@@ -127,17 +127,6 @@ pub(crate) fn lines(section: &str, element: Node<'_>) -> Option<Vec<Vec<String>>
 /// Whether this is a control character other than a line break or a tab.
 pub(crate) fn is_unprintable(c: char) -> bool {
     c.is_control() && !matches!(c, '\n' | '\t')
-}
-
-/// A node without the empty blocks that the removal of an attribute leaves behind, as at the end of a standby.
-pub(crate) fn without_empty_blocks(node: Node<'_>) -> Doc {
-    let mut own = Doc::from_node(node);
-    let is_empty =
-        |block: &Node<'_>| block.children().next().is_none() && block.attr("id-ref").is_none();
-    for block in Vec::from_iter(own.root().children().filter(is_empty).map(Node::id)) {
-        own.detach(block);
-    }
-    own
 }
 
 /// Strips child resources, which have their own entries, and cluster-maintained options. Also returns the

@@ -8,8 +8,6 @@ use cib_store::unconfirmed;
 use cib_xml::{Doc, Node, NodeId};
 use crm_procedures::registry::is_record;
 
-use crate::syntax::entry::without_empty_blocks;
-
 /// Options that the cluster maintains; a file need not contain them.
 pub const CLUSTER_MAINTAINED_OPTIONS: [&str; 4] =
     ["have-watchdog", "dc-version", "cluster-infrastructure", "cluster-name"];
@@ -42,7 +40,7 @@ pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
         }
         doc.attach(configuration, new, before);
         if section.name() == "nodes" {
-            keep_members(&mut doc, new);
+            keep_members(&mut doc, live, new);
             keep_unchanged_nodes(&mut doc, live, new);
         }
         if section.name() == "crm_config" {
@@ -57,14 +55,37 @@ pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
 
 /// The cluster would add its members again at once. A file from another cluster may have other ids for their names,
 /// which would make second nodes of them.
-fn keep_members(doc: &mut Doc, nodes: NodeId) {
-    for (id, name) in crm_health::preview::members(doc) {
-        let namesake = doc.node(nodes).children().find(|node| node.attr("uname") == Some(&name));
-        if let Some(namesake) = namesake.map(Node::id) {
-            doc.set_attr(namesake, "id", &id);
+fn keep_members(doc: &mut Doc, live: &Doc, nodes: NodeId) {
+    let mut members = crm_health::preview::members(live);
+    // In their present order, or the preview would report that they move.
+    let present = Vec::from_iter(cib_model::node_names(live.root()).map(|(id, _)| id));
+    members.sort_by_key(|(id, _)| present.iter().position(|known| known == id));
+
+    for (id, name) in members {
+        let find = |attribute, value: &str| {
+            doc.node(nodes)
+                .children()
+                .find(|node| node.attr(attribute) == Some(value))
+                .map(Node::id)
+        };
+        match find("uname", &name).or_else(|| find("id", &id)) {
+            Some(node) => doc.set_attrs(node, &[("id", &id), ("uname", &name)]),
+            None => {
+                doc.append_with(nodes, "node", &[("id", &id), ("uname", &name)]);
+            }
         }
     }
-    crm_health::preview::restore_members(doc);
+}
+
+/// A node without the empty blocks that the removal of an attribute leaves behind, as at the end of a standby.
+pub(crate) fn without_empty_blocks(node: Node<'_>) -> Doc {
+    let mut own = Doc::from_node(node);
+    let is_empty =
+        |block: &Node<'_>| block.children().next().is_none() && block.attr("id-ref").is_none();
+    for block in Vec::from_iter(own.root().children().filter(is_empty).map(Node::id)) {
+        own.detach(block);
+    }
+    own
 }
 
 /// A node that differs from the file only in empty blocks stays as it is.
@@ -204,6 +225,20 @@ mod tests {
         assert!(unconfirmed::holder(&with_file(&waiting, &live).unwrap()).is_some());
         assert!(unconfirmed::holder(&with_file(&live, &waiting).unwrap()).is_none());
         assert_eq!(differences(&waiting, &with_file(&waiting, &waiting).unwrap()), [""; 0]);
+    }
+
+    #[test]
+    fn members_keep_their_entries_and_ids() {
+        let nodes = "<nodes><node id='1' uname='a'/><node id='2' uname='b'/></nodes>";
+        let status =
+            "<status><node_state id='2' uname='b'/><node_state id='1' uname='a'/></status>";
+        let live =
+            Doc::parse(&LIVE.replace("<nodes/>", nodes).replace("<status/>", status)).unwrap();
+
+        for file in ["<nodes/>", "<nodes><node id='xxx' uname='a'/></nodes>"] {
+            let after = with_file(&live, &Doc::parse(file).unwrap()).unwrap();
+            assert_eq!(between(&live, &after), [""; 0], "{file}");
+        }
     }
 
     #[test]

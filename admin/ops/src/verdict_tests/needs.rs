@@ -3,7 +3,6 @@
 use application_workload::application::Definition;
 use application_workload::application::history::{History, Revision};
 use crm_procedures::edit;
-use crm_procedures::needs::breaches;
 use database_replication::MovedData;
 
 use super::*;
@@ -50,7 +49,7 @@ fn with_parameter(cib: &Doc, id: &str, name: &str, value: &str) -> Doc {
 }
 
 fn refusals(before: &Doc, after: &Doc) -> String {
-    let found = breaches(workloads_list::ALL, before, after);
+    let found = workloads_list::ALL.breaches(before, after);
     Vec::from_iter(found.iter().map(|breach| breach.finding.to_string())).join("\n")
 }
 

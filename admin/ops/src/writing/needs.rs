@@ -2,7 +2,7 @@
 
 use admin_base::rules::Review;
 use cib_xml::Doc;
-use crm_procedures::needs::{self, Breach};
+use crm_procedures::needs::Breach;
 
 /// How a change is related to the needs that it may break.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,7 +25,7 @@ impl Authority {
 
 /// Adds the needs that a change breaks to its review.
 pub fn add_breaches(review: &mut Review, before: &Doc, after: &Doc, authority: &Authority) {
-    for breach in needs::breaches(workloads_list::ALL, before, after) {
+    for breach in workloads_list::ALL.breaches(before, after) {
         if *authority == Authority::Overriding {
             review.warnings.push(breach.finding);
         } else if !authority.owns(&breach) {

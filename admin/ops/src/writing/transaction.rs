@@ -124,6 +124,12 @@ impl Transaction {
                 return Ok(cib);
             }
 
+            // Nothing runs in a file, so the result need not be computed twice.
+            if !cluster.is_live() && !self.is_strict && !self.dry_run {
+                cluster.write(operation)?;
+                break;
+            }
+
             // An invalid change has no result to check. It is sent anyway, and the daemon reports the error.
             let next = after(&cib, &operation);
             let is_exempt = self.is_exempt(&cib, &next);

@@ -15,7 +15,7 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
         return Vec::new();
     }
 
-    let mut all = needs::all(cluster.workloads, &cluster.cib);
+    let mut all = cluster.workloads.needs(&cluster.cib);
     if !all.is_empty() {
         // A procedure such as a deployment passes through states that match neither definition.
         let running = registry::in_progress(cluster.workloads, &cluster.cib, cluster.now);
