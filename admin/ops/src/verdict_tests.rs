@@ -16,6 +16,7 @@ use crm_api::{Info, Membership};
 use crm_fencer::{Readiness, Ready};
 use crm_health::failover::promotion::{Occasion, barred};
 use crm_health::{Facts, alerts};
+use database_replication::stakes::Stakes;
 use database_replication::{Position, Report, State as ServerState, best_standby, names};
 use membership_base::NodeId;
 
@@ -341,6 +342,7 @@ fn database(entries: &str) -> ClusterState {
     reported(state, "n1", |primary| {
         primary.state = ServerState::Primary;
         primary.lag = [("n2".to_owned(), 0), ("n3".to_owned(), 0)].into();
+        primary.details.stakes = Some(Stakes { as_of: Some(1), ..Stakes::default() });
     })
 }
 

@@ -38,6 +38,7 @@ mod world;
 
 pub use case::Case;
 pub use disk::Forgetting;
+pub use world::{CHANGES_PER_RUN, previews, reversed_migrations};
 pub use world::{
     Fault, Kind, Often, Planned, Quirk, Report, Scenario, Tally, Told, all_stops_fail, bad_devices,
     bad_storage, cut_off_migration, deployment, draw, fence_that_does_nothing, forecasts,
@@ -52,7 +53,7 @@ pub use world::{
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 24] = [
+pub const SCRIPTS: [(&str, Script); 26] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -77,6 +78,8 @@ pub const SCRIPTS: [(&str, Script); 24] = [
     ("volume-splits", volume_splits),
     ("sites", sites),
     ("preferences", preferences),
+    ("previews", previews),
+    ("reversed-migrations", reversed_migrations),
 ];
 
 /// The number of scripts used to detect mutants.

@@ -224,6 +224,8 @@ fn hunts(options: &Options, mutant: Mutant) -> Vec<Job> {
         | Mutant::ForecastDeadWitness
         | Mutant::ForecastWithoutReset => Some("forecasts"),
         Mutant::NoYielding => Some("splits"),
+        Mutant::PreviewWithoutMembers => Some("previews"),
+        Mutant::MigrationUnguarded => Some("reversed-migrations"),
         Mutant::TrustedCopy => Some("volumes"),
         Mutant::BlindGuard
         | Mutant::HiddenOutage

@@ -5,6 +5,7 @@ mod ending;
 mod lanes;
 mod oracle;
 mod outages;
+mod previews;
 mod readiness;
 mod recovery;
 mod releases;

@@ -19,7 +19,8 @@ use crate::fence::audit;
 use crate::judge::{faults, readiness, verify};
 
 /// The checks, in the order in which problems of the same severity are listed.
-const CHECKS: [fn(&Input<'_>) -> Vec<Problem>; 4] = [present, failover, host, configuration];
+const CHECKS: [fn(&Input<'_>) -> Vec<Problem>; 5] =
+    [present, failover, at_stake, host, configuration];
 
 /// The result of all checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -136,6 +137,11 @@ fn present(input: &Input<'_>) -> Vec<Problem> {
 /// Only running nodes check whether they could take over.
 fn failover(input: &Input<'_>) -> Vec<Problem> {
     if input.cluster.is_live { risks::problems(input.forecast, input.known) } else { Vec::new() }
+}
+
+/// What a change of the primary of a replicated service would lose.
+fn at_stake(input: &Input<'_>) -> Vec<Problem> {
+    input.cluster.services.iter().flat_map(|service| service.risks.clone()).collect()
 }
 
 fn host(input: &Input<'_>) -> Vec<Problem> {

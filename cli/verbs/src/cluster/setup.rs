@@ -402,7 +402,7 @@ fn invite_other_nodes(session: &mut Session, verb: &Setup, config: &Config) -> a
     while !missing.is_empty() {
         if let Some((mut guest, host)) = invitation.wait(Instant::now() + POLL_INTERVAL) {
             let granted = join::admit(&host, config, &missing);
-            match join::send_grant(&mut guest, granted) {
+            match join::send_grant(&mut guest, granted, Vec::new()) {
                 Ok(()) => {
                     progress!(json, "{} received its files.", host.name);
                     granted_at.insert(host.node_name(Some(config)).to_owned(), Instant::now());

@@ -20,6 +20,7 @@ mod backlog;
 mod database;
 pub mod diverged;
 pub mod election;
+mod left_behind;
 mod lineage;
 pub mod list;
 pub mod liveness;

@@ -130,7 +130,10 @@ fn settings(id: &str, clone: &str, primitive: Node<'_>) -> Vec<Setting> {
         how_to_change,
     };
 
-    let moved = offline("this does not move the data", "move the directory");
+    let moved = offline(
+        "this does not move the data, and a larger disk can be mounted in its place without a stop",
+        "move the directory",
+    );
     let owned = offline("the files belong to the present user", "give them to the new one");
     let mut all = vec![setting("data_dir", &data_dir, moved), setting("user", user, owned)];
     all.push(one_primary(clone, primitive));

@@ -76,7 +76,8 @@ pub(crate) fn checked(cib: &Doc, missing: &[&str]) -> Results {
                 found.map_or(Verdict::Passed, |text| Verdict::Failed(format!("no {text}"))),
             )
         });
-        NodeResults { verdicts: verdicts.collect(), ..NodeResults::default() }
+        let starts = Some(Default::default());
+        NodeResults { verdicts: verdicts.collect(), starts, ..NodeResults::default() }
     };
     view.nodes.iter().map(|node| (node.name.to_string(), of_node(&node.name))).collect()
 }
