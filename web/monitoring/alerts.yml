@@ -2,6 +2,15 @@
 groups:
   - name: systole
     rules:
+      # Without this rule, all others would fall silent when the nodes are off or the token has expired.
+      - alert: ClusterNotScraped
+        expr: max by (job) (up) == 0 and on (job) count by (job) (last_over_time(systole_up[7d]))
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No node of {{ $labels.job }} can be scraped"
+          description: "Check the nodes, 'systemctl status systole-web', and the token's date in 'systole web token list'."
       - alert: ClusterDaemonDown
         expr: systole_up == 0
         for: 1m

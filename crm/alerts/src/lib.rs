@@ -411,7 +411,7 @@ fn selects(alert: &Alert, event: &Event) -> bool {
 }
 
 /// The variables for an event, without their prefix.
-fn details(event: &Event) -> Vec<(&'static str, String)> {
+pub fn details(event: &Event) -> Vec<(&'static str, String)> {
     match event {
         Event::Node { name, id, member } => vec![
             ("kind", "node".to_owned()),

@@ -33,6 +33,9 @@ pub const ONLY_ON_CLUSTER_NODES: &str = "this change of the CIB can only be made
 /// The first version of the protocol that has [`Request::FailoverChecks`].
 pub const FAILOVER_CHECKS_SINCE: u8 = 4;
 
+/// The first version of the protocol that has [`Request::SubscribeToAlerts`].
+pub const ALERTS_SINCE: u8 = 9;
+
 /// A tool's request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, strum::IntoStaticStr)]
 pub enum Request {
@@ -225,6 +228,8 @@ pub enum Request {
         /// The resource's name in the executor; `None` for all.
         resource: Option<String>,
     },
+    /// Send [`EventKind::Alert`] from now on, and no other events. Requires protocol version [`ALERTS_SINCE`].
+    SubscribeToAlerts,
 }
 
 /// A tool's command about a procedure: planned work of several steps, which the cluster carries
@@ -262,7 +267,12 @@ impl fmt::Debug for ProcedureOrder {
 impl Request {
     /// Whether the request is answered by a stream of events until the tool disconnects.
     pub fn subscribes(&self) -> bool {
-        matches!(self, Request::Subscribe | Request::Alone(alone::Command::Listen { .. }))
+        matches!(
+            self,
+            Request::Subscribe
+                | Request::SubscribeToAlerts
+                | Request::Alone(alone::Command::Listen { .. })
+        )
     }
 }
 
@@ -680,6 +690,9 @@ pub enum EventKind {
         /// Id of the history entry.
         id: String,
     },
+    /// An operation on any node or a fence has ended. These are the variables that an alert agent gets for it, without
+    /// their prefix.
+    Alert(Vec<(String, String)>),
 }
 
 /// Summary of a CIB change.

@@ -31,6 +31,7 @@ use crate::fail_counts::FailCounts;
 use crate::fence_limit::FenceLimiter;
 use crate::fences::Fences;
 use crate::history::Tag;
+use crate::milestone::Milestone;
 use crate::missing_nodes::MissingNodes;
 use crate::outages::Absences;
 use crate::pending::{PendingOperation, PendingOperations};
@@ -229,7 +230,7 @@ impl Dc {
             Input::DeclaredLost(node, reason) => {
                 let name = cluster.name(node);
                 self.absences.given_up(now, cluster, name, reason);
-                self.log(Level::Notice, format!("declared {name} lost: {reason}"));
+                self.log(Milestone::NodeLost.level(), format!("declared {name} lost: {reason}"));
             }
             Input::Absences(absences) => {
                 self.effects.extend(self.absences.take_over(now, cluster, absences));

@@ -10,7 +10,8 @@ use membership_base::{Incarnation, Instant};
 
 use crate::cluster::Cluster;
 use crate::fence_limit::{FenceLimiter, PRESENT, Verdict};
-use crate::{Effect, Fenced, Level, MemberFence, Message, NEVER, Rival, Subject};
+use crate::milestone::Milestone;
+use crate::{Effect, Fenced, MemberFence, Message, NEVER, Rival, Subject};
 
 /// Minimum grace period for a node to rejoin after fencing that may have hit a later incarnation than
 /// intended.
@@ -280,7 +281,8 @@ impl Fences {
                 false => format!("crmd: Node {target} will be fenced ({})", fence.action),
             };
             let subject = Subject::fence(target, fence.action);
-            effects.push(Effect::LogAbout(Level::Notice, text, subject));
+            let milestone = if *on { Milestone::Unfencing } else { Milestone::FenceScheduled };
+            effects.push(Effect::LogAbout(milestone.level(), text, subject));
             let (target, action, incarnation) = (target.clone(), fence.action, fence.incarnation);
             // The priority only decides a race, and a target without quorum takes part in none.
             let has_won = cluster.view.sole && !cluster.options.ignores_quorum;

@@ -36,6 +36,7 @@ mod joining;
 mod load;
 mod machine;
 mod migrations;
+mod milestone;
 mod missing_nodes;
 mod outages;
 mod pending;

@@ -32,6 +32,7 @@ use crate::fence_limit::FenceLimiter;
 use crate::history::{History, Tag, finding, is_probe, succeeded};
 use crate::joining::Joining;
 use crate::migrations::Migrations;
+use crate::milestone::Milestone;
 use crate::outages;
 use crate::remote_migrations::RemoteMigrations;
 use crate::remotes::Connected;
@@ -415,7 +416,20 @@ impl Controller {
         }
     }
 
+    fn log_change_of_quorum(&mut self, view: &View) {
+        match (self.cluster.view.quorate, view.quorate) {
+            (true, false) => {
+                let text = "quorum lost: no-quorum-policy now applies to this node's resources";
+                self.log(Milestone::QuorumLost.level(), text);
+            }
+            (false, true) => self.log(Milestone::QuorumGained.level(), "quorum acquired"),
+            _ => {}
+        }
+    }
+
     fn view_changed(&mut self, now: Instant, view: View) {
+        self.log_change_of_quorum(&view);
+
         let cluster = &mut self.cluster;
         let has_same_members = view.members == cluster.view.members;
         // Quorum was lost although no member left, so the vote of a witness or of a vote-only node
@@ -445,7 +459,7 @@ impl Controller {
         }
         for node in &lost {
             let name = self.cluster.name(*node);
-            self.log(Level::Notice, format!("lost: {name} left the membership"));
+            self.log(Milestone::NodeLeft.level(), format!("lost: {name} left the membership"));
         }
 
         self.update_quorum_deadline(now);
@@ -880,7 +894,11 @@ impl Controller {
                 operation.action, operation.resource, outcome.code
             );
             let subject = Subject::operation(node, operation);
-            self.effects.push_back(Effect::LogAbout(Level::Warning, text, subject));
+            self.effects.push_back(Effect::LogAbout(
+                Milestone::OperationFailed.level(),
+                text,
+                subject,
+            ));
         }
         if !is_expected {
             self.limiter.failed_again(node, &operation.resource);

@@ -9,6 +9,7 @@ use crm_history::{Absence, DeclaredLost, Reason};
 use membership_base::Instant;
 
 use crate::cluster::Cluster;
+use crate::milestone::Milestone;
 use crate::{Effect, Level, Message};
 
 /// Number of outages retained.
@@ -148,7 +149,7 @@ impl Absences {
                 waited / 1000,
                 waited % 1000 / 100
             );
-            effects.push(Effect::Log(Level::Notice, text));
+            effects.push(Effect::Log(Milestone::NodeLost.level(), text));
         }
         effects
     }

@@ -66,7 +66,7 @@ impl Clock {
         if moved.abs_diff(self.wall_ms) >= LOGGED_STEP_MS {
             warn!(
                 "the wall clock jumped from {} s to {} s after the epoch; rules, failure timeouts and the \
-                 history use the new time",
+                 history use the new time, unless most members disagree with it",
                 (self.wall_ms + self.now().as_millis()) / 1000,
                 (moved + self.now().as_millis()) / 1000
             );

@@ -109,6 +109,14 @@ pub fn run(options: Options, log: &Log) -> anyhow::Result<i32> {
     })
 }
 
+/// A tool that follows the cluster's events.
+struct Subscriber {
+    who: Requester,
+    /// Whether it gets only alerts. The others get none, because a tool of an earlier release cannot decode them.
+    wants_alerts: bool,
+    events: mpsc::Sender<Response>,
+}
+
 struct Daemon {
     node: Node,
     ring: Ring,
@@ -167,7 +175,7 @@ struct Daemon {
     client_count: u64,
     /// Queries of the CIB that wait for a thread, in a fair queue per user.
     queries: FairQueue<Query>,
-    subscribers: Vec<(Requester, mpsc::Sender<Response>)>,
+    subscribers: Vec<Subscriber>,
     agent_kills: KillHandles<crm_executor::RunId>,
     fence_kills: KillHandles<crm_fencer::RunId>,
     /// The exit status, once the daemon has decided to exit.

@@ -235,7 +235,7 @@ pub enum Input {
         reason: String,
     },
     /// An operator wants all devices to be tried now, including those that have rejected a login.
-    RetryLogins,
+    Recheck,
     /// The start or monitor of a device's resource has failed on some member.
     DeviceFailed {
         device: String,

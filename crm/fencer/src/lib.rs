@@ -320,7 +320,7 @@ impl Fencer {
             Input::AgentFailed { member, device, reason } => {
                 self.agent_failed(now, &member, &device, &reason)
             }
-            Input::RetryLogins => self.recheck(now),
+            Input::Recheck => self.recheck(now),
             Input::DeviceFailed { device } => self.verify_again(now, &device),
             Input::VerifyEvery(every) => self.verify_every(now, every),
             Input::Disks(announced) => self.disks_announced(now, announced),

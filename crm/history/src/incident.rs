@@ -6,6 +6,7 @@
 mod active;
 mod filter;
 mod replica;
+mod retention;
 mod serving;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,14 @@ pub const HOST: &str = "host";
 /// The action of a failed [`Operation`] for a probe that has found a second copy. Its reason names the other node.
 pub const SECOND_COPY: &str = "second-copy";
 
+/// The action of a failed [`Operation`] that stands for all operations of a resource in a crash loop. It has the latest
+/// failure, and the number of failures so far in `interval_ms`.
+pub const CRASH_LOOP: &str = "crash-loop";
+
+/// The action of the [`Operation`] that ends a crash loop. `interval_ms` is the number of failures, and `ran_ms` says
+/// for how long the resource has been running there; it is zero if the resource was stopped.
+pub const CRASH_LOOP_END: &str = "crash-loop-end";
+
 /// Maximum number of log lines of each source in an event.
 pub const LINES_MAX: usize = 30;
 /// Maximum length of such a line, in bytes.
@@ -30,7 +39,8 @@ pub const LINE_BYTES_MAX: usize = 300;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// Milliseconds since the epoch, by the author's clock.
+    /// Milliseconds since the epoch, by the clock that the members share; in release 0.5.0 and before, by the
+    /// author's.
     pub at_ms: u64,
     /// The node that recorded the event.
     pub author: String,

@@ -10,6 +10,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod files;
 pub mod incident;
 pub mod missed;
 mod outage;
@@ -192,6 +193,17 @@ impl Entry {
             Entry::Absence(absence) => absence.since_ms,
             Entry::Request(request) => request.at_ms,
             Entry::Gap { at_ms, .. } => *at_ms,
+        }
+    }
+
+    /// Whether the entry is kept when its file is condensed. Only transitions without a fence are not: a resource
+    /// that keeps failing causes thousands of them in a night.
+    pub fn is_lasting(&self) -> bool {
+        match self {
+            Entry::Transition(transition) => {
+                transition.actions.iter().any(|action| action.resource.is_empty())
+            }
+            Entry::Change(_) | Entry::Absence(_) | Entry::Request(_) | Entry::Gap { .. } => true,
         }
     }
 

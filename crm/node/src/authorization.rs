@@ -61,6 +61,7 @@ pub(crate) fn authorize(
         | Request::Procedures
         | Request::AwaitIdle { .. }
         | Request::Ping { .. }
+        | Request::SubscribeToAlerts
         | Request::Subscribe => Allowed,
         Request::Membership | Request::Cmap { .. } | Request::Absences => unfiltered("membership"),
         Request::FailoverChecks | Request::RepeatFailoverChecks | Request::Starts => {

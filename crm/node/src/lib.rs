@@ -23,6 +23,8 @@
 mod acl_filter;
 mod authorization;
 mod cib;
+mod clocks;
+mod crash_loops;
 mod driver;
 mod history;
 mod host_waits;
@@ -152,6 +154,8 @@ enum Message {
     Stakes(Box<crm_graph::Stakes>),
     /// A tool's question to the members, or an answer.
     Inquiry(node::InquiryMessage),
+    /// The members compare their wall clocks.
+    Clock(clocks::Message),
 }
 
 /// The largest message that a node sends, encoded, in bytes. A larger one is refused before it is

@@ -15,7 +15,9 @@ mod alerts;
 mod authors;
 mod barrier;
 mod client;
+mod clocks;
 mod config_cache;
+mod crash_loops;
 mod devices;
 mod disk_faults;
 mod edits;
@@ -89,6 +91,8 @@ use self::ping::Pings;
 use self::plan_request::PlanRequest;
 use self::remote::Remotes;
 use self::voting::Voters;
+use crate::clocks::Clocks;
+use crate::crash_loops::CrashLoops;
 use crate::host_waits::HostWaits;
 use crate::preparations::Preparations;
 use crate::restarts::Restarts;
@@ -212,6 +216,10 @@ pub struct Node {
     may_inherit_waits: bool,
     /// Containers that are retried with a backoff.
     restarts: Restarts,
+    crash_loops: CrashLoops,
+    clocks: Clocks,
+    /// The inputs of the incident log that wait until this node has the time of the other members.
+    undated: Vec<(Instant, crm_history::incident::Input)>,
     /// The starts that a deployment is trying out.
     trials: crm_procedures::demands::Requests,
     /// Pulls images and creates networks ahead of a failover.
@@ -280,6 +288,8 @@ impl Node {
                 .with_own(FEATURE_SET_ATTRIBUTE, cib_model::FEATURE_SET),
             alerts: Alerts::new(&setup.version),
             health_checks: health::HealthChecks::default(),
+            clocks: Clocks::new(setup.local, setup.wall_ms),
+            undated: Vec::new(),
             fencer: Fencer::new(&name, setup.incarnation, setup.wall_ms).with_left(setup.left_by),
             executor: Executor::new(setup.started.clone()),
             remotes: Remotes::default(),
@@ -302,6 +312,7 @@ impl Node {
             observations: Observations::default(),
             host_waits: HostWaits::default(),
             restarts: Restarts::default(),
+            crash_loops: CrashLoops::default(),
             trials: Default::default(),
             preparations: Preparations::default(),
             reprobes: Reprobes::default(),
@@ -345,10 +356,8 @@ impl Node {
         match input {
             Input::Fail { reason } => self.emergency_stop(now, &reason),
             Input::Clock { wall_ms, zone_s } => {
-                self.setup.wall_ms = wall_ms;
                 self.setup.zone_s = zone_s;
-                self.controller.handle(now, crm_controller::Input::Clock(wall_ms));
-                self.fencer.handle(now, crm_fencer::Input::Clock(wall_ms));
+                self.host_clock_changed(now, wall_ms);
             }
             Input::View(view) => self.view_changed(now, view),
             Input::Silent { view, node, time } => self.silences.note(now, view, node, time),
@@ -524,6 +533,8 @@ impl Node {
         self.watch_remotes(now);
         self.host_waits.handle_timeout(now);
         self.restarts.handle_timeout(now);
+        self.crash_loops.handle_timeout(now);
+        self.clocks.handle_timeout(now);
         self.preparations.handle_timeout(now);
         self.controller.handle_timeout(now);
         self.with_secrets(now, Secrets::handle_timeout);
@@ -565,6 +576,8 @@ impl Node {
             self.remote_watch.poll_timeout(),
             self.host_waits.poll_timeout(),
             self.restarts.poll_timeout(),
+            self.crash_loops.poll_timeout(),
+            Some(self.clocks.poll_timeout()),
             self.preparations.poll_timeout(),
             self.controller.poll_timeout(),
             self.secrets.poll_timeout(),
@@ -664,7 +677,7 @@ impl Node {
         &self.setup.nodes[&self.setup.local]
     }
 
-    /// The wall clock, in milliseconds since the epoch.
+    /// The agreed wall clock, in milliseconds since the epoch; see [`crate::clocks`].
     fn wall_ms(&self, now: Instant) -> u64 {
         self.setup.wall_ms.saturating_add(now.as_millis())
     }
@@ -681,6 +694,9 @@ impl Node {
 
     /// Adds a fact to the history.
     fn record(&mut self, now: Instant, fact: Fact) {
+        if let Fact::Incident(input) = fact {
+            return self.record_for_incidents(now, input);
+        }
         let at_ms = self.wall_ms(now);
         self.effects.push_back(Effect::History { at_ms, fact });
     }
@@ -750,6 +766,7 @@ impl Node {
         if previous.id != view.id || previous.members != view.members {
             self.barrier.view_changed();
             self.pings_view_changed();
+            self.compare_clocks_in_view(now);
             self.finish_inquiries(now);
         }
         self.forget_last_standing_unless_alone();
@@ -869,12 +886,13 @@ impl Node {
             }
             Ok(Message::Readiness(message)) => {
                 if matches!(message, crm_readiness::Message::Recheck) {
-                    self.fencer.handle(now, crm_fencer::Input::RetryLogins);
+                    self.fencer.handle(now, crm_fencer::Input::Recheck);
                 }
                 self.readiness_input(now, crm_readiness::Input::Delivered(sender, message));
             }
             Ok(Message::Name(name)) => self.named(now, sender, name),
             Ok(Message::Log(message)) => self.log_delivered(now, sender, message),
+            Ok(Message::Clock(message)) => self.clocks.delivered(now, sender, message),
             Ok(Message::Inquiry(message)) => self.inquiry_delivered(now, sender, message),
             Ok(Message::Incident(message)) => {
                 let input = incident::Input::Delivered { sender: name, message };
@@ -949,6 +967,7 @@ impl Node {
         message: crm_controller::Message,
     ) {
         self.note_probes(now, &message);
+        self.watch_for_crash_loops(now, sender, &message);
 
         match &message {
             crm_controller::Message::Result { report } => {
@@ -980,6 +999,12 @@ impl Node {
             code: report.outcome.code,
             reason: report.outcome.reason.clone(),
         }));
+
+        let WireReport { node, operation, outcome, ran_ms, .. } = report;
+        // Like Pacemaker's, this stream has only the results that the CIB records.
+        if outcome.status != crm_executor::Status::Cancelled && operation.action != "notify" {
+            self.publish_alert(&alerts::result_event(node.clone(), operation, outcome, *ran_ms));
+        }
 
         let action = history::result(self.wall_ms(now), report);
         self.record(now, Fact::Result { key: report.operation.tag.clone(), action });
@@ -1047,7 +1072,9 @@ impl Node {
 
     /// Routes one effect of the first machine that has any. Returns `false` if there was nothing to do.
     fn route_next_effect(&mut self, now: Instant) -> bool {
-        if let Some(effect) = self.store.poll_effect() {
+        if let Some(effect) = self.clocks.poll_effect() {
+            self.clock_effect(now, effect);
+        } else if let Some(effect) = self.store.poll_effect() {
             self.store_effect(now, effect);
         } else if let Some(effect) = self.attributes.poll_effect() {
             self.attributes_effect(now, effect);
@@ -1065,6 +1092,8 @@ impl Node {
             self.host_wait_effect(now, place, effect);
         } else if let Some((place, effect)) = self.restarts.poll_effect() {
             self.restart_effect(now, place, effect);
+        } else if let Some(effect) = self.crash_loops.poll_effect() {
+            self.crash_loop_effect(now, effect);
         } else if let Some(effect) = self.controller.poll_effect() {
             self.controller_effect(now, effect);
         } else {

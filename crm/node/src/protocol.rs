@@ -28,7 +28,7 @@ impl Message {
             )
             | Message::ExpireWatchdog { .. } => 15,
             Message::Requested(_) | Message::Stakes(_) => 16,
-            Message::Inquiry(_) => 17,
+            Message::Inquiry(_) | Message::Clock(_) => 17,
             _ => 10,
         }
     }
@@ -50,6 +50,7 @@ impl Message {
                 | Message::Survey(_)
                 | Message::Stakes(_)
                 | Message::Inquiry(_)
+                | Message::Clock(_)
                 | Message::Readiness(
                     crm_readiness::Message::Update { .. } | crm_readiness::Message::Starts(_)
                 )

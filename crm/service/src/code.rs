@@ -55,6 +55,7 @@ macro_rules! codes {
 codes! {
     Critical {
         ServiceDown = "service-down",
+        CrashLoop = "crash-loop",
         NotPromoted = "not-promoted",
         ResourceBlocked = "resource-blocked",
         RunsTwice = "runs-twice",
@@ -91,6 +92,8 @@ codes! {
         AgentProblem = "agent-problem",
         CommitsInOneSite = "commits-in-one-site",
         CommitsSlow = "commits-slow",
+        CommitsUnreplicated = "commits-unreplicated",
+        SlotUnreplicated = "slot-unreplicated",
         StandbyLagging = "standby-lagging",
         VolumeDegraded = "volume-degraded",
         VolumeDiskFailed = "volume-disk-failed",
@@ -120,6 +123,7 @@ codes! {
         WitnessDown = "witness-down",
         LinkDown = "link-down",
         LinkLossy = "link-lossy",
+        ClockWrong = "clock-wrong",
         PlanBlocked = "plan-blocked",
         ConfigurationError = "configuration-error",
         EditReplaced = "edit-replaced",
@@ -143,6 +147,7 @@ codes! {
         FailureTolerated = "failure-tolerated",
         MonitorDisabled = "monitor-disabled",
         MtuReduced = "mtu-reduced",
+        TableUnlogged = "table-unlogged",
         SettingIgnored = "setting-ignored",
         ViewRestricted = "view-restricted",
         FailoverUnchecked = "failover-unchecked",

@@ -38,6 +38,8 @@ features! {
     INQUIRIES since 17;
     /// The members keep their records of starts to themselves, so no recovery is shown as proven.
     START_RECORDS since 17;
+    /// The members do not compare their clocks, and each dates events by its own.
+    CLOCK_ROUNDS since 17;
 }
 
 /// An inclusive range of supported protocol versions.

@@ -6,6 +6,7 @@ mod array;
 mod bad_devices;
 mod bad_storage;
 mod bmc;
+mod clocks;
 mod corosync;
 mod deployments;
 mod disks;
@@ -797,6 +798,7 @@ impl World {
         self.check_secrets();
         self.check_groups();
         self.check_losses();
+        self.check_clocks();
         for (host, node) in replicas(&self.hosts) {
             self.checker.complete(host.id, node.cib().root());
             let agreed = node.attributes().agreed().is_some();

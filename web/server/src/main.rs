@@ -56,6 +56,7 @@ mod tls;
 mod tokens;
 mod traces;
 
+use admin_base::dates::Date;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -118,6 +119,10 @@ fn manage_tokens(settings: &settings::Settings, verb: Verb) -> anyhow::Result<()
             check_user(&user)?;
 
             print(format_args!("{}\n", tokens.create(&user, &note, days, reach)?));
+            let until = Date::local(Date::now().epoch() + i64::from(days) * 86_400).text(true);
+            admin_base::print::eprint(format_args!(
+                "The token expires at {until}. For another lifetime, use --days.\n"
+            ));
             if !read_only {
                 admin_base::print::eprint(format_args!(
                     "This token can do whatever {user} can. Unless ACLs restrict that user, it can define resources, \

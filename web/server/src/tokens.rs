@@ -3,6 +3,7 @@
 //! A token acts as a user and is valid on the nodes that have its entry in `tokens.json`. The file stores
 //! only its hash. A plain hash suffices, because 256 random bits cannot be guessed.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
@@ -59,6 +60,8 @@ pub(crate) enum Reach {
 pub(crate) struct Tokens {
     path: PathBuf,
     read: Mutex<(Option<Version>, Vec<Token>)>,
+    /// The ids of the expired tokens whose use has been logged.
+    reported: Mutex<BTreeSet<String>>,
 }
 
 /// Identifies a version of the file; every write creates a new file.
@@ -82,7 +85,7 @@ fn hash(secret: &str, reach: Reach) -> String {
 
 impl Tokens {
     pub(crate) fn of(dir: &Path) -> Tokens {
-        Tokens { path: dir.join("tokens.json"), read: Mutex::default() }
+        Tokens { path: dir.join("tokens.json"), read: Mutex::default(), reported: Mutex::default() }
     }
 
     fn directory(&self) -> &Path {
@@ -169,8 +172,27 @@ impl Tokens {
         }
         let token = read.1.iter().find(|token| token.id == id)?;
         let right = bool::from(hash(secret, token.reach()).as_bytes().ct_eq(token.hash.as_bytes()));
-        let valid = right && token.expires_s > Date::now().epoch();
-        valid.then(|| (token.user.clone(), token.reach()))
+        if !right {
+            return None;
+        }
+        if token.expires_s <= Date::now().epoch() {
+            self.report_expired(token);
+            return None;
+        }
+        Some((token.user.clone(), token.reach()))
+    }
+
+    /// Logs each token only once, because a scraper tries it every few seconds.
+    fn report_expired(&self, token: &Token) {
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        if reported.insert(token.id.clone()) {
+            tracing::warn!(
+                "refusing the API token {} of {}, which expired at {}: replace it with 'systole web token create'",
+                token.id,
+                token.user,
+                Date::local(token.expires_s).text(true)
+            );
+        }
     }
 }
 

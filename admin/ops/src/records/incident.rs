@@ -13,10 +13,12 @@ mod services;
 #[cfg(test)]
 mod tests;
 mod total_outages;
+mod two_copies;
 
 use std::collections::BTreeMap;
 
 use crm_api::{Request, Response};
+use crm_health::status::health::crash_loops;
 use crm_history::incident::Event;
 use crm_scheduler::overview::Overview;
 use serde::Serialize;
@@ -285,12 +287,14 @@ pub(crate) fn of(events: &[Event], view: &Overview) -> Vec<Incident> {
     }
 
     let mut cases = cases::of(&events, &services);
+    two_copies::add(&events, &mut cases);
     for case in &mut cases {
         // A connection serves no clients. The remote node's resources do.
         case.interruptions.retain(|one| !services.is_connection(&one.resource));
         outage_start::estimate(case, &services);
     }
     total_outages::add_total_outages(&services, &mut cases);
+    update_counts(&mut cases, view);
 
     let (mut all, mut counts) = (Vec::new(), BTreeMap::new());
     for (ix, case) in cases.iter().enumerate() {
@@ -302,6 +306,18 @@ pub(crate) fn of(events: &[Event], view: &Overview) -> Vec<Incident> {
         all.push(incident);
     }
     all
+}
+
+/// The log gets the count of a crash loop only now and then. While the loop lasts, its node has the current one.
+fn update_counts(cases: &mut [cases::Case<'_>], view: &Overview) {
+    let reported = crash_loops::reported(view);
+    for known in cases.iter_mut().flat_map(|case| &mut case.loops) {
+        if known.counter.is_some()
+            && let Some(current) = reported.iter().find(|current| known.is_reported_as(current))
+        {
+            known.failures = known.failures.max(current.failures);
+        }
+    }
 }
 
 fn range(min_ms: u64, max_ms: u64) -> String {

@@ -6,10 +6,13 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crm_api::{Event, EventKind, Request, Response};
+use crm_api::{EventKind, Request, Response};
 
 /// Reconnect interval.
 const PAUSE: Duration = Duration::from_secs(2);
+
+/// The variables of an alert that the program gets.
+const VARIABLES: [&str; 7] = ["node", "rsc", "task", "rc", "target_rc", "status", "desc"];
 
 /// The program, and the events that it is run for.
 pub(super) struct Notify {
@@ -33,22 +36,24 @@ impl Notify {
 
     fn until_disconnected(&self) -> Result<(), crm_ipc::Error> {
         let mut client = admin_base::client::connect()?;
-        client.ask(&Request::Subscribe)?;
+        client.ask(&Request::SubscribeToAlerts)?;
         loop {
             if let Response::Event(event) = client.receive()?
-                && let Some(event_environment) = event_environment(&event, self.fencing)
+                && let EventKind::Alert(variables) = event.kind
+                && is_wanted(&variables, self.fencing)
             {
-                self.call(&event_environment);
+                self.call(&variables);
             }
         }
     }
 
-    fn call(&self, event_environment: &[(&str, String)]) {
+    fn call(&self, variables: &[(String, String)]) {
         let mut command = Command::new(&self.agent);
         command.env("CRM_notify_recipient", &self.recipient);
-        command.envs(
-            event_environment.iter().map(|(name, value)| (format!("CRM_notify_{name}"), value)),
-        );
+        for name in VARIABLES {
+            let default = if matches!(name, "target_rc" | "status") { "0" } else { "" };
+            command.env(format!("CRM_notify_{name}"), value(variables, name).unwrap_or(default));
+        }
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // Run sequentially, so that the program need not handle concurrency. A spawn failure cannot be
         // reported anywhere.
@@ -56,82 +61,33 @@ impl Notify {
     }
 }
 
-/// The program's environment for an event; `None` if the event is filtered out.
-fn event_environment(event: &Event, fencing: bool) -> Option<Vec<(&'static str, String)>> {
-    let text = |s: &str| s.to_string();
-    match &event.kind {
-        EventKind::Operation { node, resource, action, code, reason, .. } => {
-            let wanted = match (action.as_str(), code) {
-                // Skip probes that find the resource stopped.
-                ("monitor", 7) => return None,
-                ("monitor", 8) => 8,
-                _ => 0,
-            };
-            let words = admin_base::exit::exit_text(*code);
-            let desc = if reason.is_empty() { text(words) } else { text(reason) };
-            Some(vec![
-                ("node", text(node)),
-                ("rsc", text(resource)),
-                ("task", text(action)),
-                ("rc", code.to_string()),
-                ("target_rc", wanted.to_string()),
-                ("status", text("0")),
-                ("desc", desc),
-            ])
-        }
-        EventKind::FencingEnded { target, action, error, .. } if fencing => {
-            let result = error.as_deref().unwrap_or("OK");
-            let desc = format!("Operation {action} of {target}: {result}");
-            Some(vec![
-                ("node", text(target)),
-                ("rsc", String::new()),
-                ("task", text("st_notify_fence")),
-                ("rc", i32::from(error.is_some()).to_string()),
-                ("target_rc", text("0")),
-                ("status", text("0")),
-                ("desc", desc),
-            ])
-        }
-        _ => None,
+fn value<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    variables.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+}
+
+/// Whether the program is run for an alert. A probe that finds its resource stopped, as expected, is no news.
+fn is_wanted(variables: &[(String, String)], wants_fencing: bool) -> bool {
+    if value(variables, "kind") == Some("fencing") {
+        return wants_fencing;
     }
+    ["rc", "target_rc"].iter().any(|name| value(variables, name) != Some("7"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn check(kind: EventKind, fencing: bool, expect: Option<&str>) {
-        let event = Event { at_ms: 0, kind };
-        let words = event_environment(&event, fencing).map(|event_environment| {
-            event_environment
-                .into_iter()
-                .map(|(n, v)| format!("{n}={v}"))
-                .collect::<Vec<_>>()
-                .join(" ")
-        });
-        assert_eq!(words.as_deref(), expect);
-    }
-
-    fn operation(action: &str, code: i32) -> EventKind {
-        let (node, resource) = ("n1".to_string(), "r".to_string());
-        let reason = String::new();
-        EventKind::Operation { node, resource, action: action.into(), interval_ms: 0, code, reason }
+    fn variables(text: &str) -> Vec<(String, String)> {
+        let pairs = text.split(' ').filter_map(|word| word.split_once('='));
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
 
     #[test]
-    fn notifies_of_results_and_optionally_of_fencing() {
-        let start = "node=n1 rsc=r task=start rc=0 target_rc=0 status=0 desc=OK";
-        check(operation("start", 0), false, Some(start));
-        check(operation("monitor", 7), false, None);
-        let fencing = || EventKind::FencingEnded {
-            target: "n2".into(),
-            action: "off".into(),
-            device: None,
-            error: Some("no answer".into()),
-        };
-        check(fencing(), false, None);
-        let event_environment = "node=n2 rsc= task=st_notify_fence rc=1 target_rc=0 status=0 \
-                    desc=Operation off of n2: no answer";
-        check(fencing(), true, Some(event_environment));
+    fn only_expected_stopped_results_and_unwanted_fences_are_left_out() {
+        assert!(is_wanted(&variables("kind=resource task=start rc=0 target_rc=0"), false));
+        assert!(is_wanted(&variables("kind=resource task=monitor rc=7 target_rc=0"), false));
+        assert!(!is_wanted(&variables("kind=resource task=monitor rc=7 target_rc=7"), true));
+        assert!(!is_wanted(&variables("kind=fencing rc=0"), false));
+        assert!(is_wanted(&variables("kind=fencing rc=0"), true));
     }
 }

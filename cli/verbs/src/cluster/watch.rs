@@ -61,6 +61,7 @@ fn text(event: &EventKind) -> String {
         }
         EventKind::Log { level, text } => format!("{level}: {text}"),
         EventKind::Readiness(readiness) => readiness.to_string(),
+        EventKind::Alert(variables) => format!("Alert: {variables:?}"),
         EventKind::TransitionEnded { id } => {
             format!("Transition {id} finished ({})", command!("systole history show {}", id))
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use admin_ops::records::history;
 use anyhow::{Context, bail};
-use crm_history::{Entry, missed};
+use crm_history::{Entry, files, missed};
 
 use crate::session::Session;
 
@@ -13,8 +13,6 @@ use crate::session::Session;
 pub(super) const STATE_DIR: &str = "/var/lib/pacemaker";
 /// How many entries the daemon is asked for if its files cannot be found.
 const ASKED_MAX: u32 = 1000;
-/// Number of rotated files that the daemon keeps.
-const FULL_FILES: u32 = 8;
 
 pub(super) struct Record {
     pub(super) state_dir: PathBuf,
@@ -61,11 +59,7 @@ impl Record {
     /// Passes this node's own entries to `wanted`, newest first, until it returns false.
     pub(super) fn newest_first(&self, mut wanted: impl FnMut(Entry) -> bool) -> anyhow::Result<()> {
         let mut found = false;
-        for number in 0..=FULL_FILES {
-            let name = match number {
-                0 => "history.jsonl".to_owned(),
-                number => format!("history.{number}.jsonl"),
-            };
+        for name in files::newest_first() {
             let path = self.dir.join(name);
             let bytes = match common_fs::bounded::read(&path, admin_base::input::FILE_MAX) {
                 Ok(bytes) => bytes,

@@ -9,6 +9,7 @@ use super::Dc;
 use crate::cluster::Cluster;
 use crate::fence_limit::FenceLimiter;
 use crate::fences::Request;
+use crate::milestone::Milestone;
 use crate::{Effect, Fenced, Level, Message, Options, Proof, Subject, fate};
 
 impl Dc {
@@ -79,7 +80,7 @@ impl Dc {
         self.broadcast(Message::GuestFenced { node: guest.to_owned() });
         let text = format!("guest node {guest} is down {}", Proof::GuestStopped.phrase());
         let subject = Subject::fence(guest, FenceAction::Off);
-        self.effects.push_back(Effect::LogAbout(Level::Notice, text, subject));
+        self.effects.push_back(Effect::LogAbout(Milestone::NodeFenced.level(), text, subject));
     }
 
     fn record_unfencing(
@@ -138,7 +139,7 @@ impl Dc {
             "node {target} is fenced ({action}), {}, but it had already rejoined{consequence}",
             fenced.proof.phrase()
         );
-        self.log(Level::Notice, text);
+        self.log(Milestone::NodeFenced.level(), text);
     }
 
     /// Handles confirmed fencing of the intended incarnation. The current transition accepts the result,
@@ -163,8 +164,10 @@ impl Dc {
             FenceAction::On => format!("node {target} is unfenced, confirmed by its devices"),
             _ => format!("node {target} is fenced ({action}), {}", fenced.proof.phrase()),
         };
+        let milestone =
+            if action.cuts_off() { Milestone::NodeFenced } else { Milestone::Unfencing };
         let subject = Subject::fence(target, action);
-        self.effects.push_back(Effect::LogAbout(Level::Notice, text, subject));
+        self.effects.push_back(Effect::LogAbout(milestone.level(), text, subject));
     }
 
     /// Handles a requested operation that did not succeed. This is not a failure if the operation is no
@@ -204,7 +207,7 @@ impl Dc {
         self.abort_and_replan(&reason);
         let text = format!("{reason}; {consequence}");
         let subject = Subject::fence(target, action);
-        self.effects.push_back(Effect::LogAbout(Level::Error, text, subject));
+        self.effects.push_back(Effect::LogAbout(Milestone::FenceFailed.level(), text, subject));
         let Options { fencing_attempts, recheck_ms, .. } = cluster.options;
         if self.fences.attempts_exhausted(target, action, fencing_attempts) {
             let recheck = match recheck_ms {

@@ -301,9 +301,14 @@ impl Driver for Daemon {
         // Subscribers that do not keep up are disconnected; they can reconnect.
         let at_ms = wall_ms();
         let node = &self.node;
-        self.subscribers.retain(|(who, subscriber)| match node.visible_event(who, &kind) {
-            Some(kind) => subscriber.try_send(Response::Event(Event { at_ms, kind })).is_ok(),
-            None => !subscriber.is_closed(),
+        let is_alert = matches!(kind, EventKind::Alert(_));
+        self.subscribers.retain(|subscriber| {
+            if subscriber.wants_alerts == is_alert
+                && let Some(kind) = node.visible_event(&subscriber.who, &kind)
+            {
+                return subscriber.events.try_send(Response::Event(Event { at_ms, kind })).is_ok();
+            }
+            !subscriber.events.is_closed()
         });
     }
 

@@ -33,9 +33,10 @@ impl Daemon {
             self.input(Input::AskedOfRing { who: who.clone(), request: request.clone() });
         }
         match request {
-            Request::Subscribe => {
+            Request::Subscribe | Request::SubscribeToAlerts => {
                 reply(&answer, Response::Done);
-                self.subscribers.push((who, answer));
+                let wants_alerts = matches!(request, Request::SubscribeToAlerts);
+                self.subscribers.push(super::Subscriber { who, wants_alerts, events: answer });
             }
             Request::History { id, limit } => self.archive.read(id, limit, answer),
             Request::Incidents if !self.node.only_votes() => self.incidents.read(&answer),

@@ -257,6 +257,7 @@ fn is_served_remotely(request: &Request) -> bool {
             | Request::Info
             | Request::AwaitIdle { .. }
             | Request::Ping { .. }
+            | Request::SubscribeToAlerts
             | Request::Subscribe
     )
 }

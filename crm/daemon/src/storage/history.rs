@@ -1,24 +1,24 @@
 //! The history on disk: one JSON object per line of `history.jsonl`, oldest first. A full file is rotated to
-//! `history.1.jsonl`, and so on, and the oldest file is deleted.
+//! `history.1.jsonl`, and so on. The lasting entries of the oldest one move on to condensed files, which are rotated
+//! in the same way.
 //!
 //! Entries are not fsynced individually: a power failure may lose the last ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use common_fs::durable;
-use crm_history::{Entry, incident, missed};
+use common_fs::durable::{self, Access};
+use crm_history::{Entry, files, incident, missed};
 use crm_runner::fs::if_exists;
 
 use super::lines_backwards::LinesBackwards;
 
 /// The size in bytes at which a file is full.
 const FILE_MAX: u64 = 8 << 20;
-/// The number of full files that are kept.
-const FULL_FILES: u32 = 8;
 /// Maximum number of entries returned to a tool.
 const READ_MAX: usize = 1000;
 
@@ -34,10 +34,7 @@ impl Record {
     }
 
     fn path(&self, number: u32) -> PathBuf {
-        self.dir.join(match number {
-            0 => "history.jsonl".to_owned(),
-            number => format!("history.{number}.jsonl"),
-        })
+        self.dir.join(files::name(number))
     }
 
     /// Appends an entry. After an error the file is reopened for the next one.
@@ -52,9 +49,8 @@ impl Record {
         };
         if size > 0 && size + line.len() as u64 > self.file_max {
             drop(file);
-            for number in (0..FULL_FILES).rev() {
-                if_exists(durable::rename(&self.path(number), &self.path(number + 1)))?;
-            }
+            self.condense_oldest()?;
+            self.rotate(files::COMPLETE)?;
             (file, size) = self.open()?;
         }
         file.write_all(&line)?;
@@ -64,6 +60,44 @@ impl Record {
 
     fn open(&self) -> io::Result<(File, u64)> {
         open_for_append(&self.path(0))
+    }
+
+    /// Gives each file the next number. The last one is lost.
+    fn rotate(&self, numbers: RangeInclusive<u32>) -> io::Result<()> {
+        for number in (*numbers.start()..*numbers.end()).rev() {
+            if_exists(durable::rename(&self.path(number), &self.path(number + 1)))?;
+        }
+        Ok(())
+    }
+
+    /// Copies the lasting entries of the oldest complete file to the newest condensed one.
+    fn condense_oldest(&self) -> io::Result<()> {
+        let mut lasting = Vec::new();
+        for line in self.contents(*files::COMPLETE.end())?.split_inclusive(|byte| *byte == b'\n') {
+            if serde_json::from_slice::<Entry>(line).is_ok_and(|entry| entry.is_lasting()) {
+                lasting.extend_from_slice(line.trim_ascii_end());
+                lasting.push(b'\n');
+            }
+        }
+
+        let newest = *files::CONDENSED.start();
+        let mut condensed = self.contents(newest)?;
+        // There is nothing to copy, or a crash has interrupted the rotation after the copy.
+        if condensed.ends_with(&lasting) {
+            return Ok(());
+        }
+        if !condensed.is_empty() && (condensed.len() + lasting.len()) as u64 > self.file_max {
+            self.rotate(files::CONDENSED)?;
+            condensed.clear();
+        }
+        condensed.extend(lasting);
+        durable::replace(&self.path(newest), condensed, Access::PRIVATE)
+    }
+
+    /// Empty if the file does not exist.
+    fn contents(&self, number: u32) -> io::Result<Vec<u8>> {
+        let read = common_fs::bounded::read(self.path(number), super::RECORD_FILE_MAX);
+        Ok(if_exists(read)?.unwrap_or_default())
     }
 }
 
@@ -145,8 +179,8 @@ pub(super) fn shared(dir: &Path) -> io::Result<Vec<(String, String)>> {
 
 /// Passes each entry and its line to `visit`, for as long as that returns true.
 fn visit_newest_first(dir: &Path, mut visit: impl FnMut(Entry, &str) -> bool) -> io::Result<()> {
-    for number in 0..=FULL_FILES {
-        let Some(file) = if_exists(File::open(Record::new(dir).path(number)))? else { continue };
+    for name in files::newest_first() {
+        let Some(file) = if_exists(File::open(dir.join(name)))? else { continue };
 
         let mut lines = LinesBackwards::new(file)?;
         while let Some(line) = lines.next_line()? {
@@ -167,7 +201,7 @@ mod tests {
 
     use std::os::unix::fs::PermissionsExt;
 
-    use crm_history::Change;
+    use crm_history::{Action, Change, Outcome, Transition};
 
     use super::*;
 
@@ -176,21 +210,72 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("systole");
         let mut record = Record { file_max: 100, ..Record::new(&dir) };
-        for lost in 0..40 {
+        for lost in 0..80 {
             record.append(&Entry::Gap { at_ms: 1, lost }).unwrap();
         }
         let mut names: Vec<_> =
             fs::read_dir(&dir).unwrap().map(|e| e.unwrap().file_name()).collect();
         names.sort();
-        assert_eq!(names.len(), 9, "{names:?}");
+        assert_eq!(names.len(), 17, "{names:?}");
         let newest = fs::read_to_string(dir.join("history.jsonl")).unwrap();
-        assert!(newest.trim_end().ends_with("\"lost\":39}"), "{newest}");
+        assert!(newest.trim_end().ends_with("\"lost\":79}"), "{newest}");
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&dir), mode(&dir.join("history.jsonl"))), (0o700, 0o600));
         let read = super::newest(&dir, None, 5).unwrap();
         assert_eq!(read.len(), 5, "from more than one file");
-        assert!(read[0].ends_with("\"lost\":35}") && read[4].ends_with("\"lost\":39}"), "{read:?}");
+        assert!(read[0].ends_with("\"lost\":75}") && read[4].ends_with("\"lost\":79}"), "{read:?}");
         assert!(super::newest(&dir, Some("0.1"), 5).unwrap().is_empty());
+    }
+
+    fn transition(number: u64, resource: &str) -> Entry {
+        Entry::Transition(Transition {
+            id: format!("{number}-abcd"),
+            at_ms: number,
+            ended_ms: number,
+            dc: "node1".to_owned(),
+            reason: String::new(),
+            configuration: "0.1".to_owned(),
+            input: None,
+            outcome: Outcome::Complete,
+            why: None,
+            planned: 1,
+            left: 0,
+            actions: vec![Action { resource: resource.to_owned(), ..Action::default() }],
+            further: 0,
+        })
+    }
+
+    #[test]
+    fn changes_and_fences_outlast_100_000_failures() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut record = Record { file_max: 1 << 20, ..Record::new(dir.path()) };
+        let reverse = Some("<diff/>".to_owned());
+        let change = Entry::Change(Change { id: "0.1".to_owned(), reverse, ..Change::default() });
+        let fence = transition(1, "");
+        record.append(&change).unwrap();
+        record.append(&fence).unwrap();
+
+        for number in 2..100_002 {
+            record.append(&transition(number, "shop")).unwrap();
+        }
+
+        let condensed = fs::read_to_string(record.path(*files::CONDENSED.start())).unwrap();
+        let kept = condensed.lines().map(|line| serde_json::from_str::<Entry>(line).unwrap());
+        assert_eq!(Vec::from_iter(kept), [change.clone(), fence]);
+        assert_eq!(entries(dir.path(), Some("0.1"), 1).unwrap(), [change]);
+    }
+
+    #[test]
+    fn an_interrupted_rotation_does_not_repeat_entries() {
+        let dir = tempfile::tempdir().unwrap();
+        let record = Record::new(dir.path());
+        let line = serde_json::to_string(&transition(1, "")).unwrap() + "\n";
+        fs::write(record.path(*files::COMPLETE.end()), &line).unwrap();
+
+        record.condense_oldest().unwrap();
+        record.condense_oldest().unwrap();
+
+        assert_eq!(fs::read_to_string(record.path(*files::CONDENSED.start())).unwrap(), line);
     }
 
     #[test]

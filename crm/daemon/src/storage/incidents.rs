@@ -18,7 +18,7 @@ use crm_runner::fs::if_exists;
 use crm_runner::{Inputs, ServiceLogs};
 use tokio::sync::mpsc::Sender;
 
-use crate::clock::wall_ms;
+use crate::clock::{since_boot, wall_ms};
 use crate::ipc::{failed, reply};
 use crate::storage::archive::{FLUSH_TIMEOUT, log_change};
 use crate::storage::history::{self, Record, open_for_append};
@@ -88,9 +88,11 @@ struct Worker {
     directory: PathBuf,
     setup: Setup,
     replica: Replica,
+    /// What the node's clock for this log shows when the time since the boot is zero. It is not the host's clock.
+    clock_origin_ms: i64,
     missed: Record,
     unwritten: Vec<Event>,
-    /// Whether the file lacks events because a write has failed.
+    /// Whether the file has to be rewritten, because a write has failed or events were redated.
     is_incomplete: bool,
     fails: bool,
 }
@@ -114,6 +116,7 @@ impl Worker {
             directory,
             setup,
             replica,
+            clock_origin_ms: clock_origin_ms(wall_ms()),
             missed,
             unwritten,
             is_incomplete: false,
@@ -123,13 +126,24 @@ impl Worker {
         worker
     }
 
+    fn now_ms(&self) -> u64 {
+        since_boot_ms().saturating_add_signed(self.clock_origin_ms)
+    }
+
+    fn handle(&mut self, at_ms: u64, input: Input) {
+        if let Input::ClockStep { by_ms } = input {
+            self.clock_origin_ms = self.clock_origin_ms.saturating_add(by_ms);
+        }
+        self.replica.handle(at_ms, input);
+    }
+
     fn check(&mut self, result: io::Result<()>) {
         log_change(&mut self.fails, result, "cannot record incidents");
     }
 
     fn run(mut self, queue: &Receiver<Job>) {
         loop {
-            self.replica.flush(wall_ms());
+            self.replica.flush(self.now_ms());
             self.execute();
             self.write();
             let wait = if self.replica.has_timer() { TICK } else { Duration::MAX };
@@ -140,7 +154,7 @@ impl Worker {
             };
             for job in std::iter::once(first).chain(queue.try_iter().take(WAITING_MAX)) {
                 match job {
-                    Job::Input(at_ms, input) => self.replica.handle(at_ms, input),
+                    Job::Input(at_ms, input) => self.handle(at_ms, input),
                     Job::Read(answer) => {
                         reply(
                             &answer,
@@ -166,6 +180,7 @@ impl Worker {
                     self.setup.inputs.send_from_thread(crm_node::Input::Incident(message));
                 }
                 Effect::Store(event) => self.unwritten.push(event),
+                Effect::StoreAll => self.is_incomplete = true,
                 Effect::StoreEntry(json) => {
                     if let Ok(entry) = serde_json::from_str(&json) {
                         let result = self.missed.append(&entry);
@@ -174,9 +189,11 @@ impl Worker {
                 }
                 Effect::ReadHistory { delayed } => {
                     let entries = history::shared(&self.directory).unwrap_or_default();
-                    self.replica.handle(wall_ms(), Input::History { delayed, entries });
+                    self.replica.handle(self.now_ms(), Input::History { delayed, entries });
                 }
                 Effect::ReadOutput { resource, since_ms } => {
+                    // The lines are dated by the host's clock.
+                    let since_ms = wall_ms().saturating_sub(self.now_ms().saturating_sub(since_ms));
                     // The agent's last lines may still be queued.
                     self.setup.log.finish();
                     let mut lines =
@@ -188,7 +205,8 @@ impl Worker {
                     lines.sort_by_key(|line| line.at_ms);
                     let lines =
                         last_lines(&lines.iter().map(|line| &line.text).collect::<Vec<_>>());
-                    self.replica.handle(wall_ms(), Input::Local(Kind::Output { resource, lines }));
+                    self.replica
+                        .handle(self.now_ms(), Input::Local(Kind::Output { resource, lines }));
                 }
             }
         }
@@ -197,7 +215,8 @@ impl Worker {
     /// Writes the new events with fsync: a node that has lost the network is about to be fenced.
     fn write(&mut self) {
         let events = std::mem::take(&mut self.unwritten);
-        if events.is_empty() {
+        // After a failed write, the next event is early enough for another attempt.
+        if events.is_empty() && (self.fails || !self.is_incomplete) {
             return;
         }
         let result = match append(&self.directory.join(FILE), &events) {
@@ -215,6 +234,14 @@ impl Worker {
             Access::PRIVATE,
         )
     }
+}
+
+fn since_boot_ms() -> u64 {
+    u64::try_from(since_boot().as_millis()).unwrap_or(u64::MAX)
+}
+
+fn clock_origin_ms(now_ms: u64) -> i64 {
+    now_ms.checked_signed_diff(since_boot_ms()).unwrap_or(0)
 }
 
 fn to_lines<'a>(events: impl IntoIterator<Item = &'a Event>) -> io::Result<Vec<u8>> {

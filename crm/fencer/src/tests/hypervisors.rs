@@ -230,7 +230,7 @@ fn a_recheck_tries_a_device_whose_last_check_has_succeeded() {
 
         let began = bench.now;
         for fencer in &mut bench.fencers {
-            fencer.handle(at(began), Input::RetryLogins);
+            fencer.handle(at(began), Input::Recheck);
         }
         assert_eq!(bench.fencers[0].rechecked_devices(at(began)), ["vc"]);
         while !bench.fencers[0].rechecked_devices(at(bench.now)).is_empty() {

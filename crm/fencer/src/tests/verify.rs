@@ -478,7 +478,7 @@ fn all_members_together_try_a_rejected_password_once_a_minute_at_most() {
     assert_eq!((tried(&bench), bench.fencers[0].readiness()[2].state), (2, Ready::No));
 
     let now = at(bench.now);
-    bench.fencers.iter_mut().for_each(|fencer| fencer.handle(now, Input::RetryLogins));
+    bench.fencers.iter_mut().for_each(|fencer| fencer.handle(now, Input::Recheck));
     bench.run_until(bench.now + 90_000, |_, _| Ok(String::new()));
     assert_eq!(bench.fencers[0].readiness()[2].state, Ready::Yes);
 }

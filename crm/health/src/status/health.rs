@@ -5,11 +5,14 @@
 
 mod abandon;
 pub mod causes;
+mod clocks;
 mod cluster;
 mod configuration;
+pub mod crash_loops;
 mod engines;
 mod failures;
 mod links;
+mod needs;
 mod nodes;
 mod partial;
 mod replicated;
@@ -81,6 +84,7 @@ impl Health {
             problems.extend(cluster::problems(cluster, status));
             problems.extend(nodes::problems(cluster, status));
             problems.extend(engines::problems(cluster));
+            problems.extend(clocks::problems(&cluster.view));
 
             // Otherwise the services may be running in another partition, or under Pacemaker.
             if status.quorate && status.dc.is_some() && !cluster.is_in_takeover() {
@@ -88,11 +92,13 @@ impl Health {
                 problems.extend(replicated::problems(cluster, status));
             }
             failures::add(status, &failures::waits(cluster), &mut problems);
+            crash_loops::add(&cluster.view, status, &mut problems);
             problems.extend(replicated::reported_by_agents(cluster));
         }
 
         problems.extend(nodes::fence_readiness(cluster));
         problems.extend(configuration::problems(cluster, status));
+        problems.extend(needs::problems(cluster));
         causes::link_with_standbys(cluster, status, &mut problems);
 
         let parts = cluster
@@ -230,8 +236,9 @@ fn summary(problems: &[Problem], status: &Status, parts: &BTreeSet<&String>) -> 
         Code::VolumeDegraded,
         Code::VolumeDiskFailed,
     ];
-    let phrases: [(&[Code], &str); 8] = [
+    let phrases: [(&[Code], &str); 9] = [
         (&[Code::DataMissing], "waiting for missing data"),
+        (&[Code::CrashLoop], "failing again and again"),
         (&[Code::ServiceDown], "not running"),
         (&[Code::NotPromoted], "running without a primary"),
         (&[Code::ResourceBlocked], "blocked"),

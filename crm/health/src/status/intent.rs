@@ -69,4 +69,3 @@ fn without_ticket(view: &Overview) -> Vec<&str> {
     }
     names
 }
-

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Active, Event, Kind, Operation};
+use super::{Active, CRASH_LOOP, CRASH_LOOP_END, Event, Kind, Operation};
 
 /// All role changes are recorded for this long after a fault, and then until a transition completes.
 const AFTERMATH_MS: u64 = 60_000;
@@ -26,10 +26,22 @@ pub(super) struct Filter {
     has_operation: bool,
     /// Count and start of the period.
     repeats: BTreeMap<Repeat, (u32, u64)>,
+    /// The resources in a crash loop, by node, with the member that counts their failures.
+    loops: BTreeMap<(String, String), String>,
 }
 
 impl Filter {
     pub(super) fn accepts(&self, event: &Event) -> bool {
+        if let Kind::Operation(op) = &event.kind {
+            if is_of_loop(op) {
+                return true;
+            }
+            // A failed stop ends a loop in another way, often with a fence.
+            let is_failed_stop = op.action == "stop" && op.failure.is_some();
+            if self.loops.contains_key(&(op.node.clone(), op.resource.clone())) && !is_failed_stop {
+                return false;
+            }
+        }
         if let Some(key) = repeat(event) {
             return self.repeats.get(&key).is_none_or(|(count, since_ms)| {
                 *count < REPEATS_MAX.0 || event.at_ms.abs_diff(*since_ms) > REPEATS_MAX.1
@@ -57,8 +69,12 @@ impl Filter {
             *count += 1;
         }
         match &event.kind {
+            Kind::Operation(op) if is_of_loop(op) => self.note_loop(&event.author, op),
             Kind::Members { members, left, .. } => {
-                left.iter().for_each(|(node, active)| self.lose(node, active));
+                self.loops.retain(|_, counter| members.contains(counter));
+                for (node, active) in left {
+                    self.lose(node, active);
+                }
                 for member in members {
                     if self.missing.remove(member) {
                         self.fault_ms = Some(at_ms);
@@ -70,7 +86,10 @@ impl Filter {
                 self.fault_ms = Some(at_ms);
             }
             Kind::FenceBegun { node, active, .. } => self.lose(node, active),
-            Kind::Restarted { .. } => self.fault_ms = Some(at_ms),
+            Kind::Restarted { .. } => {
+                self.loops.retain(|_, counter| *counter != event.author);
+                self.fault_ms = Some(at_ms);
+            }
             Kind::Operation(op) => {
                 self.has_operation = true;
                 if op.failure.is_some() {
@@ -89,12 +108,34 @@ impl Filter {
         }
     }
 
+    fn note_loop(&mut self, author: &str, op: &Operation) {
+        let place = (op.node.clone(), op.resource.clone());
+        if op.action == CRASH_LOOP {
+            self.loops.insert(place, author.to_owned());
+            self.down.extend(roles(op));
+            return;
+        }
+
+        self.loops.remove(&place);
+        // The next failure must be recorded, although the limit may have been reached before the loop.
+        self.repeats.retain(|(node, resource, _), _| (node, resource) != (&op.node, &op.resource));
+        if op.ran_ms > 0 {
+            for role in roles(op) {
+                self.down.remove(&role);
+            }
+        }
+    }
+
     fn lose(&mut self, node: &str, active: &[Active]) {
         for Active { resource, instance, promoted } in active {
             self.down.insert((resource.clone(), instance.then(|| node.to_owned()), false));
             self.down.extend(promoted.then(|| (resource.clone(), None, true)));
         }
     }
+}
+
+fn is_of_loop(op: &Operation) -> bool {
+    op.action == CRASH_LOOP || op.action == CRASH_LOOP_END
 }
 
 fn ends_role(op: &Operation) -> bool {
@@ -112,7 +153,7 @@ fn roles(op: &Operation) -> impl Iterator<Item = Role> {
 /// The key under which an event is rate-limited, if it is.
 fn repeat(event: &Event) -> Option<Repeat> {
     match &event.kind {
-        Kind::Operation(op) if op.failure.is_some() => {
+        Kind::Operation(op) if op.failure.is_some() && !is_of_loop(op) => {
             Some((op.node.clone(), op.resource.clone(), op.action.clone()))
         }
         Kind::Output { resource, .. } => {

@@ -10,10 +10,11 @@ use std::mem;
 use serde::{Deserialize, Serialize};
 
 use super::filter::Filter;
+use super::retention;
 use super::serving::{Finding, Watch};
 use super::{Event, HOST, Kind};
 
-/// Maximum number of events; the oldest are dropped.
+/// Maximum number of events. The oldest of the most frequent kinds are dropped first.
 pub const EVENTS_MAX: usize = 5000;
 /// Maximum size of all events, and of the history entries that a member sends in one exchange.
 pub const BYTES_MAX: usize = 4 << 20;
@@ -58,6 +59,10 @@ pub enum Input {
     },
     /// Something that only this node knows.
     Local(Kind),
+    /// The clock that dates the inputs has taken a step.
+    ClockStep {
+        by_ms: i64,
+    },
     Delivered {
         sender: String,
         message: Message,
@@ -73,6 +78,8 @@ pub enum Input {
 pub enum Effect {
     Broadcast(Message),
     Store(Event),
+    /// Stored events have changed: replace them all with [`Replica::events`].
+    StoreAll,
     /// Store a history entry that this node has missed.
     StoreEntry(String),
     /// Send [`Input::History`] before any other input.
@@ -86,10 +93,13 @@ pub enum Effect {
     },
 }
 
+/// The time, the author and the sequence number of an event.
+type Key = (u64, String, u64);
+
 pub struct Replica {
     local: String,
     view: View,
-    events: BTreeMap<(u64, String, u64), Event>,
+    events: BTreeMap<Key, Event>,
     bytes: usize,
     sequence: u64,
     /// `None` if it must be rebuilt from the events.
@@ -100,6 +110,9 @@ pub struct Replica {
     /// The members that have to leave for a partial fault. Their own logs may hang with their disks.
     unsound: BTreeSet<String>,
     unsent: Vec<Event>,
+    /// The keys of the events since the daemon's start, as long as no other node can have seen them. Their dates can
+    /// still be corrected: a clock is often wrong just after a boot.
+    unshared: Option<Vec<Key>>,
     /// The inventories of the immediate and the delayed exchange, by sender.
     inventories: [BTreeMap<String, BTreeSet<u64>>; 2],
     /// The history entries of the current exchange, and the ids of those that this node has.
@@ -123,13 +136,17 @@ impl Replica {
             watch: Watch::default(),
             unsound: BTreeSet::new(),
             unsent: Vec::new(),
+            unshared: Some(Vec::new()),
             inventories: Default::default(),
             entries: Vec::new(),
             entry_ids: BTreeSet::new(),
             view_ms: None,
             effects: VecDeque::new(),
         };
-        stored.into_iter().for_each(|event| replica.insert(event));
+        for event in stored {
+            replica.insert(event);
+        }
+        replica.make_room();
         replica.effects.clear();
         replica
     }
@@ -154,6 +171,9 @@ impl Replica {
                     }
                 }
                 self.unsound.retain(|node| view.transitional.contains(node));
+                if view.members.len() > 1 {
+                    self.unshared = None;
+                }
                 self.view = view;
             }
             Input::Shared(kind) => self.observe(at_ms, kind),
@@ -163,6 +183,7 @@ impl Replica {
                 }
             }
             Input::Local(kind) => self.record(at_ms, kind),
+            Input::ClockStep { by_ms } => self.redate_unshared(by_ms),
             Input::History { delayed, entries } => {
                 let events = self.events().map(hash_of_event);
                 let items = events.chain(entries.iter().map(|(id, _)| hash(id))).collect();
@@ -175,12 +196,13 @@ impl Replica {
         }
     }
 
-    /// Broadcasts the new events in batches, and begins the delayed exchange if it is due. Call this whenever
+    /// Broadcasts the new events in batches, drops what exceeds the limits, and begins the delayed exchange if it is due. Call this whenever
     /// no input is waiting, and periodically while [`Replica::has_timer`].
     pub fn flush(&mut self, at_ms: u64) {
         for outage in self.watch.overdue(at_ms) {
             self.observe(at_ms, Kind::Operation(outage));
         }
+        self.make_room();
         for batch in mem::take(&mut self.unsent).chunks(BATCH_MAX) {
             self.effects.push_back(Effect::Broadcast(Message::Events(batch.to_vec())));
         }
@@ -237,12 +259,31 @@ impl Replica {
             if self.view.members.len() > 1 {
                 self.unsent.push(event.clone());
             }
+            // A node that stays alone for long has had time to set its clock.
+            self.unshared.take_if(|keys| keys.len() >= BATCH_MAX);
+            if let Some(keys) = &mut self.unshared {
+                keys.push(key_of(&event));
+            }
             self.insert(event);
         }
     }
 
+    fn redate_unshared(&mut self, by_ms: i64) {
+        let Some(keys) = self.unshared.as_mut().filter(|keys| !keys.is_empty()) else { return };
+
+        let events: Vec<Event> =
+            keys.drain(..).filter_map(|key| self.events.remove(&key)).collect();
+        for mut event in events {
+            event.at_ms = event.at_ms.saturating_add_signed(by_ms);
+            keys.push(key_of(&event));
+            self.events.insert(key_of(&event), event);
+        }
+        self.filter = None;
+        self.effects.push_back(Effect::StoreAll);
+    }
+
     fn insert(&mut self, event: Event) {
-        let key = (event.at_ms, event.author.clone(), event.sequence);
+        let key = key_of(&event);
         if self.events.contains_key(&key) {
             return;
         }
@@ -256,18 +297,33 @@ impl Replica {
         self.bytes += event.size();
         self.effects.push_back(Effect::Store(event.clone()));
         self.events.insert(key, event);
-        // The event that crosses the size limit stays, so the result does not depend on the order of arrival.
-        while let Some(size) = self.events.values().next().map(Event::size)
-            && (self.events.len() > EVENTS_MAX || self.bytes - size >= BYTES_MAX)
-        {
-            self.bytes -= size;
-            self.events.pop_first();
+    }
+
+    /// Drops events until the limits hold again.
+    fn make_room(&mut self) {
+        let excess_events = self.events.len().saturating_sub(EVENTS_MAX);
+        let excess_bytes = self.bytes.saturating_sub(BYTES_MAX);
+        if excess_events == 0 && excess_bytes == 0 {
+            return;
+        }
+
+        let events: Vec<&Event> = self.events.values().collect();
+        let dropped = retention::least_valuable(&events, excess_events, excess_bytes);
+        let keys: Vec<_> = dropped.into_iter().map(key_of).collect();
+        for key in keys {
+            if let Some(event) = self.events.remove(&key) {
+                self.bytes -= event.size();
+            }
         }
     }
 
     fn delivered(&mut self, sender: String, message: Message) {
         match message {
-            Message::Events(events) => events.into_iter().for_each(|event| self.insert(event)),
+            Message::Events(events) => {
+                for event in events {
+                    self.insert(event);
+                }
+            }
             Message::Entry(id, json) => {
                 if self.entry_ids.len() < EVENTS_MAX && self.entry_ids.insert(id) {
                     self.effects.push_back(Effect::StoreEntry(json));
@@ -305,6 +361,10 @@ impl Replica {
         let due: Vec<_> = due.map(|(id, json)| Message::Entry(id.clone(), json.clone())).collect();
         self.effects.extend(due.into_iter().rev().map(Effect::Broadcast));
     }
+}
+
+fn key_of(event: &Event) -> Key {
+    (event.at_ms, event.author.clone(), event.sequence)
 }
 
 fn hash_of_event(event: &Event) -> u64 {

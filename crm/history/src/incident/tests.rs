@@ -53,6 +53,7 @@ impl Cluster {
                             ring.push_back(Input::Delivered { sender: ix.to_string(), message });
                         }
                         Effect::Store(event) => self.disks[ix].push(event),
+                        Effect::StoreAll => self.disks[ix] = replica.events().cloned().collect(),
                         Effect::StoreEntry(entry) => self.histories[ix].push(entry),
                         Effect::ReadHistory { delayed } => {
                             let entries =
@@ -138,6 +139,61 @@ fn crash_loops_and_the_whole_log_are_bounded() {
 }
 
 #[test]
+fn a_fence_and_its_recovery_outlast_100_000_failures() {
+    let mut replica = Replica::new("0", []);
+    let fence = Kind::FenceEnded { node: "1".to_owned(), device: None, error: None };
+    let recovery = [operation("vip", "monitor", true), fence, operation("vip", "start", false)];
+    for (second, kind) in (0..).zip(&recovery) {
+        replica.handle(second * 1000, Input::Shared(kind.clone()));
+    }
+
+    // The failures are too far apart for the rate limit.
+    for failure in 1..=100_000 {
+        let at_ms = failure * 400_000;
+        replica.handle(at_ms, Input::Shared(operation("shop", "monitor", true)));
+        if failure % 1000 == 0 {
+            replica.flush(at_ms);
+            while replica.poll_effect().is_some() {}
+        }
+    }
+
+    let kinds = Vec::from_iter(replica.events().map(|event| event.kind.clone()));
+    assert_eq!((kinds.len(), &kinds[..3]), (EVENTS_MAX, &recovery[..]));
+    assert_eq!(replica.events().last().unwrap().at_ms, 100_000 * 400_000);
+}
+
+#[test]
+fn a_log_that_is_full_of_fences_still_takes_new_failures() {
+    let mut replica = Replica::new("0", []);
+    let fence = Kind::FenceEnded { node: "1".to_owned(), device: None, error: None };
+    for hour in 0..EVENTS_MAX as u64 {
+        replica.handle(hour * 3_600_000, Input::Shared(fence.clone()));
+    }
+
+    replica.handle(u64::MAX / 2, Input::Shared(operation("shop", "monitor", true)));
+    replica.flush(u64::MAX / 2);
+
+    assert_eq!(replica.events().last().unwrap().kind, operation("shop", "monitor", true));
+    assert_eq!(replica.events().count(), EVENTS_MAX);
+}
+
+#[test]
+fn the_operations_of_a_crash_loop_are_not_recorded_until_it_ends() {
+    let mut cluster = Cluster::new();
+    cluster.see(&operation("shop", CRASH_LOOP, true));
+    for _ in 0..100 {
+        cluster.see(&operation("shop", "stop", false));
+        cluster.see(&operation("shop", "start", false));
+        cluster.see(&operation("shop", "monitor", true));
+    }
+    assert_eq!(cluster.agreed(), 1);
+
+    cluster.see(&operation("shop", CRASH_LOOP_END, false));
+    cluster.see(&operation("shop", "start", false));
+    assert_eq!(cluster.agreed(), 3);
+}
+
+#[test]
 fn a_member_whose_disk_has_failed_is_no_longer_the_author() {
     let mut cluster = Cluster::new();
     let failure = Some(Failure::default());
@@ -147,4 +203,21 @@ fn a_member_whose_disk_has_failed_is_no_longer_the_author() {
 
     let authors = Vec::from_iter(cluster.disks[2].iter().map(|event| event.author.as_str()));
     assert_eq!(authors, ["1", "1"]);
+}
+
+#[test]
+fn only_events_that_no_other_node_has_seen_follow_a_step_of_the_clock() {
+    let mut cluster = Cluster::new();
+    cluster.see(&operation("web", "monitor", true));
+    cluster.restart(&[0]);
+    cluster.now_ms = 7_200_000;
+    cluster.see(&operation("db", "monitor", true));
+
+    cluster.replicas[0].handle(1001, Input::ClockStep { by_ms: -7_199_000 });
+    cluster.run();
+    cluster.restart(&[0, 1, 2]);
+    cluster.replicas[0].handle(0, Input::ClockStep { by_ms: 5 });
+
+    assert_eq!(cluster.agreed(), 2);
+    assert_eq!(Vec::from_iter(cluster.disks[1].iter().map(|event| event.at_ms)), [2, 1001]);
 }

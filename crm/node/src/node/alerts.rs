@@ -5,8 +5,9 @@
 
 use cib_model::{RecordedNode, expected_status};
 use crm_alerts::{Event, FenceFailure};
+use crm_api::EventKind;
 use crm_attributes::Written;
-use crm_executor::{Report, Status, code};
+use crm_executor::{Operation, Outcome, Report, Status, code};
 use crm_fencer::Cause;
 use membership_base::{Instant, NodeId, View};
 
@@ -85,6 +86,7 @@ impl Node {
             error,
         };
         self.alert(now, &event);
+        self.publish_alert(&event);
     }
 
     /// Raises an alert for a change of fence readiness.
@@ -94,29 +96,15 @@ impl Node {
     }
 
     pub(super) fn alert_result(&mut self, now: Instant, node: String, report: &Report) {
-        // As in Pacemaker, a notification always counts as successful.
-        let (status, code) = match report.operation.action.as_str() {
-            "notify" => (Status::Done, code::OK),
-            _ => (report.outcome.status, report.outcome.code),
-        };
-        let broken = match status {
-            Status::Done => None,
-            Status::Cancelled => Some("Cancelled"),
-            Status::TimedOut => Some("Timed Out"),
-            Status::Error => Some("Error"),
-            Status::NotInstalled => Some("Not installed"),
-        };
-        let event = Event::Resource {
-            node,
-            resource: report.operation.resource.clone(),
-            action: report.operation.action.clone(),
-            interval_ms: report.operation.interval_ms,
-            code,
-            expected: expected_status(&report.operation.tag).unwrap_or(0),
-            broken: broken.map(|text| (status.number(), text)),
-            ran_ms: u64::try_from(report.ran.as_millis()).unwrap_or(u64::MAX),
-        };
-        self.alert(now, &event);
+        let ran_ms = u64::try_from(report.ran.as_millis()).unwrap_or(u64::MAX);
+        self.alert(now, &result_event(node, &report.operation, &report.outcome, ran_ms));
+    }
+
+    /// Tells tools such as ClusterMon's what an alert agent would be told.
+    pub(super) fn publish_alert(&mut self, event: &Event) {
+        let details = crm_alerts::details(event).into_iter();
+        let variables = details.map(|(name, value)| (name.to_owned(), value)).collect();
+        self.effects.push_back(Effect::Event(EventKind::Alert(variables)));
     }
 
     /// Raises alerts for attributes that are about to be written. Some may be rewritten unchanged.
@@ -140,5 +128,37 @@ impl Node {
             }
         }
         events.iter().for_each(|event| self.alert(now, event));
+    }
+}
+
+/// The alert for the result of a resource operation.
+pub(super) fn result_event(
+    node: String,
+    operation: &Operation,
+    outcome: &Outcome,
+    ran_ms: u64,
+) -> Event {
+    // As in Pacemaker, a notification always counts as successful.
+    let (status, code) = match operation.action.as_str() {
+        "notify" => (Status::Done, code::OK),
+        _ => (outcome.status, outcome.code),
+    };
+    let broken = match status {
+        Status::Done => None,
+        Status::Cancelled => Some("Cancelled"),
+        Status::TimedOut => Some("Timed Out"),
+        Status::Error => Some("Error"),
+        Status::NotInstalled => Some("Not installed"),
+    };
+
+    Event::Resource {
+        node,
+        resource: operation.resource.clone(),
+        action: operation.action.clone(),
+        interval_ms: operation.interval_ms,
+        code,
+        expected: expected_status(&operation.tag).unwrap_or(0),
+        broken: broken.map(|text| (status.number(), text)),
+        ran_ms,
     }
 }

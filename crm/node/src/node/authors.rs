@@ -186,6 +186,7 @@ impl Node {
             | Request::Info
             | Request::Membership
             | Request::Cmap { .. }
+            | Request::SubscribeToAlerts
             | Request::Subscribe
             | Request::Absences
             | Request::ActFor { .. }

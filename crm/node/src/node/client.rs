@@ -260,6 +260,7 @@ impl Node {
             | Request::History { .. }
             | Request::Incidents
             | Request::CheckChange(_)
+            | Request::SubscribeToAlerts
             | Request::Subscribe => {
                 self.fail(id, exit::ERROR, "this request must be handled by the daemon's driver");
             }

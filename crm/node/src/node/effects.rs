@@ -534,12 +534,14 @@ impl Node {
                 self.send(Message::Attributes(crm_attributes::Message::Clear { node, prefix }));
             }
             E::Execute(input) => {
-                let input = self.complete_probe(now, None, input);
+                let mut input = self.complete_probe(now, None, input);
+                self.slow_down_crash_loop(now, None, &mut input);
                 self.remotes.note_result_timeout(&input, self.setup.grace_period);
                 self.executor.handle(now, input);
             }
             E::ExecuteRemotely { node, input } => {
-                let input = self.complete_probe(now, Some(&node), input);
+                let mut input = self.complete_probe(now, Some(&node), input);
+                self.slow_down_crash_loop(now, Some(&node), &mut input);
                 self.remotes.handle(now, &node, input);
             }
             E::Connected { node, started, calls } => {
@@ -626,6 +628,7 @@ impl Node {
     fn abandon_remote_work(&mut self, now: Instant, node: &str) {
         self.host_waits.abandon(node);
         self.restarts.abandon(node);
+        self.crash_loops.forget(now, node, None);
         self.preparations.abandon(now, node);
     }
 

@@ -196,7 +196,7 @@ fn host_fault(update: &Update) -> Option<Operation> {
 }
 
 /// `None` for results that say nothing about a resource's availability.
-fn operation(report: &WireReport) -> Option<Operation> {
+pub(super) fn operation(report: &WireReport) -> Option<Operation> {
     let WireReport { operation: op, outcome, .. } = report;
     if outcome.status == Status::Cancelled || op.action == "notify" {
         return None;

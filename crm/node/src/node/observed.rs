@@ -24,8 +24,10 @@ impl Default for Observations {
     /// A new daemon knows of no faults, whatever its predecessor has reported.
     fn default() -> Observations {
         let none = |prefix| Observed { prefix, private: false, values: BTreeMap::new() };
+        let own = [cib_model::crash_loop::ATTRIBUTE, cib_model::clock_offset::PREFIX];
+        let prefixes = crm_api::faults::ALL.into_iter().chain(own);
         Observations {
-            observed: crm_api::faults::ALL.map(none).into(),
+            observed: prefixes.map(none).collect(),
             is_stale: false,
             sent: Position::default(),
         }

@@ -82,6 +82,8 @@ pub(super) const PACKAGES: [Package; 3] = [
                 "usr/lib/systemd/system/systole-web.service",
                 "web/server/systemd/systole-web.service",
             ),
+            ("usr/share/systole-web/alerts.yml", "web/monitoring/alerts.yml"),
+            ("usr/share/systole-web/dashboard.json", "web/monitoring/dashboard.json"),
         ],
         links: &[],
     },

@@ -175,6 +175,7 @@ impl ResourceLocations {
             }
             EventKind::CibChanged(_)
             | EventKind::Log { .. }
+            | EventKind::Alert(_)
             | EventKind::TransitionEnded { .. } => return None,
         })
     }

@@ -98,6 +98,8 @@ impl Replication for Postgresql {
 
     fn summarize(&self, cib: &Doc, service: &Replicated, now_s: i64) -> Service {
         let database = database::read(cib, service);
+        // A report is dated by its own node's clock, so it gets the benefit of any known difference.
+        let now_s = now_s.saturating_sub(cib_model::clock_offset::spread_s(cib.root()));
         let mut summary = database.summarize(now_s);
         summary.problems.extend(sites::commits_in_one_site(cib, &database, &summary));
         summary

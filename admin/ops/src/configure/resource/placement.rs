@@ -112,11 +112,16 @@ pub fn end_of(period: &str) -> anyhow::Result<String> {
 /// The end of a period starting now.
 ///
 /// # Errors
-/// If `period` is not a duration such as `30m` or `PT30M`.
+/// If `period` is not a duration such as `30m`, `2d` or `PT30M`.
 pub fn after(period: &str) -> anyhow::Result<Date> {
     let now = Date::now();
     if let Some(duration) = Duration::parse(period) {
         return Ok(now.plus(duration, 1));
+    }
+    if let Some(days) = period.strip_suffix('d').and_then(|count| count.parse::<u16>().ok())
+        && days > 0
+    {
+        return Ok(Date::local(now.epoch() + i64::from(days) * 86_400));
     }
     if let Some(how) = cib_model::misread_duration(period) {
         return Err(ErrorKind::Usage.error(format!("'{period}' {how}")));

@@ -2,14 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use cib_model::base_name;
+use cib_model::crash_loop::CrashLoop;
 use crm_history::Reason;
 use crm_history::incident::{
-    Active, Event, HOST, Kind, Operation, SECOND_COPY, SERVE, UncleanExit,
+    Active, CRASH_LOOP, CRASH_LOOP_END, Event, HOST, Kind, Operation, SECOND_COPY, SERVE,
+    UncleanExit,
 };
 use crm_procedures::kinds::drill;
 
 use super::losses::{self, Loss};
 use super::services::Services;
+use super::two_copies::TwoCopies;
 use super::{Interruption, LogExcerpt, Role};
 
 /// An unfinished recovery without events for this long no longer takes in further failures.
@@ -29,6 +33,8 @@ pub(super) struct Case<'a> {
     pub(super) failures: Vec<(u64, &'a Operation)>,
     /// The successful operations of the recovery with their end times.
     pub(super) operations: Vec<(u64, &'a Operation)>,
+    pub(super) loops: Vec<Loop<'a>>,
+    pub(super) two_copies: Vec<TwoCopies<'a>>,
     pub(super) interruptions: Vec<Interruption>,
     pub(super) logs: Vec<LogExcerpt>,
     pub(super) transitions: Vec<String>,
@@ -43,6 +49,28 @@ pub(super) struct Case<'a> {
     is_planned: bool,
     /// Whether the current transition has contributed an event.
     is_touched: bool,
+}
+
+/// A resource that kept failing on a node. Only its first failures are among those of the case.
+pub(super) struct Loop<'a> {
+    pub(super) resource: &'a str,
+    pub(super) node: &'a str,
+    /// When the node recognized the loop.
+    pub(super) at_ms: u64,
+    /// Including the first ones.
+    pub(super) failures: u64,
+    /// The member that counts them; `None` once the loop has ended.
+    pub(super) counter: Option<&'a str>,
+}
+
+impl Loop<'_> {
+    pub(super) fn is_of(&self, op: &Operation) -> bool {
+        self.resource == op.resource && self.node == op.node
+    }
+
+    pub(super) fn is_reported_as(&self, current: &CrashLoop<'_>) -> bool {
+        base_name(self.resource) == current.resource && self.node == current.node
+    }
 }
 
 /// A node that failed or was to be fenced.
@@ -158,6 +186,18 @@ impl Case<'_> {
                 self.interruptions
                     .push(Interruption { earliest_ms: worked_ms.min(boot_ms), ..one });
             }
+        }
+    }
+
+    /// Makes one interruption of those of a crash loop: the moments between them were of no use to clients.
+    fn join_interruptions(&mut self, at_ms: u64, op: &Operation) {
+        for role in roles(op) {
+            let is_of_loop = |it: &mut Interruption| {
+                it.resource == op.resource && it.role == role && it.from == op.node
+            };
+            let parts = self.interruptions.extract_if(.., is_of_loop);
+            let since_ms = parts.map(|it| it.since_ms).min().unwrap_or(at_ms);
+            self.interrupt(since_ms, &op.resource, role, &op.node);
         }
     }
 
@@ -315,6 +355,7 @@ impl<'a> Cases<'a> {
                 self.fenced(at_ms, node, device.as_deref(), error.as_deref())
             }
             Kind::Restarted { after, lines } => {
+                self.abandon_loops(|counter| counter == author);
                 let known = self.fault_of(at_ms, author);
                 let (case, ix) = known.unwrap_or_else(|| self.new_fault(at_ms, author, false));
                 let case = &mut self.all[case];
@@ -332,6 +373,8 @@ impl<'a> Cases<'a> {
                     self.diagnosed(at_ms, op);
                 }
             }
+            Kind::Operation(op) if op.action == CRASH_LOOP => self.looping(at_ms, author, op),
+            Kind::Operation(op) if op.action == CRASH_LOOP_END => self.loop_ended(at_ms, op),
             Kind::Operation(op) if op.failure.is_some() => self.failed(at_ms, op),
             Kind::Operation(op) if matches!(&*op.action, "stop" | "demote") => {
                 self.stopped(at_ms, op)
@@ -372,6 +415,7 @@ impl<'a> Cases<'a> {
     }
 
     fn members(&mut self, at_ms: u64, members: &'a [String], quorate: bool) {
+        self.abandon_loops(|counter| members.iter().all(|member| member != counter));
         self.inquorate.retain(|node| !members.contains(node));
         self.inquorate.extend(members.iter().filter(|_| !quorate));
         for node in members {
@@ -445,6 +489,71 @@ impl<'a> Cases<'a> {
         }
     }
 
+    /// Indices of the case and of its crash loop that an event continues.
+    fn open_loop(&self, op: &Operation) -> Option<(usize, usize)> {
+        let is_open = |known: &Loop<'_>| known.counter.is_some() && known.is_of(op);
+        let mut cases = self.all.iter().enumerate().rev();
+        cases.find_map(|(ix, case)| Some((ix, case.loops.iter().position(is_open)?)))
+    }
+
+    fn looping(&mut self, at_ms: u64, author: &'a str, op: &'a Operation) {
+        if let Some((case, ix)) = self.open_loop(op) {
+            self.all[case].loops[ix].failures = op.interval_ms;
+            self.all[case].touch(at_ms);
+            return;
+        }
+
+        let is_beginning = |case: &Case<'_>| {
+            let is_its_own = |old: &Operation| old.resource == op.resource && old.node == op.node;
+            at_ms < case.last_ms + STALLED_MS
+                && case.failures.iter().any(|(_, old)| is_its_own(old))
+        };
+        let ix = self.join(at_ms, is_beginning);
+        let case = &mut self.all[ix];
+        // The rate limit may have dropped the first failures.
+        if case.failures.is_empty() {
+            case.is_of_resource = true;
+            case.failures.push((at_ms, op));
+        }
+
+        case.loops.push(Loop {
+            resource: &op.resource,
+            node: &op.node,
+            at_ms,
+            failures: op.interval_ms,
+            counter: Some(author),
+        });
+        case.join_interruptions(at_ms, op);
+        case.touch(at_ms);
+    }
+
+    fn loop_ended(&mut self, at_ms: u64, op: &'a Operation) {
+        let Some((case, ix)) = self.open_loop(op) else { return };
+        let case = &mut self.all[case];
+        case.loops[ix].failures = op.interval_ms;
+        case.loops[ix].counter = None;
+        if op.ran_ms == 0 {
+            return;
+        }
+
+        let started_ms = at_ms.saturating_sub(op.ran_ms);
+        for role in roles(op) {
+            if let Some(ix) = case.awaited(&op.resource, role, &op.node) {
+                let it = &mut case.interruptions[ix];
+                it.to = Some(op.node.clone());
+                it.downtime_ms = Some(started_ms.saturating_sub(it.since_ms));
+            }
+        }
+        case.last_ms = case.last_ms.max(started_ms);
+    }
+
+    /// Ends the loops whose members can no longer report their end.
+    fn abandon_loops(&mut self, is_gone: impl Fn(&str) -> bool) {
+        for known in self.all.iter_mut().flat_map(|case| &mut case.loops) {
+            known.counter.take_if(|counter| is_gone(counter));
+        }
+    }
+
     fn stopped(&mut self, at_ms: u64, op: &'a Operation) {
         let since_ms = at_ms.saturating_sub(op.ran_ms);
         let is_cause = |case: &&mut Case<'_>| {
@@ -477,6 +586,11 @@ impl<'a> Cases<'a> {
             && matches!(&*op.action, "start" | "promote")
         {
             case.interrupt_unseen(at_ms, op);
+        }
+
+        // The start may have been recorded before the beginning of the loop was known to its author.
+        if self.open_loop(op).is_some() {
+            return;
         }
 
         let roles = roles(op);

@@ -2,7 +2,7 @@
 
 use common_text::single_line;
 use crm_history::Reason;
-use crm_history::incident::{Operation, SECOND_COPY, SERVE, UncleanExit};
+use crm_history::incident::{CRASH_LOOP, Operation, SECOND_COPY, SERVE, UncleanExit};
 
 use super::cases::{Case, NodeFault};
 use super::{Cause, duration};
@@ -149,10 +149,11 @@ pub(crate) fn of_operation(op: &Operation) -> Cause {
     let name = if op.device { format!("fence device {resource}") } else { resource.clone() };
     let action = if action == "monitor" && op.interval_ms == 0 { "probe" } else { action };
     let (kind, text) = match action {
-        _ if failure.timed_out => (
+        _ if failure.timed_out && action != CRASH_LOOP => (
             "operation-timeout",
             format!("{action} of {name} timed out on {node} after {}", duration(op.ran_ms)),
         ),
+        CRASH_LOOP => ("resource-failed", format!("{name} kept failing on {node} ({reason})")),
         SECOND_COPY => {
             ("ran-twice", format!("{name} ran twice: it was found on {node} ({reason})"))
         }
@@ -167,12 +168,14 @@ pub(crate) fn of_operation(op: &Operation) -> Cause {
     } else if action == SECOND_COPY {
         "A probe found it. The cluster had not started it there: see whether it is enabled at boot."
             .to_owned()
+    } else if action == CRASH_LOOP {
+        "It failed several times in a row, each time soon after its start.".to_owned()
     } else if action == SERVE {
         "The node reported this, although no operation had failed.".to_owned()
     } else {
         format!("The result of the {action} operation was {} ({meaning}).", failure.code)
     };
-    if op.interval_ms > 0 {
+    if op.interval_ms > 0 && action != CRASH_LOOP {
         evidence += &format!(
             " The monitor interval is {}, so the failure may have begun earlier.",
             duration(op.interval_ms)

@@ -42,11 +42,11 @@ pub(super) struct Loss<'a> {
 
 impl Loss<'_> {
     /// Whether the node had not rejoined by this time.
-    fn lasts_beyond(&self, at_ms: u64) -> bool {
+    pub(super) fn lasts_beyond(&self, at_ms: u64) -> bool {
         self.back_ms.is_none_or(|back_ms| at_ms < back_ms)
     }
 
-    fn is_survivor(&self, node: &str) -> bool {
+    pub(super) fn is_survivor(&self, node: &str) -> bool {
         self.survivors.iter().any(|survivor| survivor == node)
     }
 
@@ -57,7 +57,7 @@ impl Loss<'_> {
 
     /// Whether the two reports come from opposite sides of the same split: the node that each has
     /// lost is a survivor in the other.
-    fn mirrors(&self, other: &Loss<'_>) -> bool {
+    pub(super) fn mirrors(&self, other: &Loss<'_>) -> bool {
         self.overlaps(other) && self.is_survivor(other.node) && other.is_survivor(self.node)
     }
 
@@ -105,6 +105,13 @@ impl Loss<'_> {
 
         self.is_failure = was_shutdown == Some(false);
     }
+}
+
+/// The losses of nodes that kept running, as each side of the split has reported them.
+pub(super) fn of_running_nodes(events: &[Event]) -> Vec<Loss<'_>> {
+    let reports = all_reports(events);
+    let is_mirrored = |loss: &&Loss<'_>| reports.iter().any(|other| loss.mirrors(other));
+    reports.iter().filter(is_mirrored).cloned().collect()
 }
 
 /// The losses as seen by the side that continued, or by every side if none did. The oldest is first.

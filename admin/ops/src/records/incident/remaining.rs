@@ -2,18 +2,31 @@
 
 use cib_model::base_name;
 use common_text::command;
+use crm_health::status::health::crash_loops;
 use crm_history::incident::SERVE;
 use crm_scheduler::overview::{Overview, RscView, reported_problems};
 
-use super::cases::Case;
+use super::cases::{Case, Loop};
 use super::{Interruption, Role, State};
 
 /// The state, and the open problems with their remedies. A problem that recurs in one of the `later` cases
 /// belongs to that case.
 pub(super) fn of(case: &Case<'_>, later: &[Case<'_>], view: &Overview) -> (State, Vec<String>) {
     let (mut texts, mut is_ongoing) = (Vec::new(), false);
+    let reported_loops = crash_loops::reported(view);
     for it in case.interruptions.iter().filter(|it| it.to.is_none()) {
         let id = base_name(&it.resource);
+        let goes_on = |known: &&Loop<'_>| {
+            known.resource == it.resource
+                && known.counter.is_some()
+                && reported_loops.iter().any(|current| known.is_reported_as(current))
+        };
+        if let Some(Loop { node, .. }) = case.loops.iter().find(goes_on) {
+            is_ongoing |= it.role != Role::Instance;
+            texts.push(format!("{id} keeps failing on {node}: see 'systole health'."));
+            continue;
+        }
+
         if !is_down(it, view) {
             if is_unavailable(it, case, view) {
                 is_ongoing = true;
@@ -71,6 +84,7 @@ pub(super) fn of(case: &Case<'_>, later: &[Case<'_>], view: &Overview) -> (State
         let reported = reported_problems(view).filter(|(id, ..)| is_affected(id));
         texts.extend(reported.map(|(id, node, text)| format!("{id} on {node}: {text}.")));
     }
+    texts.dedup();
     match is_ongoing {
         true => (State::Ongoing, texts),
         false if texts.is_empty() => (State::Resolved, texts),

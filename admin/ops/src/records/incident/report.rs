@@ -4,10 +4,12 @@ use admin_base::dates::Date;
 use common_text::single_line;
 use crm_fencer::{Proof, proof_by};
 use crm_health::fates::Down;
+use crm_health::status::health::list;
 use crm_history::incident::SERVE;
 use crm_scheduler::overview::Overview;
 
-use super::cases::{Case, NodeFault};
+use super::cases::{Case, Loop, NodeFault};
+use super::two_copies::TwoCopies;
 use super::{Incident, Interruption, Phase, Role, State, Step, cause, duration, range};
 
 /// Number of resources that the summary names.
@@ -150,7 +152,11 @@ fn summary(
         .failures
         .iter()
         .skip(usize::from(case.is_of_resource))
-        .filter(|(_, op)| !op.device && op.action != SERVE);
+        .filter(|(_, op)| !op.device && op.action != SERVE)
+        .filter(|(_, op)| !case.loops.iter().any(|known| known.is_of(op)));
+    for Loop { resource, node, failures, .. } in &case.loops {
+        parts.push(format!("{resource} failed {failures} times in a row on {node}"));
+    }
     match &further.collect::<Vec<_>>()[..] {
         [] => {}
         [(_, op)] => parts.push(format!("{} of {} failed on {}", op.action, op.resource, op.node)),
@@ -176,6 +182,10 @@ fn summary(
         }
     }
     parts.extend(case.no_quorum_ms.map(|_| "quorum lost".to_owned()));
+    if !case.two_copies.is_empty() {
+        let ids = Vec::from_iter(case.two_copies.iter().map(|copies| copies.resource));
+        parts.push(format!("{} ran twice, on both sides of the split", list(&ids)));
+    }
     let mut latest: Vec<&Interruption> = Vec::new();
     for it in resources.iter().filter(|it| it.role != Role::Instance || case.nodes.is_empty()) {
         match latest.iter_mut().find(|known| known.resource == it.resource) {
@@ -205,6 +215,14 @@ fn summary(
 fn timeline(case: &Case<'_>, view: &Overview) -> Vec<Step> {
     let mut steps: Vec<(u64, String)> = Vec::new();
     steps.extend(case.failures.iter().map(|(at_ms, op)| (*at_ms, cause::of_operation(op).text)));
+    for Loop { resource, node, at_ms, .. } in &case.loops {
+        let text =
+            format!("{resource} kept failing on {node}; its further restarts are only counted");
+        steps.push((*at_ms, text));
+    }
+    for TwoCopies { resource, nodes: [first, second], since_ms } in &case.two_copies {
+        steps.push((*since_ms, format!("{resource} ran on {first} and {second} at the same time")));
+    }
     for fault in &case.nodes {
         let node = fault.node;
         steps.push((fault.at_ms, cause::of_node(fault).text));

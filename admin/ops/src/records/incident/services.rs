@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::{Attrs, ResourceKind, RuleInput, base_name, parse_ms};
-use crm_history::incident::{Event, Kind, Operation, SERVE};
+use crm_history::incident::{CRASH_LOOP, Event, Kind, Operation, SERVE};
 use crm_scheduler::overview::{Overview, RscView};
 
 use super::Interruption;
@@ -96,7 +96,7 @@ impl<'a> Services<'a> {
 
     /// How long a service may have been down before this failed operation began.
     pub(super) fn unnoticed_ms(&self, op: &Operation) -> u64 {
-        if op.interval_ms == 0 && op.action != SERVE {
+        if op.interval_ms == 0 && op.action != SERVE || op.action == CRASH_LOOP {
             return 0;
         }
         let Some(rsc) = self.primitives.get(base_name(&op.resource)) else {

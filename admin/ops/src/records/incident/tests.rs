@@ -1,6 +1,8 @@
 use cib_xml::Doc;
 use crm_history::Reason;
-use crm_history::incident::{Active, Failure, Kind, Operation, PARTLY_SERVED, UncleanExit};
+use crm_history::incident::{
+    Active, CRASH_LOOP, CRASH_LOOP_END, Failure, Kind, Operation, PARTLY_SERVED, UncleanExit,
+};
 
 use super::*;
 
@@ -58,6 +60,15 @@ fn incidents(script: &str) -> Vec<Incident> {
             }
             ["plan"] => Kind::TransitionBegun { id: String::new() },
             ["done"] => Kind::TransitionEnded { id: words[0].into(), complete: true },
+            [how @ ("looping" | "steady"), resource, failures] => Kind::Operation(Operation {
+                node: words[1].into(),
+                resource: resource.into(),
+                action: if how == "looping" { CRASH_LOOP } else { CRASH_LOOP_END }.into(),
+                interval_ms: failures.parse().unwrap(),
+                ran_ms: if how == "looping" { 0 } else { 61_000 },
+                failure: (how == "looping").then(Failure::default),
+                ..Operation::default()
+            }),
             [action, resource, node, ref fails @ ..] => Kind::Operation(Operation {
                 node: node.into(),
                 resource: resource.into(),
@@ -309,4 +320,44 @@ fn a_node_that_leaves_because_of_its_disk_is_an_incident() {
         one("1000 b host - c !; 1001 b plan; 1002 b done; 1200 b stop app c; 2000 b start app b; \
          3000 b quorate ab c; 3001 b shutdown c");
     assert_eq!((&*incident.cause.kind, incident.downtime_ms), ("partial-fault", Some(900)));
+}
+
+#[test]
+fn a_crash_loop_is_one_incident_with_its_count_and_its_whole_time() {
+    let [incident] = incidents(
+        "1100 a monitor vip a fails; 1200 a stop vip a; 1300 a start vip a; 1400 a monitor vip a fails; \
+         1500 a stop vip a; 1600 a start vip a; 1700 a looping vip 5; 1800 a start vip a; 50000 a looping vip 10; \
+         1900000 a looping vip 130; 3662000 a steady vip 245",
+    )
+    .try_into()
+    .unwrap();
+
+    assert_eq!(
+        incident.summary,
+        "vip failed on a (not running); vip failed 245 times in a row on a; vip recovered on a; 60 min down"
+    );
+    assert_eq!((incident.resources.len(), incident.downtime_ms), (1, Some(3_600_000)));
+}
+
+#[test]
+fn a_split_without_fencing_names_what_ran_on_both_sides() {
+    let [early, late] =
+        ["1000 a quorate a b; 1001 a missing b", "1010 b quorate b a; 1011 b missing a"];
+    let takeover =
+        "5000 b plan; 5100 b start vip b; 5200 b promote db b; 5300 b done; 20000 a quorate ab";
+    let swapped = [early.replace("100", "102"), late.to_owned()];
+
+    // The report that is kept may be that of either side.
+    for split in [format!("{early}; {late}"), format!("{}; {}", swapped[1], swapped[0])] {
+        let all = incidents(&format!("{split}; {takeover}"));
+        let summary = &all[0].summary;
+        assert!(summary.contains("vip and db ran twice, on both sides of the split"), "{summary}");
+        assert!(
+            all[0].timeline.iter().any(|step| step.text == "vip ran on a and b at the same time")
+        );
+    }
+
+    let all =
+        incidents(&format!("{early}; {late}; 2000 a stop vip a; 2100 a demote db a; {takeover}"));
+    assert!(all.iter().all(|incident| !incident.summary.contains("twice")), "{all:?}");
 }
