@@ -18,6 +18,7 @@ mod constraints;
 mod container_names;
 mod dangers;
 mod fencing;
+mod host_question;
 mod input;
 mod operations;
 mod orders;

@@ -102,7 +102,7 @@ pub use score::{
     HealthScores, INFINITY, add_scores, parse_score, parse_score_with, readable_score,
 };
 pub use secret::{HIDDEN, SECRET_NAMES, is_secret_name};
-pub use section::section;
+pub use section::{identified_in_resources, section};
 pub use settings::{
     ALERT_META, CIB, CLONE_META, FENCE_DEVICE, IDLE_ATTRIBUTES, Ignored, META, OPERATION,
     ignored_pairs, ignored_settings, invalid_values, without_effect,

@@ -2,6 +2,7 @@
 //!
 //! The lists cover the agents of `fence-agents` and `fence-virt` in Debian 12 and 13, and the built-in ones.
 
+use cib_model::container::Engine;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,10 +45,12 @@ impl DeviceKind {
             | "emerson" | "eps" | "epsr2" | "ipdu" | "lindypdu" | "netio" | "raritan"
             | "raritan_px3" | "shelly_gen2" | "tripplite_snmp" | "wti" => DeviceKind::Outlet,
 
-            "docker" | "ecloud" | "ibmz" | "kubevirt" | "ldom" | "lpar" | "nutanix_ahv"
-            | "openstack" | "ovm" | "pve" | "rhevm" | "skalar" | "vbox" | "virsh" | "virt"
-            | "vmware" | "vmware_rest" | "vmware_soap" | "vmware_vcloud" | "xenapi" | "xvm"
-            | "zvm" | "zvmip" => DeviceKind::Hypervisor,
+            "ecloud" | "ibmz" | "kubevirt" | "ldom" | "lpar" | "nutanix_ahv" | "openstack"
+            | "ovm" | "pve" | "rhevm" | "skalar" | "vbox" | "virsh" | "virt" | "vmware"
+            | "vmware_rest" | "vmware_soap" | "vmware_vcloud" | "xenapi" | "xvm" | "zvm"
+            | "zvmip" => DeviceKind::Hypervisor,
+            // The node is a container, and its engine stops it.
+            engine if Engine::named(engine).is_some() => DeviceKind::Hypervisor,
 
             "aliyun" | "aws" | "aws_vpc_net" | "azure_arm" | "gce" | "hetzner_cloud"
             | "ibm_powervs" | "ibm_vpc" => DeviceKind::Cloud,

@@ -186,10 +186,11 @@ fn check_question(cib: &Doc, who: &Requester, question: Option<&Question>) -> Re
             named.insert(cib_model::base_name(owner));
         }
     }
-    let is_named = |element: &Node<'_>| element.attr("id").is_some_and(|id| named.contains(id));
 
-    let is_permitted = cib_model::section(cib.root(), "resources")
-        .is_some_and(|all| may_write(all) && all.descendants().filter(is_named).all(may_write));
+    let may_write_section = cib_model::section(cib.root(), "resources").is_some_and(may_write);
+    let mut elements = cib_model::identified_in_resources(cib.root());
+    let is_permitted = may_write_section
+        && elements.all(|(id, element)| !named.contains(id) || may_write(element));
     if is_permitted {
         return Ok(());
     }

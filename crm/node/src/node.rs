@@ -101,7 +101,6 @@ use crate::watchdog::Watchdogs;
 use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
 
 pub(crate) use self::barrier::BarrierMessage;
-pub use self::inquiries::Inquiry;
 pub(crate) use self::inquiries::{InquiryMessage, LogMessage, SurveyMessage};
 pub(crate) use self::ping::PingMessage;
 pub use self::sbd::{SbdOrder, SbdTerms};

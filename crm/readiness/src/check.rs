@@ -6,6 +6,9 @@ use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Agent, Outcome, Status, code};
 use serde::{Deserialize, Serialize};
 
+/// Maximum number of checks per node. Further checks are not run.
+pub const CHECKS_MAX: usize = 20_000;
+
 /// Maximum length of a verdict's reason, in bytes.
 const REASON_MAX: usize = 300;
 /// `OCF_ERR_PERM`.

@@ -4,10 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CheckId, Starts, Verdict};
-
-/// Maximum number of checks per node. Further checks are not run.
-pub const CHECKS_MAX: usize = 20_000;
+use crate::{CHECKS_MAX, CheckId, Starts, Verdict};
 
 /// A message to all members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

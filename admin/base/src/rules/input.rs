@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use cib_model::{Ignored, Model};
 use cib_xml::{Doc, Node, Style};
-use crm_api::inquiry::{HostAnswer, HostQuestion};
+use crm_api::inquiry::HostAnswer;
 use crm_fencer::{Audit, Readiness};
 use membership_conf::Config;
 
 use super::agents::{Agents, Answers};
 use super::pacemaker::Validated;
 use super::resources::Resource;
-use super::{KINDS, addresses, boot, fencing, params};
+use super::{KINDS, fencing, params};
 use crate::dates::Date;
 use crate::roles;
 
@@ -84,15 +84,6 @@ impl<'a> Input<'a> {
         surroundings: &'a Surroundings,
     ) -> Input<'a> {
         Input::with(after, Some(before), Rc::new(Answers::new(agents)), surroundings)
-    }
-
-    /// What the rules need to know about each node, for [`Surroundings::other_hosts`].
-    pub fn host_question(&self) -> HostQuestion {
-        HostQuestion {
-            footprints: boot::wanted(self),
-            claimed: addresses::new_claims(self),
-            published: Vec::new(),
-        }
     }
 
     pub(super) fn validated(&self) -> &Validated {

@@ -18,7 +18,7 @@ use membership_base::{Feature, Instant, NodeId, timers};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
-use crate::{Effect, Message};
+use crate::{Effect, Inquiry, Message};
 
 pub(crate) use self::earlier::{LogMessage, SurveyMessage};
 
@@ -39,17 +39,6 @@ pub(crate) enum InquiryMessage {
         number: u64,
         answer: Option<Encoded>,
     },
-}
-
-/// A question that this host has to answer. The driver returns it with the answer.
-#[derive(Clone, Debug)]
-pub struct Inquiry {
-    pub asker: NodeId,
-    pub question: Question,
-    /// The asker's number for the question.
-    number: u64,
-    /// The question came in a message of the previous release, and is answered in the same form.
-    is_earlier: bool,
 }
 
 /// A question of this node, with the answers so far.

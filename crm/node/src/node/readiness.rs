@@ -44,13 +44,17 @@ impl Node {
     /// Call when the configuration has changed.
     pub(super) fn forget_starts_of_deleted(&mut self, now: Instant) {
         let Some(checker) = &mut self.readiness else { return };
-        let Some(resources) = cib_model::section(self.store.doc().root(), "resources") else {
+        let root = self.store.doc().root();
+        if cib_model::section(root, "resources").is_none() {
             return;
-        };
+        }
 
-        let elements =
-            resources.descendants().filter(|one| matches!(one.name(), "primitive" | "bundle"));
-        let ids: BTreeSet<&str> = elements.filter_map(|element| element.attr("id")).collect();
+        let mut ids = BTreeSet::new();
+        for (id, element) in cib_model::identified_in_resources(root) {
+            if matches!(element.name(), "primitive" | "bundle") {
+                ids.insert(id);
+            }
+        }
         checker.keep_configured(now, |id| {
             ids.contains(id) || bundle_of(id).is_some_and(|bundle| ids.contains(bundle))
         });

@@ -30,7 +30,7 @@ use self::commit_waits::CommitWaits;
 use self::hand_back::HandBack;
 pub use self::poolers::DRAIN_TIME;
 use self::recovery::Recovery;
-use crate::backlog::Meter;
+use crate::pace::Meter;
 use crate::voters::Voters;
 use crate::{Data, Files, Job, Local, Policy, Quorum, Record, Repair, Report, Reports, Request};
 use crate::{JobError, Position, Progress, Replay, Role, Server, State, election};

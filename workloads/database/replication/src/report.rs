@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::stakes::Stakes;
+use crate::exposure::Stakes;
 use crate::{History, Pace, Position, Profile, Record};
 
 /// Several times the interval at which a member repeats an unchanged report.

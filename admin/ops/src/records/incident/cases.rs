@@ -13,7 +13,6 @@ use crm_procedures::kinds::drill;
 
 use super::losses::{self, Loss};
 use super::services::Services;
-use super::two_copies::TwoCopies;
 use super::{Interruption, LogExcerpt, Role};
 
 /// An unfinished recovery without events for this long no longer takes in further failures.
@@ -71,6 +70,14 @@ impl Loop<'_> {
     pub(super) fn is_reported_as(&self, current: &CrashLoop<'_>) -> bool {
         base_name(self.resource) == current.resource && self.node == current.node
     }
+}
+
+/// A resource that was active, or promoted, on two nodes at once.
+pub(super) struct TwoCopies<'a> {
+    pub(super) resource: &'a str,
+    /// The node that had it before the split, and the one that took it over.
+    pub(super) nodes: [&'a str; 2],
+    pub(super) since_ms: u64,
 }
 
 /// A node that failed or was to be fenced.

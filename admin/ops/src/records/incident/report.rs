@@ -8,8 +8,7 @@ use crm_health::status::health::list;
 use crm_history::incident::SERVE;
 use crm_scheduler::overview::Overview;
 
-use super::cases::{Case, Loop, NodeFault};
-use super::two_copies::TwoCopies;
+use super::cases::{Case, Loop, NodeFault, TwoCopies};
 use super::{Incident, Interruption, Phase, Role, State, Step, cause, duration, range};
 
 /// Number of resources that the summary names.

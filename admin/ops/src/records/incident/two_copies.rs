@@ -2,16 +2,8 @@
 
 use crm_history::incident::{Active, Event, Kind};
 
-use super::cases::Case;
+use super::cases::{Case, TwoCopies};
 use super::losses::{self, Loss};
-
-/// A resource that was active, or promoted, on two nodes at once.
-pub(super) struct TwoCopies<'a> {
-    pub(super) resource: &'a str,
-    /// The node that had it before the split, and the one that took it over.
-    pub(super) nodes: [&'a str; 2],
-    pub(super) since_ms: u64,
-}
 
 /// Adds such resources to the case of their split.
 pub(super) fn add<'a>(events: &'a [Event], cases: &mut [Case<'a>]) {
