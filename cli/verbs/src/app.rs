@@ -57,6 +57,13 @@ pub(crate) enum Verb {
         #[command(flatten)]
         options: Options,
     },
+    /// Print the Compose file that an application runs, with secrets masked
+    ///
+    /// The output can be edited and deployed on any node: a masked variable keeps its value.
+    Config {
+        /// Name of the application
+        name: String,
+    },
     /// List the applications
     List,
     /// Show the services, replicas and revisions of an application; fail if a service lacks a replica
@@ -177,12 +184,19 @@ impl Options {
 }
 
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
+    if let Verb::Status { name } | Verb::Restart { name, .. } | Verb::Start { name, .. } = &verb {
+        for warning in application::ineffective_changes(session, name) {
+            session.warn(&warning);
+        }
+    }
+
     match verb {
         Verb::Deploy { file, files, compose, replicated, pull, options } => {
             let settings = Settings { pull, ..options.settings(session) };
             let reading = ComposeOptions { replicated, ..compose.options(Purpose::Deploy) };
             deploy(session, file, files, reading, &settings, &options)
         }
+        Verb::Config { name } => status::config(session, &name),
         Verb::List => status::list(session),
         Verb::Status { name } => status::show(session, &name),
         Verb::Logs { name, services, selection } => {
@@ -234,6 +248,7 @@ fn deploy(
     let file = match file {
         Some(file) => file,
         None => {
+            reading.is_discovered = files.is_empty();
             let mut files =
                 if files.is_empty() { application_compose::compose_files()? } else { files };
             if files.is_empty() {
@@ -403,7 +418,9 @@ fn carry_out(
         preview.tell(session.json);
         return Ok(CHANGES_PENDING);
     }
-    if !options.yes && !is_confirmed(session, &preview)? {
+    // The cluster may only have to record the project's files.
+    let has_effect = !plan.changes.is_empty() || !plan.effects.is_empty();
+    if has_effect && !options.yes && !is_confirmed(session, &preview)? {
         return Ok(DECLINED);
     }
     if options.yes && !session.json {
@@ -431,6 +448,11 @@ fn carry_out(
             session.warn(warning);
         }
         outln!("{}.", single_line(&deployed.summary));
+        if !options.detach && !plan.changes.is_empty() {
+            for line in plan.closing_forecast(session) {
+                outln!("Forecast: {}.", single_line(&line));
+            }
+        }
     }
     Ok(0)
 }

@@ -61,6 +61,7 @@ impl Compose {
             volumes: self.volumes.clone(),
             project: self.project.clone(),
             overrides: None,
+            is_discovered: false,
             one_off: None,
             replicated: None,
             survey: Some(application_compose::Engines::of_this_host),

@@ -3,6 +3,7 @@ mod neighbours;
 mod relocation;
 mod replicated;
 mod stored;
+mod takeover;
 
 use application_compose::{Engine, Engines, Purpose, Replication, Source, Values, Variables};
 use application_workload::application::Service;

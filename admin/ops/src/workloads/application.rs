@@ -2,6 +2,7 @@
 //! [`application_workload::deployment`].
 
 mod command;
+mod files;
 mod handover;
 mod new_data;
 mod plan;
@@ -29,6 +30,7 @@ pub use application_compose::Source;
 pub use application_workload::application::{containing, names};
 
 pub use self::command::{Command, Ended, Stream, Streams, Target, node_of_command, run_command};
+pub use self::files::{compose_file, ineffective_changes};
 pub use self::new_data::order_imported_data;
 pub use self::plan::{Plan, Settings};
 pub use self::start_stop::{start, stop};

@@ -26,7 +26,16 @@ pub struct Transfer {
     /// The paths in it that are mounted by themselves too, relative to it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inner_mounts: Vec<String>,
+    /// Whether [`Step::Retire`] takes the origin out of service. It gets the suffix [`ORIGINAL_SUFFIX`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sets_origin_aside: bool,
 }
+
+pub const ORIGINAL_SUFFIX: &str = ".before-systole";
+
+/// The link that replaces an origin leads to this prefix, followed by the path of the copy. Nothing can be created in
+/// `/proc`, so no engine can start a container on an empty directory in its place.
+pub const MOVED_PREFIX: &str = "/proc/moved-to";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -65,7 +74,7 @@ pub struct Job {
     pub containers: Vec<PlainContainer>,
 }
 
-/// No step changes an origin, and each may be repeated. The output of the last two is a remark for the operator.
+/// No step changes the contents of an origin, and each may be repeated. The output of the last two is a remark for the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Step {
@@ -75,7 +84,7 @@ pub enum Step {
     Copy,
     /// Ends the copy, sets aside what it has completed, and starts the containers again.
     Abandon,
-    /// Keeps the containers from starting at boot, because their data is outdated now.
+    /// Keeps the containers from starting at boot, and sets the origins aside, because they are outdated now.
     Retire,
 }
 

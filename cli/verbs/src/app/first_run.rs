@@ -49,6 +49,7 @@ pub(super) fn provide(
     }
 
     if files.is_empty() {
+        reading.is_discovered = true;
         files = application_compose::compose_files()?;
     }
     let Some((file, overrides)) = files.split_first() else { return Ok(()) };

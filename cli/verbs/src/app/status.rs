@@ -1,4 +1,4 @@
-//! `systole app list` and `systole app status`.
+//! `systole app list`, `status` and `config`.
 
 use admin_ops::time;
 use admin_ops::workloads::application::{self, Application, ServiceState};
@@ -35,6 +35,20 @@ pub(super) fn show(session: &mut Session, name: &str) -> anyhow::Result<i32> {
         }
     }
     Ok(if found.healthy { 0 } else { crm_api::exit::ERROR })
+}
+
+pub(super) fn config(session: &mut Session, name: &str) -> anyhow::Result<i32> {
+    let (file, warnings) = application::compose_file(session, name)?;
+    for warning in &warnings {
+        session.warn(warning);
+    }
+
+    if session.json {
+        print_json(&serde_json::json!({"name": name, "file": file}));
+    } else {
+        out!("{file}");
+    }
+    Ok(0)
 }
 
 fn headline(application: &Application) -> String {

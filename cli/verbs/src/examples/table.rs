@@ -18,6 +18,7 @@ pub(super) const EXAMPLES: &[(&str, &str)] = &[
     ("alert delete", "mail"),
     ("alert remove", "mail recipient ops@example.org"),
     ("alert update", "mail recipient oncall@example.org"),
+    ("app config", "shop"),
     ("app deploy", "compose.yaml"),
     ("app exec", "shop db psql -U postgres"),
     ("app logs", "shop web --follow"),

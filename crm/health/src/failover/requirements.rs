@@ -166,7 +166,11 @@ fn named_in(known: &KnownAgent, provider: &str, params: &Attrs) -> Vec<Requireme
     let get = |name| params.get(name).filter(|value| !matches!(*value, "" | "lrm://"));
     let absolute = |path: &str| path.starts_with('/').then(|| path.to_owned());
     let image = |runtime: &str| {
-        let (image, may_pull) = (get("image")?.to_owned(), is_true(get("allow_pull")));
+        let name = get("image")?;
+        // A service that is pinned to a build runs that, whatever the name stands for on a node.
+        let build = get("local_image").and_then(|pin| pin.strip_prefix(name)?.strip_prefix('='));
+        let image = build.unwrap_or(name).to_owned();
+        let may_pull = build.is_none() && is_true(get("allow_pull"));
         Some(Requirement::Image { runtime: runtime.to_owned(), image, may_pull })
     };
     let found = match known.kind {

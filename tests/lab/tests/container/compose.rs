@@ -310,13 +310,15 @@ fn a_moved_tag_is_followed_or_the_command_fails() {
         )
     };
     let version = || inside(&shop, "web", "cat /www/index.html").unwrap();
-    const FILE: &str =
-        "services: {web: {image: REGISTRY/shop, ports: ['8080:80'], x-systole: {health_path: /}}}";
+    const FILE: &str = "services:
+  web: {image: REGISTRY/shop, pull_policy: always, ports: ['8080:80'], x-systole: {health_path: /}}";
 
     publish("1");
     deploy(&shop, FILE);
     assert!(deploy(&shop, FILE).contains("up to date"));
     publish("2");
+    deploy(&shop, &FILE.replace("pull_policy: always, ", ""));
+    assert_eq!(version(), "1");
     deploy(&shop, FILE);
     assert_eq!(version(), "2");
 

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use tests_lab::{Runtime, Shop};
+use tests_lab::{Runtime, Shop, commands};
+
+const PAGE: &str = include_str!("../../../../manual/src/applications.md");
 
 /// `keeper` has the volume `/data` in its image. `web` fails in the versions `broken-N`.
 fn compose_file() -> String {
@@ -86,7 +88,8 @@ fn moved_data_stays_in_use_through_an_undo_a_rollback_and_a_failover() {
 
     assert!(deploy(&shop, "broken-2", FAILING).unwrap_err().contains("rolled back"));
     append(&shop, IN_SERVICE, "after");
-    assert_eq!(shop.run("node1", "cat files/row").unwrap(), "before\n");
+    shop.run("node1", "cat files/row").unwrap_err();
+    assert_eq!(shop.run("node1", "cat files.before-systole/row").unwrap(), "before\n");
     let owner = shop.run("node1", "stat -c '%u %g %a' /srv/disk/shop.data/files/files");
     assert_eq!(owner.unwrap(), "70 71 750\n");
 
@@ -148,6 +151,24 @@ fn compose_is_taken_over_or_left_running(runtime: Runtime) {
         shop.run("node1", &format!("{engine} inspect -f '{format}' shop-keeper-1")).unwrap();
     let is_named = output.contains(&format!("{engine} rm shop-keeper-1"));
     assert_eq!(state, if is_named { "false always\n" } else { "false no\n" });
+
+    // Neither a backup nor Compose gets the outdated data.
+    for mount in ["$PWD/files", "shop_named"] {
+        let reader =
+            format!("{engine} run --rm --entrypoint ls -v {mount}:/x:ro {registry}/keeper:1 /x");
+        shop.run("node1", &reader).unwrap_err();
+    }
+    shop.run("node1", &format!("{engine} start shop-keeper-1")).unwrap_err();
+
+    // The manual's backup and restore.
+    let example = |number| {
+        let commands = commands(PAGE, number).replace("shop files", "shop keeper");
+        commands.replace("/uploads", "/files")
+    };
+    shop.run("node1", &example(1)).unwrap();
+    shop.run("node1", &format!("{IN_SERVICE} rm /files/row")).unwrap();
+    shop.run("node1", &example(2)).unwrap();
+    assert_has(&shop, IN_SERVICE, "first\nsecond\n");
 
     // Here only the pull shows that the image has a volume.
     let second = compose_file().replace("  web:", &format!(

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use common_text::command;
 
-use self::discovery::{usual_override, variables_of};
+use self::discovery::{Shell, usual_override};
 use self::variables::Variables;
 use self::yaml::YamlNode;
 use crate::input::Options;
@@ -50,11 +50,29 @@ impl<'a> Files<'a> {
         options: &Options,
         notes: &mut Vec<String>,
     ) -> anyhow::Result<Files<'a>> {
-        let directory = match file.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            Some(parent) => std::path::absolute(parent)?,
-            None => std::env::current_dir()?,
+        Files::find_from(&Shell::of_this_process(), text, file, options, notes)
+    }
+
+    pub(crate) fn find_from(
+        shell: &Shell,
+        text: &'a str,
+        file: &Path,
+        options: &Options,
+        notes: &mut Vec<String>,
+    ) -> anyhow::Result<Files<'a>> {
+        let parent = file.parent().unwrap_or(Path::new("")).to_string_lossy();
+        let directory = PathBuf::from(paths::absolute(&shell.directory, &parent));
+
+        // Compose has read the `.env` of the working directory to find the files, and keeps its variables.
+        let variables = if options.is_discovered && directory != shell.directory {
+            shell.variables(&[&shell.directory, &directory], notes)?
+        } else {
+            shell.variables(&[&directory], notes)?
         };
-        let variables = variables_of(&directory, notes)?;
+        if file != Path::new("-") {
+            variables.note_input(file);
+        }
+
         let overrides = match &options.overrides {
             Some(named) => named.clone(),
             None => {
@@ -78,9 +96,11 @@ impl<'a> Files<'a> {
         Ok(Files { text, overrides, directory, variables })
     }
 
+    /// `is_deployed` tells whether the cluster has an application with a name.
     pub(crate) fn combine(
         self,
         options: &Options,
+        is_deployed: &dyn Fn(&str) -> bool,
         notes: &mut Vec<String>,
     ) -> anyhow::Result<Document> {
         let Files { text, overrides, directory, mut variables } = self;
@@ -89,7 +109,19 @@ impl<'a> Files<'a> {
             trees.push(load::parse(path, &variables, notes)?);
         }
 
-        let name = naming::project_name(&trees, &directory, &variables, options, notes)?;
+        let mut name = naming::project_name(&trees, &directory, &variables, options, notes)?;
+        if options.is_discovered
+            && !is_deployed(&name)
+            && let Some(former) = naming::former_name(&trees, &directory, options)
+            && is_deployed(&former)
+        {
+            notes.push(format!(
+                "Compose calls this project {name}, but the application keeps its name {former}; if that is another \
+                 project, use --project {name}"
+            ));
+            name = former;
+        }
+
         variables.known.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
         let root = merge::combine(trees, &directory, &variables, notes)?;
         Ok(Document { name, root, directory, variables })

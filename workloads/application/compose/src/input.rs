@@ -20,6 +20,8 @@ pub struct Options {
     pub project: Option<String>,
     /// The files that override the first one, in order; by default, the override file of one with a usual name.
     pub overrides: Option<Vec<PathBuf>>,
+    /// The command names no file: they are those of [`compose_files`](crate::compose_files).
+    pub is_discovered: bool,
     pub one_off: Option<OneOff>,
     /// Where the data goes that the file does not place; by default, where an earlier deployment has put it.
     pub replicated: Option<Replication>,

@@ -17,10 +17,14 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
+mod changes;
 mod cib;
 mod document;
 mod host;
 mod input;
+#[cfg(test)]
+mod layout_tests;
+mod masked;
 mod model;
 mod output;
 mod plan;
@@ -34,13 +38,16 @@ use application_workload::application::history::History;
 pub use application_workload::engine::Engine;
 use crm_procedures::edit::xml_id;
 
+pub use self::changes::ineffective_changes;
 use self::document::Document;
 pub use self::document::Files;
 pub use self::document::discovery::compose_files;
 pub use self::document::variables::{Values, Variables};
 pub use self::host::Host;
 pub use self::host::engines::Engines;
+use self::host::engines::Survey;
 pub use self::input::{Cluster, OneOff, Options, Purpose, Replication};
+pub use self::masked::print_file;
 use self::model::project::Project;
 pub use self::output::{Source, Translation};
 
@@ -55,7 +62,13 @@ pub fn translate(
     host: &Host,
     notes: &mut Vec<String>,
 ) -> anyhow::Result<Translation> {
-    let Document { name, root, directory, variables } = files.combine(options, notes)?;
+    let is_deployed = |name: &str| {
+        !Definition::of(cluster.cib, name, &[]).services.is_empty()
+            || History::read(cluster.cib, name) != History::default()
+    };
+    let Document { name, root, directory, variables } =
+        files.combine(options, &is_deployed, notes)?;
+    masked::ensure_complete(&root)?;
     let listed = root.get("services").filter(|all| !all.entries().is_empty());
     let listed = listed.context("the file defines no services")?;
 
@@ -66,13 +79,15 @@ pub fn translate(
     history.remember(&previous);
 
     let volumes = options.volumes.as_ref().map(|base| std::path::absolute(base.join(&name)));
+    let survey = Survey::new(if cluster.local_node.is_some() { options.survey } else { None });
     let mut project = Project {
         purpose: options.purpose,
         root: &root,
         directory,
         volumes: volumes.transpose()?,
         variables,
-        engine: read::engine::choose(options, host, &previous, &name),
+        engine: read::engine::choose(options, host, &survey, &previous, &history, &name),
+        survey,
         cluster,
         host,
         history,
@@ -92,6 +107,16 @@ pub fn translate(
         relocator.finish(&mut definition, &mut source, notes)?;
     }
     source.services = definition.ids();
+    plan::images::keep(&project, &services, &definition, &mut source, notes);
+
+    source.file = masked::file(&project, &services);
+    for input in project.variables.inputs() {
+        // A pipe cannot be read again.
+        if let Some(fingerprint) = changes::fingerprint(&input) {
+            source.files.inputs.insert(input.display().to_string(), fingerprint);
+        }
+    }
+    source.node.clone_from(&cluster.local_node);
 
     notes.extend(services.iter().flat_map(|service| &service.notes).cloned());
     notes.extend(read::unused::warn_skipped(&root));

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use application_workload::application::Definition;
+use application_workload::application::history::ProjectFiles;
 use application_workload::application::relocation::Relocation;
 use crm_api::secret::Change;
 use volume_workload::request::New;
@@ -33,6 +34,13 @@ pub struct Source {
     pub refreshed: BTreeSet<String>,
     /// The services whose images the file names with a digest.
     pub pinned: BTreeSet<String>,
+    /// The images that services take over from Compose, each as `ID NAME@DIGEST…`.
+    pub kept: BTreeMap<String, String>,
+    /// The merged Compose file, as a revision keeps it.
+    pub file: serde_json::Value,
+    /// The files of the project, and the node that has them.
+    pub files: ProjectFiles,
+    pub node: Option<String>,
     /// The node whose disk has the data in each path.
     pub data: BTreeMap<String, String>,
     /// The directories on shared storage. The agent does not create those, because a node may lack the storage.

@@ -9,6 +9,7 @@
 
 mod data;
 mod dependencies;
+pub(crate) mod images;
 mod locations;
 mod names;
 mod on_demand;
@@ -18,6 +19,7 @@ pub(crate) mod relocation;
 mod replicated;
 mod sharing;
 mod storage;
+mod storage_ties;
 mod together;
 mod volumes;
 
@@ -40,8 +42,7 @@ pub(crate) fn decide<'a>(
     dependencies::link(project, services, notes)?;
 
     let replicated = project.replicated.as_ref();
-    let mut relocator =
-        replicated.map(|storage| Relocator::new(project, storage, services, options));
+    let mut relocator = replicated.map(|storage| Relocator::new(project, storage, services));
     storage::place(project, services, relocator.as_mut(), source, notes)?;
 
     for service in services.iter_mut() {
@@ -51,6 +52,7 @@ pub(crate) fn decide<'a>(
 
     let mut links = sharing::links(project, services, notes)?;
     links.extend(names::connect(services, &project.others));
-    together::arrange(project, services, links, notes);
+    let sets = together::arrange(project, services, links, notes);
+    storage_ties::add(project, services, &sets, source);
     Ok(relocator)
 }

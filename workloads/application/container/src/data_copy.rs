@@ -1,10 +1,11 @@
 //! Copies an application's data onto its storage: see [`cib_model::container::copy`].
 //!
 //! Invariants:
-//! - an origin is only read, and only while no container can write to it;
+//! - an origin is only read while no container can write to it, and its contents never change;
 //! - a destination that has data is never replaced;
 //! - the only thing that is ever deleted is the staging directory, which no service has used.
 
+mod originals;
 mod writers;
 
 use std::fs::{self, File};
@@ -50,7 +51,10 @@ impl Copying<'_> {
             Step::Check => self.check()?,
             Step::Copy => self.copy()?,
             Step::Abandon => remarks = self.abandon()?,
-            Step::Retire => remarks.extend(self.job.containers.iter().filter_map(retire)),
+            Step::Retire => {
+                remarks.extend(self.job.containers.iter().filter_map(retire));
+                remarks.extend(self.retire_origins());
+            }
         }
         Ok(remarks.join("; "))
     }
@@ -252,6 +256,36 @@ impl Copying<'_> {
         )])
     }
 
+    /// Returns remarks, with the way back.
+    fn retire_origins(&self) -> Vec<String> {
+        let mut remarks = Vec::new();
+        let mut ways_back = Vec::new();
+        for transfer in self.job.transfers.iter().filter(|one| one.sets_origin_aside) {
+            let copy = Path::new(&transfer.destination);
+            let outcome = path_of(&transfer.origin).and_then(|path| {
+                originals::set_aside(Path::new(&path), copy, &self.job.token)
+                    .map_err(|error| error.to_string())
+            });
+            match outcome {
+                Ok(aside) => ways_back.push(aside.way_back()),
+                Err(reason) => remarks.push(format!(
+                    "{} is outdated, but could not be set aside ({reason}), so make sure that no backup reads it",
+                    transfer.origin.source()
+                )),
+            }
+        }
+
+        if !ways_back.is_empty() {
+            remarks.push(format!(
+                "the original data is set aside, and backups must read {} from now on. To return to the original, \
+                 without what is written from now on, remove the application and run {}",
+                self.job.storage.directory,
+                ways_back.join(", then ")
+            ));
+        }
+        remarks
+    }
+
     /// Stops or starts the containers that were running. A failure of one does not leave the others out.
     fn control_containers(&self, verb: &str) -> Result<(), String> {
         let mut failures = Vec::new();
@@ -274,8 +308,7 @@ fn retire(container: &PlainContainer) -> Option<String> {
     ))
 }
 
-/// The real path of an origin.
-fn locate(origin: &Origin) -> Result<PathBuf, String> {
+fn path_of(origin: &Origin) -> Result<String, String> {
     let path = match origin {
         Origin::Path(path) => path.clone(),
         Origin::Volume { engine, name } => {
@@ -291,7 +324,12 @@ fn locate(origin: &Origin) -> Result<PathBuf, String> {
             volume["Mountpoint"].as_str().unwrap_or_default().to_owned()
         }
     };
+    Ok(path)
+}
 
+/// The real path of an origin.
+fn locate(origin: &Origin) -> Result<PathBuf, String> {
+    let path = path_of(origin)?;
     fs::canonicalize(&path).map_err(|error| match error.kind() {
         ErrorKind::NotFound => {
             format!("{path} does not exist; restore it, or create it if it has never had data")
@@ -372,6 +410,7 @@ mod tests {
                 origin: Origin::Path(self.own.path().join(name).display().to_string()),
                 destination: self.copy(name).display().to_string(),
                 inner_mounts: Vec::new(),
+                sets_origin_aside: true,
             };
             let job = Job {
                 step,
@@ -416,6 +455,41 @@ mod tests {
 
         host.run(Step::Copy, "second").unwrap();
         assert!(host.copy("data.unused-first/row").exists() && host.copy("data/row").exists());
+    }
+
+    #[test]
+    fn a_retired_origin_yields_current_data_or_an_error_until_it_is_put_back() {
+        let host = Host::new();
+        let own = |name: &str| host.own.path().join(name);
+        host.run(Step::Copy, "first").unwrap();
+        let remark = host.run(Step::Retire, "first").unwrap();
+        assert_eq!(host.run(Step::Retire, "first").unwrap(), remark);
+
+        fs::read(own("data/row")).unwrap_err();
+        fs::create_dir_all(own("data")).unwrap_err();
+        fs::write(own("settings"), "edited").unwrap();
+        assert_eq!(fs::read_to_string(host.copy("settings")).unwrap(), "edited");
+
+        for command in remark.split('\'').skip(1).step_by(2) {
+            assert!(Command::new("sh").args(["-c", command]).status().unwrap().success());
+        }
+        for name in ["data/row", "settings"] {
+            assert_eq!(fs::read_to_string(own(name)).unwrap(), "original");
+        }
+    }
+
+    #[test]
+    fn a_database_file_is_not_linked_to_its_copy_and_an_earlier_original_is_kept() {
+        let host = Host::new();
+        let own = |name: &str| host.own.path().join(name);
+        fs::write(own("settings"), b"SQLite format 3\0").unwrap();
+        fs::write(own("settings.before-systole"), "earlier").unwrap();
+        host.run(Step::Copy, "first").unwrap();
+        host.run(Step::Retire, "first").unwrap();
+
+        fs::read(own("settings")).unwrap_err();
+        assert_eq!(fs::read_to_string(own("settings.before-systole")).unwrap(), "earlier");
+        assert!(own("settings.before-systole-first").is_file());
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! The internal action `pull`, with which a node fetches the image of a rolling update or a deployment, or discards
 //! one that no revision needs.
 
+use application_workload::deployment::{DEPLOYED_BUILD, KEPT_IMAGE};
 use cib_model::container::{APPLICATION, BUNDLE, Pulled};
+use common_text::command;
 use resource_agents_agents::ocf::{Context, Failure};
 
 use super::command::Command;
@@ -36,14 +38,29 @@ const UNREACHABLE: [&str; 7] = [
 /// tries the container out.
 pub(super) fn pull(context: &Context) -> Result<(), Failure> {
     let name = format!("{}-pull", context.parameter(BUNDLE).unwrap_or("image"));
-    let config = Config::named(context, name)?;
+    let mut config = Config::named(context, name)?;
     if context.variable(IS_OBSOLETE).is_some() {
         return discard(context, &config);
     }
 
-    let mut identity = fetch(context, &config)?.into_iter();
-    let id = identity.next().unwrap_or_default();
-    let mut pulled = Pulled { id, digests: identity.collect(), ..Pulled::default() };
+    let kept = match order(context, KEPT_IMAGE) {
+        Some(line) => Some(Pulled::parse(line)),
+        None => deployed_build(context, &config)?,
+    };
+    let mut pulled = match kept {
+        Some(kept) => {
+            let pulled = fetch_kept(context, &config, kept)?;
+            // The name may stand for another image here, or for none.
+            config.image_id = Some(pulled.id.clone());
+            pulled
+        }
+        None => {
+            let mut identity = fetch(context, &config)?.into_iter();
+            let id = identity.next().unwrap_or_default();
+            Pulled { id, digests: identity.collect(), ..Pulled::default() }
+        }
+    };
+
     if context.parameter(APPLICATION).is_some() {
         let command = config.command()?;
         if pulled.digests.is_empty() {
@@ -57,10 +74,87 @@ pub(super) fn pull(context: &Context) -> Result<(), Failure> {
         pulled.volumes = image_volumes::unmounted(&command, &config)?;
         // The trial would create a volume of the runtime that is missing.
         super::lost_data::ensure_none_on_own_disk(context, &config)?;
+        trial::ensure_addresses(context, &config)?;
         pulled.warnings = trial::try_out(&config)?;
     }
     resource_agents_agents::print(&format!("{pulled}\n"));
     Ok(())
+}
+
+fn order<'a>(context: &'a Context, name: &str) -> Option<&'a str> {
+    context.variable(&format!("OCF_RESKEY_{name}"))
+}
+
+/// The build that a service without a digest goes on with. That is the deployed one, unless its name now stands for
+/// an image that was built or loaded on this host. One from a registry would be an upgrade that nobody has asked for.
+fn deployed_build(context: &Context, config: &Config) -> Result<Option<Pulled>, Failure> {
+    let Some(deployed) = order(context, DEPLOYED_BUILD) else { return Ok(None) };
+    let command = config.command()?;
+
+    let id = match inspect(&command, &config.image) {
+        Ok((id, names))
+            if id != deployed && in_registry(context, config, &command, &names).is_empty() =>
+        {
+            id
+        }
+        _ => deployed.to_owned(),
+    };
+    Ok(Some(Pulled { id, ..Pulled::default() }))
+}
+
+/// Gets the image that a service runs already, whatever its name stands for now.
+fn fetch_kept(context: &Context, config: &Config, kept: Pulled) -> Result<Pulled, Failure> {
+    let command = config.command()?;
+    let image = &config.image;
+
+    let digests = in_registry(context, config, &command, &kept.digests);
+    if let Some(digest) = digests.first() {
+        let (id, _) = inspect(&command, &format!("{image}@{digest}"))?;
+        return Ok(Pulled { id, digests, ..Pulled::default() });
+    }
+    if inspect(&command, &kept.id).is_ok() {
+        return Ok(Pulled { id: kept.id, ..Pulled::default() });
+    }
+
+    let short_id = format!("{:.12}", kept.id);
+    Err(Failure::generic(format!(
+        "it lacks the build of {image} that is in use, and cannot pull it; copy it with {} where it runs and {} where \
+         it is missing, or upgrade with --pull",
+        command!("{} save -o image.tar {}", command.name(), short_id),
+        command!("{} load -i image.tar", command.name())
+    )))
+}
+
+/// Pulls the service's image by each of these `NAME@DIGEST`, which moves no tag. Returns the digests that the registry
+/// has.
+fn in_registry(
+    context: &Context,
+    config: &Config,
+    command: &Command,
+    names: &[String],
+) -> Vec<String> {
+    let image = &config.image;
+    if image.starts_with("localhost/") || context.variable(IS_LOCAL).is_some() {
+        return Vec::new();
+    }
+
+    let mut digests: Vec<String> = Vec::new();
+    for (repository, digest) in names.iter().filter_map(|name| name.split_once('@')) {
+        if repository.starts_with("localhost/") || digests.iter().any(|known| known == digest) {
+            continue;
+        }
+        if command.pull(config, &format!("{image}@{digest}"), context.timeout()).is_ok() {
+            digests.push(digest.to_owned());
+        }
+    }
+
+    // The first digest that all nodes share is chosen, and only that of an index fits every architecture.
+    if digests.len() > 1 {
+        digests.sort_by_cached_key(|digest| {
+            !command.is_index(config, &format!("{}@{digest}", repository(image)))
+        });
+    }
+    digests
 }
 
 /// A name for a service's local image. It keeps the image from being pruned once its own name stands for a newer build.
@@ -156,19 +250,7 @@ fn fetch(context: &Context, config: &Config) -> Result<Vec<String>, Failure> {
     // The image may also have digests in other repositories. A pull by digest excludes those, and keeps the
     // image available for a rollback after its tag has moved on.
     let (id, names) = inspect(&command, image)?;
-    let mut digests: Vec<&str> =
-        names.iter().filter_map(|name| Some(name.split_once('@')?.1)).collect();
-    digests.retain(|digest| {
-        command.pull(config, &format!("{image}@{digest}"), context.timeout()).is_ok()
-    });
-    // The first digest that all nodes share is chosen, and only that of an index fits every architecture.
-    if digests.len() > 1 {
-        digests.sort_by_cached_key(|digest| {
-            !command.is_index(config, &format!("{}@{digest}", repository(image)))
-        });
-    }
-
-    Ok([id].into_iter().chain(digests.into_iter().map(str::to_owned)).collect())
+    Ok([id].into_iter().chain(in_registry(context, config, &command, &names)).collect())
 }
 
 /// An image's name without its tag.

@@ -18,6 +18,8 @@ const RECENT_FAILURES: &str = "OCF_RESKEY_CRM_meta_recent_failures";
 /// Set by the cluster while a deployment waits for the container.
 const IS_ON_TRIAL: &str = "OCF_RESKEY_CRM_meta_on_trial";
 
+const MORE_TIME: &str = "if it needs longer, as for a migration, set x-systole.start_timeout";
+
 /// After so many recent failures, a container must run for the [`PROBATION`] before its start succeeds. A crash loop
 /// then consists of failed starts, which the cluster repeats with a backoff.
 const CRASH_LOOP: u32 = 2;
@@ -27,7 +29,7 @@ const PROBATION: Duration = Duration::from_secs(10);
 /// Counts failed checks as Docker does, which checks less often than a start.
 ///
 /// Only a deployment gives up this early. Docker would let the container go on, so after a failover it gets its whole
-/// start timeout to recover.
+/// start timeout to recover. So does a container with data, which it may be migrating.
 struct Patience {
     interval: Duration,
     /// A failure before this time does not count.
@@ -38,6 +40,10 @@ struct Patience {
 impl Patience {
     fn of(context: &Context, config: &Config, began: Instant) -> Option<Patience> {
         context.variable(IS_ON_TRIAL)?;
+        if !config.volumes.is_empty() {
+            return None;
+        }
+
         let duration =
             |text: &str| Some(Duration::from_millis(u32::try_from(parse_ms(text)?).ok()?.into()));
         let start_period = duration(context.parameter("health_start_period")?)?;
@@ -95,11 +101,16 @@ pub(super) fn wait_until_healthy(
         let pause = match verdict {
             Ok(()) if is_late || began.elapsed() >= probation => return Ok(()),
             Ok(()) => Duration::from_secs(1),
+            Err(reason) if is_late && context.variable(IS_ON_TRIAL).is_some() => {
+                return Err(Failure::generic(format!("{reason} ({MORE_TIME})")));
+            }
             Err(reason) if is_late => return Err(Failure::generic(reason)),
             Err(reason)
                 if patience.as_mut().is_some_and(|left| left.is_exhausted(Instant::now())) =>
             {
-                return Err(Failure::generic(format!("The container is unhealthy: {reason}")));
+                return Err(Failure::generic(format!(
+                    "The container is unhealthy: {reason} ({MORE_TIME})"
+                )));
             }
             Err(_) => Duration::from_millis(250),
         };

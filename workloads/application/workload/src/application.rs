@@ -21,7 +21,9 @@ use cib_xml::{Doc, Node};
 use serde::{Deserialize, Serialize};
 
 pub use self::port::HostPort;
-pub use self::service::{CONSTRAINT_PREFIX, Service, address_id, delete, parameter};
+pub use self::service::{
+    CONSTRAINT_PREFIX, Service, address_id, delete, parameter, storage_tie_prefix, storage_ties,
+};
 pub use self::settings::Settings;
 
 /// The parameter with `NAME=ID` of the deployed build of an image that is in no registry.

@@ -34,9 +34,16 @@ use self::images::Pins;
 pub use self::plan::{Goal, Task, plan};
 use self::recovery::PATIENCE;
 use self::task::{Context, Outcome, Tolerance, Work, running};
-use crate::application::history::{self, History};
+use crate::application::history::{self, History, ProjectFiles};
 use crate::application::relocation::Relocation;
 use crate::application::{self, Definition, Service, exits, new_data};
+
+/// A parameter of a pull: the image that a plain container runs, as `ID NAME@DIGEST…`. The service takes it over.
+pub const KEPT_IMAGE: &str = "CRM_meta_kept";
+/// A parameter of a pull: the id of the image that a service without a digest runs.
+pub const DEPLOYED_BUILD: &str = "CRM_meta_deployed";
+/// A parameter of a pull: the addresses that the cluster moves between nodes, as a JSON list.
+pub const CLUSTER_ADDRESSES: &str = "CRM_meta_addresses";
 
 /// The limit of a wait that a task ends by itself.
 const UNLIMITED_S: u64 = u64::MAX;
@@ -66,6 +73,9 @@ pub struct Deployment {
     leftovers: Vec<String>,
     #[serde(default, skip_serializing_if = "Copying::is_unused")]
     copying: Copying,
+    /// The services with data that an undo returns to an earlier image, after the new one was started.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    downgraded: Vec<String>,
 }
 
 /// What the operator asks for.
@@ -82,6 +92,12 @@ pub struct Order {
     /// Set if the application keeps its data on one storage resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relocation: Option<Relocation>,
+    /// See [`Revision::file`](history::Revision::file).
+    #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
+    pub file: serde_json::Value,
+    /// The node on which the project was read, and its files there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project_files: Option<(String, ProjectFiles)>,
 }
 
 impl Order {
@@ -139,6 +155,7 @@ impl Deployment {
             obsolete: Vec::new(),
             leftovers: Vec::new(),
             copying: Copying::default(),
+            downgraded: Vec::new(),
         }
     }
 
@@ -519,11 +536,23 @@ impl Deployment {
         Action::new("The nodes were asked to remove the images that no revision needs").into()
     }
 
+    fn downgrade_warning(&self) -> Option<String> {
+        if self.downgraded.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "the new version of {} has run on the data, and may have migrated it in part; check the data, or restore \
+             a backup",
+            self.downgraded.join(", ")
+        ))
+    }
+
     fn done(&self, result: String) -> Step {
         let mut warnings = self.leftovers.clone();
         if !self.copying.remark.is_empty() {
             warnings.insert(0, self.copying.remark.clone());
         }
+        warnings.extend(self.downgrade_warning());
         if warnings.is_empty() {
             return Step::Done(result);
         }
@@ -554,6 +583,8 @@ impl Deployment {
                 }
                 Purpose::Remove => history.revisions.clear(),
             }
+            history.note_removed(previous, wanted);
+            history.note_files(&self.order.file, self.order.project_files.as_ref());
             history.write(cib, application);
             obsolete = images::obsolete(&earlier, cib, &seen.online);
         });
@@ -706,6 +737,11 @@ impl Kind for Deployment {
                 }
 
                 let begun = self.tasks.len().min(self.position + 1);
+                self.downgraded = plan::downgrades(
+                    &self.tasks[..begun],
+                    &self.order.previous,
+                    &self.order.wanted,
+                );
                 self.tasks = plan::reverse(&self.tasks[..begun], &self.order.previous);
                 self.position = 0;
                 self.work = Work::default();
@@ -715,9 +751,11 @@ impl Kind for Deployment {
                 let change = edit(&seen.facts.cib, |cib| {
                     self.pins.restore(cib, &history, &self.order.previous)
                 });
-                Ok(Action::new(format!("Returning {application} to its previous state"))
-                    .edit(change)
-                    .into())
+                let mut note = format!("Returning {application} to its previous state");
+                if let Some(warning) = self.downgrade_warning() {
+                    note += &format!(". Warning: {warning}");
+                }
+                Ok(Action::new(note).edit(change).into())
             }
             Phase::Undoing => {
                 let Some(task) = self.tasks.get(self.position).cloned() else {
@@ -817,6 +855,9 @@ impl Deployment {
 
             let mut history = History::read(cib, application);
             history.remember(previous);
+            if previous.services.is_empty() {
+                history.note_engine(wanted);
+            }
             history.write(cib, application);
             obsolete = images::obsolete(&wanted.services, cib, &seen.online);
         });

@@ -81,6 +81,40 @@ fn applications_that_share_a_network_run_together_without_a_cycle() {
 }
 
 #[test]
+fn the_storage_of_applications_that_share_a_network_is_tied_without_a_cycle() {
+    let disk = &CLUSTER[CLUSTER.find("<primitive").unwrap()..CLUSTER.find("</resources>").unwrap()];
+    let disks = ["disk", "two", "three"].map(|id| disk.replace("disk", id)).concat();
+    let mut cib = Doc::parse(&CLUSTER.replace(disk, &disks)).unwrap();
+
+    let file = |storage: &str, networks: &str| {
+        format!(
+            "services: {{web: {{image: x, networks: [{networks}], volumes: ['v:/v']}}}}
+volumes: {{v: {{x-systole: {{storage: {storage}}}}}}}
+networks: {{a: {{external: true}}, b: {{external: true}}}}"
+        )
+    };
+    let ties = |cib: &Doc| {
+        let sides = |tie: cib_xml::Node<'_>| {
+            ["rsc", "with-rsc"].map(|side| tie.attr(side).unwrap()).join(" ")
+        };
+        Vec::from_iter(application::storage_ties(cib).map(|(_, tie)| sides(tie)))
+    };
+
+    // Only the proxy connects the sites.
+    let all =
+        [("blog", file("disk", "a")), ("shop", file("two", "b")), ("front", file("three", "a, b"))];
+    for (name, text) in all.iter().chain(&all) {
+        let deployed = deploy_as(name, &cib, text);
+        assert!(!deployed.notes.contains("cannot always"), "{}", deployed.notes);
+        cib = deployed.cib;
+    }
+    assert_eq!(ties(&cib), ["three disk", "two disk"]);
+
+    application::delete(&mut cib, "front-web");
+    assert_eq!(ties(&cib), [""; 0]);
+}
+
+#[test]
 fn new_data_joins_the_peers_in_another_application_or_that_is_reported() {
     let pinned = PROXY.replace("image: x", "image: x, volumes: ['v:/v']")
         + "\nvolumes: {v: {x-systole: {node: beta}}}";

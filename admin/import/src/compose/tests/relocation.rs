@@ -128,7 +128,7 @@ fn the_volumes_and_containers_of_compose_are_taken_over() {
         let container = |name: &str, project: &str, mounts| {
             let labels =
                 json!({"com.docker.compose.project": project, "com.docker.compose.service": "db"});
-            json!({"Id": name, "Name": name, "State": {"Running": true}, "Config": {"Labels": labels}, "Mounts": mounts})
+            json!({"Id": name, "Name": name, "State": {"Running": true}, "Config": {"Image": "x", "Labels": labels}, "Mounts": mounts})
         };
         let volume = |name: &str, target: &str| json!([{"Type": "volume", "Name": name, "Destination": target, "RW": true}]);
         let containers = [
@@ -155,7 +155,10 @@ fn the_volumes_and_containers_of_compose_are_taken_over() {
     let names = shop.relocation().containers.iter().map(|container| container.name.as_str());
     assert_eq!(Vec::from_iter(names), ["shop-db-1", "backup"]);
     assert_eq!(shop.service("db").image_volumes_on(&shop.relocation().storage), ["/of-image"]);
-    shop.warns(&["db cannot fail over, because nfs is on the disk of alpha; --replicated leaves"]);
+    shop.warns(&[
+        "db cannot fail over, because nfs is on the disk of alpha; --replicated leaves",
+        "the container backup mounts data that moves",
+    ]);
 
     let missing = directory.deploy(&file.replace("nfs", "gone")).err().unwrap();
     assert!(missing.contains("the external volume gone does not exist"), "{missing}");

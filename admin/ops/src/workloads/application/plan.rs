@@ -1,11 +1,14 @@
 //! Turns a Compose file, an earlier revision or a removal into the order for the DC.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use application_workload::application::history::History;
+use application_workload::application::relocation::Relocation;
 use application_workload::application::{self, Definition, LOCAL_IMAGE, Service, address_id};
 use application_workload::deployment::{self, Order, Purpose};
+use application_workload::deployment::{CLUSTER_ADDRESSES, DEPLOYED_BUILD, KEPT_IMAGE};
 use cib_model::INFINITY;
 use cib_model::container::{START_TIMEOUT, bundle_of};
 use cib_xml::Doc;
@@ -35,6 +38,8 @@ pub struct Settings {
 pub struct Plan {
     pub(super) order: Order,
     pub(super) source: Source,
+    /// The cluster's record of the project's files is outdated, as after a change of a comment.
+    has_new_files: bool,
     /// The CIB after a successful deployment.
     pub after: Doc,
     pub changes: Vec<String>,
@@ -104,7 +109,8 @@ impl Plan {
         }
 
         let previous = Definition::of(before, name, &revision.definition.ids());
-        let source = Source { name: name.to_owned(), ..Source::default() };
+        let source =
+            Source { name: name.to_owned(), file: revision.file.clone(), ..Source::default() };
         let wanted = revision.definition.staying_with_data_of(&previous).fitting(before);
         Plan::new(before, previous, wanted, Purpose::RollBack(revision.number), source, settings)
     }
@@ -139,6 +145,8 @@ impl Plan {
             )));
         }
 
+        ensure_data_can_be_copied(before, &source)?;
+
         let tasks = deployment::plan(&previous, &wanted, purpose);
         warnings.extend(preview::interruptions(&previous, &wanted, &tasks));
         warnings.extend(preview::newly_exposed(&previous, &wanted));
@@ -152,13 +160,18 @@ impl Plan {
             images: images(&after, &previous, &wanted, purpose, &source, settings),
             policy: policy(&wanted, settings)?,
             relocation: source.relocation.clone(),
+            file: source.file.clone(),
+            project_files: source.node.clone().map(|node| (node, source.files.clone())),
             previous,
             wanted,
         };
 
+        warnings.extend(preview::migrations(&order));
+
         let mut changes = preview::changes(&order.previous, &order.wanted, &source);
         changes.extend_from_slice(&source.changes);
         Ok(Plan {
+            has_new_files: has_new_files(before, &order),
             effects: preview::effects(&order, &tasks),
             changes,
             warnings,
@@ -170,18 +183,31 @@ impl Plan {
 
     /// Whether there is anything to do. An unchanged application may still have a tag to look up.
     pub fn has_work(&self) -> bool {
-        !self.changes.is_empty() || !self.order.images.is_empty()
+        !self.changes.is_empty() || !self.order.images.is_empty() || self.has_new_files
     }
 
     /// Says whether the application would survive the loss of a node.
     pub fn forecast(&self, cluster: &mut Cluster) -> Vec<String> {
+        self.forecast_for(cluster, &self.after)
+    }
+
+    /// The same once the plan has been carried out. Only now is it known whether an image ties a service to its node.
+    pub fn closing_forecast(&self, cluster: &mut Cluster) -> Vec<String> {
+        let Ok(cib) = cluster.cib() else { return Vec::new() };
+        self.forecast_for(cluster, &cib)
+    }
+
+    fn forecast_for(&self, cluster: &mut Cluster, cib: &Doc) -> Vec<String> {
         let Order { application, wanted, .. } = &self.order;
         let services = wanted.services.iter().filter(|service| !service.is_job());
         let ids = Vec::from_iter(services.map(|service| service.id.clone()));
         if ids.is_empty() {
             return Vec::new();
         }
-        faults::survival::of_application(cluster, &self.after, application, &ids)
+
+        let mut lines = faults::survival::of_application(cluster, cib, application, &ids);
+        lines.extend(preview::without_address(wanted, &floating_addresses(cib)));
+        lines
     }
 
     pub(super) fn longest_step(&self) -> Duration {
@@ -190,6 +216,50 @@ impl Plan {
         let longest_ms = u64::from(longest_ms) + u64::from(self.order.policy.deadline_ms) * 2;
         Duration::from_millis(longest_ms).max(Duration::from_secs(copy_s))
     }
+}
+
+fn has_new_files(before: &Doc, order: &Order) -> bool {
+    let history = History::read(before, &order.application);
+    let (Some(latest), Some((node, files))) = (history.revisions.last(), &order.project_files)
+    else {
+        return false;
+    };
+    history.project_files.get(node) != Some(files)
+        || (!order.file.is_null() && latest.file != order.file)
+}
+
+/// The deployment would refuse this too, but a dry run must say so.
+fn ensure_data_can_be_copied(before: &Doc, source: &Source) -> anyhow::Result<()> {
+    let Some(Relocation { node, storage, transfers, .. }) = &source.relocation else {
+        return Ok(());
+    };
+    let Some(transfer) = transfers.first() else { return Ok(()) };
+
+    let view = status::view_of(before.clone());
+    let mounted = view.resources.iter().find(|rsc| *rsc.id == *storage.id);
+    let Some([holder]) = mounted.map(|rsc| &rsc.nodes[..]) else { return Ok(()) };
+    let holder = &view.nodes[*holder].name;
+    if **holder == **node {
+        return Ok(());
+    }
+
+    Err(ErrorKind::Refused.error(format!(
+        "nothing was changed: {node} has {}, but {} does not run there. Move that data to {holder}, and deploy on \
+         that node; {} prints the Compose file of a deployed application. Or run {}, deploy, and then run {}",
+        transfer.origin.source(),
+        storage.id,
+        command!("systole app config {}", source.name),
+        command!("systole resource move {} {}", storage.id, node),
+        command!("systole resource clear {}", storage.id)
+    )))
+}
+
+/// The addresses that resources bring to their node.
+fn floating_addresses(cib: &Doc) -> Vec<IpAddr> {
+    let resources = cib_model::section(cib.root(), "resources").into_iter();
+    let pairs = resources.flat_map(|all| all.descendants());
+    let addresses = pairs.filter(|pair| pair.attr("name") == Some("ip"));
+    addresses.filter_map(|pair| pair.attr("value")?.split('/').next()?.parse().ok()).collect()
 }
 
 /// A definition as a deployment leaves it: jobs are stopped, and all other services run.
@@ -240,6 +310,7 @@ fn images(
     settings: &Settings,
 ) -> Vec<Image> {
     let view = status::view_of(after.clone());
+    let addresses = serde_json::json!(floating_addresses(after)).to_string();
     let mut images = Vec::new();
 
     // A command pulls the image of a service without replicas when it needs it.
@@ -263,7 +334,11 @@ fn images(
         params.retain(|(name, _)| !name.starts_with(cib_model::container::SECRET_PREFIX));
         if purpose == Purpose::Deploy {
             params.retain(|(name, _)| name != LOCAL_IMAGE);
+            if !is_refreshed {
+                params.extend(image_in_use(service, previous, source));
+            }
         }
+        params.push((CLUSTER_ADDRESSES.to_owned(), addresses.clone()));
 
         images.push(Image {
             target: service.id.clone(),
@@ -278,6 +353,23 @@ fn images(
         });
     }
     images
+}
+
+/// The parameter that tells the nodes which image a name without a digest has stood for so far.
+fn image_in_use(
+    service: &Service,
+    previous: &Definition,
+    source: &Source,
+) -> Option<(String, String)> {
+    if let Some(kept) = source.kept.get(&service.id) {
+        return Some((KEPT_IMAGE.to_owned(), kept.clone()));
+    }
+
+    let prefix = format!("{}=", service.image());
+    let earlier = previous.get(&service.id).into_iter().chain(&previous.services);
+    let mut builds = earlier.filter_map(|earlier| earlier.parameter(LOCAL_IMAGE));
+    let id = builds.find_map(|build| build.strip_prefix(&prefix).map(str::to_owned))?;
+    Some((DEPLOYED_BUILD.to_owned(), id))
 }
 
 /// The cluster nodes that the location constraints allow. Remote nodes pull once the service is configured.

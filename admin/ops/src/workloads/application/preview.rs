@@ -1,15 +1,14 @@
 //! Describes a deployment in terms of services.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use application_workload::application::history::History;
 use application_workload::application::relocation::Relocation;
-use application_workload::application::{
-    Definition, HostPort, LOCAL_IMAGE, Service, image_volumes,
-};
-use application_workload::deployment::{Goal, Order, Task};
-use cib_model::container::copy::PlainContainer;
-use cib_model::container::{Mount, PAYLOAD, SECRET_PREFIX, VOLUMES};
+use application_workload::application::{Definition, HostPort, Service, image_volumes};
+use application_workload::deployment::{DEPLOYED_BUILD, Goal, KEPT_IMAGE, Order, Task};
+use cib_model::container::copy::{ORIGINAL_SUFFIX, PlainContainer};
+use cib_model::container::{Mount, PAYLOAD, SECRET_PREFIX, START_TIMEOUT, VOLUMES};
 use cib_model::redaction;
 use cib_xml::Doc;
 use crm_procedures::update::image::without_digest;
@@ -126,7 +125,6 @@ fn differences(old: &Service, new: &Service, has_payload_details: bool) -> Vec<S
 }
 
 pub(super) fn effects(order: &Order, tasks: &[Task]) -> Vec<String> {
-    let is_local = |service: &Service| service.parameter(LOCAL_IMAGE).is_some();
     let mut lines = Vec::new();
     for image in &order.images {
         let name = without_digest(&image.name);
@@ -134,9 +132,22 @@ pub(super) fn effects(order: &Order, tasks: &[Task]) -> Vec<String> {
             .previous
             .get(&image.target)
             .is_some_and(|old| without_digest(&old.image()) == name);
+        let kept = image.params.iter().find(|(name, _)| name == KEPT_IMAGE);
+        if let Some((_, id)) = kept {
+            lines.push(format!(
+                "Give {} the build of {name} that Compose has on this node ({id:.12})",
+                image.target
+            ));
+            continue;
+        }
+
+        let is_local = image.params.iter().any(|(name, _)| name == DEPLOYED_BUILD);
         let line = match (is_unchanged, image.name.contains('@')) {
+            (false, false) if order.copy().is_some() && !is_local => {
+                format!("Pull {name}, which may be another version than {} has run", image.target)
+            }
             (false, _) => format!("Pull {name} on every eligible node"),
-            (true, false) if order.previous.get(&image.target).is_some_and(is_local) => {
+            (true, false) if is_local => {
                 format!("Update {} if the nodes have a new build of {name}", image.target)
             }
             (true, false) => {
@@ -187,11 +198,62 @@ fn copy_effects(order: &Order, relocation: &Relocation) -> Vec<String> {
     lines.extend(users.iter().map(|user| format!("Stop {} until its data is copied", user.id)));
     if !transfers.is_empty() {
         lines.push(format!(
-            "Copy the data on {node} to {}, and leave the original in place",
-            storage.id
+            "Copy the data on {node} to {}. From then on, backups must read {} on the node that has it",
+            storage.id, storage.directory
+        ));
+    }
+
+    let set_aside = transfers.iter().filter(|transfer| transfer.sets_origin_aside);
+    let set_aside = Vec::from_iter(set_aside.map(|transfer| transfer.origin.source()));
+    if !set_aside.is_empty() {
+        lines.push(format!(
+            "Keep the original of {} with the suffix {ORIGINAL_SUFFIX}, so that nothing reads outdated data",
+            set_aside.join(", ")
         ));
     }
     lines
+}
+
+/// Names the services with data that get another image, and the time that each has for a migration.
+pub(super) fn migrations(order: &Order) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for service in order.wanted.services.iter().filter(|one| !one.data_sources().is_empty()) {
+        let Some(earlier) = order.previous.get(&service.id) else { continue };
+        if earlier.image() != service.image()
+            && let Some(timeout) = service.parameter(START_TIMEOUT)
+        {
+            warnings.push(format!(
+                "{} gets another image for its data, and is stopped unless it is healthy within {timeout}; for a \
+                 longer migration, set x-systole.start_timeout",
+                service.id
+            ));
+        }
+    }
+    warnings
+}
+
+/// Says which services clients can reach only at the address of a node. Replicas are meant for a load balancer.
+pub(super) fn without_address(wanted: &Definition, floating: &[IpAddr]) -> Option<String> {
+    let is_on_node_address = |port: HostPort| {
+        !port.is_loopback() && port.address().is_none_or(|address| !floating.contains(&address))
+    };
+    let is_affected = |service: &&Service| {
+        let mut ports = service.ports().into_iter().filter_map(|port| HostPort::parse(&port));
+        let has_clients =
+            ports.any(is_on_node_address) || service.setting("network").as_deref() == Some("host");
+        let can_move = service.replicas() == 1 && !service.is_job() && service.nodes().len() != 1;
+        has_clients && can_move && service.address().is_none()
+    };
+
+    let affected = wanted.services.iter().filter(is_affected);
+    let ids = Vec::from_iter(affected.map(|service| service.id.as_str()));
+    if ids.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "clients of {} have no address that follows it to another node; add an x-systole.address",
+        ids.join(", ")
+    ))
 }
 
 pub(super) fn interruptions(

@@ -4,7 +4,9 @@ use std::net::IpAddr;
 
 use anyhow::Context;
 use application_workload::application::exits::RESTART_LIMIT;
-use application_workload::application::{CONSTRAINT_PREFIX, Definition, address_id};
+use application_workload::application::{
+    CONSTRAINT_PREFIX, Definition, address_id, storage_tie_prefix,
+};
 use cib_model::container::{
     APPLICATION, COMPLETION, DRAIN_PERIOD, INTERVAL, JOB, MAY_COMPLETE, MAY_COMPLETE_EARLY,
     NETWORKS, REGISTRY_CREDENTIALS, START_TIMEOUT, STOP_TIMEOUT, TIMEOUT, VOLUMES,
@@ -18,6 +20,7 @@ use resource_agents_agents::container_spec::registry_of;
 
 use super::health::START_PERIOD;
 use super::payload;
+use crate::input::Purpose;
 use crate::model::project::Project;
 use crate::model::service::{Ending, Need, Pull, Service};
 use crate::output::Source;
@@ -25,6 +28,8 @@ use crate::output::Source;
 /// Outweighs any usual stickiness. A mandatory colocation would stop a service along with the other one.
 const TOGETHER: &str = "100000";
 const JOB_TIMEOUT_S: u64 = 3600;
+/// The least start timeout of a service with data. A broken update is down for so long, unless it exits.
+const MIGRATION_S: u64 = 600;
 /// Long enough for a load balancer that checks twice a second.
 const DRAIN_PERIOD_S: u64 = 3;
 /// The parameters that the import of an earlier release made from a `healthcheck`.
@@ -87,7 +92,7 @@ fn ensure_storable(service: &Service, parameters: &Parameters) -> anyhow::Result
     Ok(())
 }
 
-/// An unchanged name keeps the digest that it was resolved to.
+/// A name keeps the digest that it was resolved to: for this service, also before its removal, or else for another one.
 fn image(project: &Project<'_>, service: &Service) -> String {
     let written = &service.image;
     // Compose defaults to Docker Hub, but Podman has no default.
@@ -102,8 +107,31 @@ fn image(project: &Project<'_>, service: &Service) -> String {
         format!("docker.io/library/{written}")
     };
 
-    let earlier = project.previous.get(&service.id).map(|earlier| earlier.image());
-    earlier.filter(|earlier| without_digest(earlier) == name).unwrap_or(name)
+    let own = project.previous.get(&service.id).map(|earlier| earlier.image());
+    let removed = project.history.removed_images.get(&service.id).cloned();
+    let of_others = project.previous.services.iter().map(|other| other.image());
+    let mut earlier = own.into_iter().chain(removed).chain(of_others);
+    earlier.find(|earlier| without_digest(earlier) == name).unwrap_or(name)
+}
+
+/// Compose does not kill a container that fails its check, so a migration can outlast that. A service that is deployed
+/// with a shorter time keeps that until it gets another image, because a changed parameter may restart it.
+fn allow_for_migration(project: &Project<'_>, service: &Service, all: &mut [(&str, String)]) {
+    if project.purpose != Purpose::Deploy || service.volumes.is_empty() {
+        return;
+    }
+    let Some((_, timeout)) = all.iter_mut().find(|(name, _)| *name == START_TIMEOUT) else {
+        return;
+    };
+
+    let is_unchanged = project.previous.get(&service.id).is_some_and(|earlier| {
+        earlier.parameter(START_TIMEOUT).as_ref() == Some(timeout)
+            && earlier.image() == image(project, service)
+    });
+    let is_short = timeout.trim_end_matches('s').parse().is_ok_and(|s: u64| s < MIGRATION_S);
+    if is_short && !is_unchanged {
+        *timeout = format!("{MIGRATION_S}s");
+    }
 }
 
 fn parameters(project: &Project<'_>, service: &Service) -> anyhow::Result<Parameters> {
@@ -144,6 +172,7 @@ fn parameters(project: &Project<'_>, service: &Service) -> anyhow::Result<Parame
         }
         Ending::Job => all.push((COMPLETION, JOB.to_owned())),
     }
+    allow_for_migration(project, service, &mut all);
     if let Some(seconds) =
         extension.start_timeout_s.or((service.ending == Ending::Job).then_some(JOB_TIMEOUT_S))
     {
@@ -442,6 +471,9 @@ impl Writer<'_> {
         for other in &service.stays_with {
             self.colocate(id, other, TOGETHER);
         }
+        for (follower, leader) in &service.storage_ties {
+            self.tie_storage(id, follower, leader);
+        }
         for other in &service.avoids {
             self.colocate(id, other, "-INFINITY");
         }
@@ -517,6 +549,26 @@ impl Writer<'_> {
                 &[("id", &id), ("rsc", dependent), ("with-rsc", primary), ("score", score)],
             );
         }
+    }
+
+    /// The node of a replicated volume is decided by its promotion.
+    fn tie_storage(&mut self, owner: &str, follower: &str, leader: &str) {
+        let [_, drbd] = volume_workload::resources::clones(follower);
+        let is_volume = self.project.resource(&drbd).is_some();
+        let (resource, role) = if is_volume { (drbd.as_str(), "Promoted") } else { (follower, "") };
+
+        let id = format!("{}{follower}", storage_tie_prefix(owner));
+        self.add(
+            "constraints",
+            "rsc_colocation",
+            &[
+                ("id", &id),
+                ("rsc", resource),
+                ("rsc-role", role),
+                ("with-rsc", leader),
+                ("score", TOGETHER),
+            ],
+        );
     }
 
     /// `then` cannot start without `first`, but goes on running without it. An empty `action` is the start.

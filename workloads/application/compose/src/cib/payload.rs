@@ -23,11 +23,8 @@ pub(crate) fn parameters(
 ) -> anyhow::Result<Vec<(String, String)>> {
     let earlier = project.previous.get(&service.id);
     let earlier_name = earlier.and_then(|earlier| earlier.parameter(PAYLOAD));
-    let value_of = |name: &str| match earlier?.parameter(name)? {
-        value if value == MARK => (project.cluster.stored_secret)(&service.id, name),
-        value => Some(value),
-    };
-    let stored = earlier_name.as_ref().and_then(|name| Payload::from_secrets(name, value_of));
+    let value_of = |name: &str| project.stored_parameter(&service.id, name);
+    let stored = project.stored_payload(&service.id);
 
     if let Some(stored) = &stored {
         let lines = differences(&service.id, stored, &service.payload);

@@ -15,6 +15,7 @@ pub(crate) fn parse(
 ) -> anyhow::Result<YamlNode> {
     let shown = path.display().to_string();
     let text = common_fs::read_input(path)?;
+    variables.note_input(path);
 
     let mut own_notes = Vec::new();
     let mut root = yaml::read(&text, &mut own_notes).with_context(|| shown.clone())?;

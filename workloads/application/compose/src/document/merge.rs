@@ -101,6 +101,7 @@ impl Loader<'_> {
         }
         let mut own = Values::new();
         for path in env_files {
+            outer.note_input(&path);
             env_file::parse(
                 &path.to_string_lossy(),
                 &common_fs::read_input(&path)?,

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::ensure;
 
+use super::discovery::Shell;
 use super::variables::{Values, Variables};
 use super::yaml::YamlNode;
 use crate::input::Options;
@@ -42,4 +43,14 @@ pub(crate) fn project_name(
     ensure!(!name.is_empty(), "the project has no name; specify one with --project");
     ensure!(name.len() <= NAME_MAX, "the project name has more than {NAME_MAX} characters");
     Ok(name)
+}
+
+/// The name under which release 0.5.0 has deployed a project. It read only the `.env` beside the first file.
+pub(crate) fn former_name(
+    files: &[YamlNode],
+    directory: &Path,
+    options: &Options,
+) -> Option<String> {
+    let variables = Shell::of_this_process().variables(&[directory], &mut Vec::new()).ok()?;
+    project_name(files, directory, &variables, options, &mut Vec::new()).ok()
 }

@@ -55,3 +55,6 @@ pub(crate) fn as_options(option: &str, part: Option<&YamlNode>) -> Vec<String> {
     let settings = part.map(pairs).unwrap_or_default();
     settings.iter().map(|(setting, _)| format!("--{option}={setting}")).collect()
 }
+
+/// What stands for a secret in a file that the cluster has printed.
+pub(crate) const MASK: &str = "(masked)";

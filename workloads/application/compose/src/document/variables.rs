@@ -4,6 +4,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use anyhow::{Context, bail, ensure};
@@ -23,6 +24,8 @@ pub struct Variables {
     pub(crate) known: Values,
     /// Shared with the projects that this one includes.
     spent: Rc<Cell<usize>>,
+    /// The files and directories that have been read, shared likewise.
+    inputs: Rc<RefCell<BTreeSet<PathBuf>>>,
     /// Unset variables that have already caused a warning.
     missing: RefCell<BTreeSet<String>>,
 }
@@ -36,11 +39,25 @@ impl Variables {
     pub(crate) fn with_defaults(&self, mut defaults: Values) -> anyhow::Result<Variables> {
         defaults.extend(self.known.clone());
         self.charge_bytes(defaults.iter().map(|(name, value)| name.len() + value.len()).sum())?;
-        Ok(Variables { known: defaults, spent: self.spent.clone(), missing: self.missing.clone() })
+        Ok(Variables {
+            known: defaults,
+            spent: self.spent.clone(),
+            inputs: self.inputs.clone(),
+            missing: self.missing.clone(),
+        })
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.known.get(name).map(String::as_str)
+    }
+
+    /// Notes that the project is made from this file or directory.
+    pub(crate) fn note_input(&self, path: &Path) {
+        self.inputs.borrow_mut().extend(std::path::absolute(path).ok());
+    }
+
+    pub(crate) fn inputs(&self) -> BTreeSet<PathBuf> {
+        self.inputs.borrow().clone()
     }
 
     /// Counts bytes that do not come from the Compose file itself.

@@ -88,6 +88,18 @@ impl YamlNode {
         self.value == Value::Nothing
     }
 
+    /// The same tree, without marking anything as used. All scalars are strings.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        match &self.value {
+            Value::Nothing => serde_json::Value::Null,
+            Value::Text(text) => text.as_str().into(),
+            Value::List(items) => items.iter().map(YamlNode::to_json).collect(),
+            Value::Map(entries) => {
+                entries.iter().map(|(key, part)| (key.clone(), part.to_json())).collect()
+            }
+        }
+    }
+
     pub(crate) fn is_map(&self) -> bool {
         matches!(self.value, Value::Map(_))
     }

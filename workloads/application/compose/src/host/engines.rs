@@ -1,5 +1,6 @@
 //! What the container engines of this host have outside the cluster, as Compose leaves it.
 
+use std::cell::OnceCell;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::process::Command;
@@ -16,8 +17,30 @@ const NOT_INSTALLED: i32 = 127;
 /// Selects the containers that Compose has created.
 const OF_COMPOSE: &str = "--filter=label=com.docker.compose.project";
 
+/// Asks the engines at most once. Most deployments need not ask.
+pub(crate) struct Survey {
+    ask: Option<fn() -> Engines>,
+    answer: OnceCell<Engines>,
+}
+
+impl Survey {
+    pub(crate) fn new(ask: Option<fn() -> Engines>) -> Survey {
+        Survey { ask, answer: OnceCell::new() }
+    }
+
+    pub(crate) fn engines(&self) -> &Engines {
+        self.answer.get_or_init(|| self.ask.map(|ask| ask()).unwrap_or_default())
+    }
+
+    /// Empty if nothing has been asked.
+    pub(crate) fn failures(&self) -> &[String] {
+        self.answer.get().map_or(&[], |engines| &engines.failures)
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Engines {
+    pub(crate) images: Vec<Image>,
     pub(crate) containers: Vec<Container>,
     pub(crate) volumes: Vec<Volume>,
     /// Why the containers and volumes of an installed engine are not known.
@@ -25,8 +48,20 @@ pub struct Engines {
 }
 
 #[derive(Debug, Default)]
+pub(crate) struct Image {
+    pub(crate) engine: String,
+    pub(crate) id: String,
+    pub(crate) tags: Vec<String>,
+    /// Each as `NAME@DIGEST`.
+    pub(crate) digests: Vec<String>,
+}
+
+#[derive(Debug, Default)]
 pub(crate) struct Container {
     id: String,
+    /// The name under which it got its image, and the id of that.
+    pub(crate) image_name: String,
+    pub(crate) image_id: String,
     pub(crate) plain: PlainContainer,
     /// Compose's labels.
     pub(crate) project: String,
@@ -40,7 +75,6 @@ pub(crate) struct Mounted {
     /// A path on the host, or the name of a volume.
     pub(crate) source: String,
     pub(crate) target: String,
-    pub(crate) writes: bool,
 }
 
 impl Mounted {
@@ -57,7 +91,7 @@ impl Mounted {
 pub(crate) struct Volume {
     pub(crate) engine: String,
     pub(crate) name: String,
-    directory: String,
+    pub(crate) directory: String,
     /// It has no driver or options, so its data is on this host's disk.
     pub(crate) is_local: bool,
 }
@@ -70,13 +104,30 @@ impl Engines {
             let described = describe(name, "container", &["--all"])
                 .and_then(|containers| Ok((containers, describe(name, "volume", &[])?)));
             match described {
-                Ok((containers, volumes)) => engines.add(name, &containers, &volumes),
+                Ok((containers, volumes)) => {
+                    engines.add(name, &containers, &volumes);
+                    // Without its digests, a container's image is still known by its id.
+                    engines.add_images(name, &describe(name, "image", &[]).unwrap_or_default());
+                }
                 // Only the client is installed.
                 Err(_) if engine.has_daemon() && !has_had_daemon(engine) => {}
                 Err(error) => engines.failures.push(format!("{error:#}")),
             }
         }
         engines
+    }
+
+    /// Takes the output of `image inspect`.
+    pub fn add_images(&mut self, engine: &str, images: &[Value]) {
+        let texts = |json: &Value| json.as_array().into_iter().flatten().map(text).collect();
+        for json in images {
+            self.images.push(Image {
+                engine: engine.to_owned(),
+                id: image_id(&json["Id"]),
+                tags: texts(&json["RepoTags"]),
+                digests: texts(&json["RepoDigests"]),
+            });
+        }
     }
 
     /// Takes the output of `inspect`. `docker` may be Podman's wrapper, which lists everything again.
@@ -113,18 +164,24 @@ fn text(json: &Value) -> String {
     json.as_str().unwrap_or_default().to_owned()
 }
 
+/// Only Docker writes the prefix.
+fn image_id(json: &Value) -> String {
+    text(json).trim_start_matches("sha256:").to_owned()
+}
+
 fn read_container(engine: &str, json: &Value) -> Container {
     let labels = &json["Config"]["Labels"];
     let policy = &json["HostConfig"]["RestartPolicy"]["Name"];
     let mounted = |mount: &Value| Mounted {
         source: text(&mount[if mount["Type"] == "volume" { "Name" } else { "Source" }]),
         target: text(&mount["Destination"]).trim_end_matches('/').to_owned(),
-        writes: mount["RW"] == true,
     };
     let mounts = json["Mounts"].as_array().into_iter().flatten().map(mounted);
 
     Container {
         id: text(&json["Id"]),
+        image_name: text(&json["Config"]["Image"]),
+        image_id: image_id(&json["Image"]),
         plain: PlainContainer {
             engine: engine.to_owned(),
             name: text(&json["Name"]).trim_start_matches('/').to_owned(),
@@ -139,7 +196,7 @@ fn read_container(engine: &str, json: &Value) -> Container {
     }
 }
 
-/// The descriptions of all containers, or of all volumes.
+/// The descriptions of all containers, volumes or images.
 fn describe(engine: &str, noun: &str, options: &[&str]) -> anyhow::Result<Vec<Value>> {
     let list = |filter: &[&str]| ask(engine, &[&[noun, "ls", "--quiet"], options, filter].concat());
     let names = list(&[])?;

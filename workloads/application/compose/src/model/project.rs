@@ -6,15 +6,19 @@ use std::path::{Path, PathBuf};
 use application_workload::application::history::History;
 use application_workload::application::{Definition, parameter};
 use application_workload::engine::{Engine, Quirks};
+use cib_model::container::PAYLOAD;
 use cib_model::container::copy::Storage;
 use cib_xml::Node;
+use crm_api::secret::MARK;
 use crm_procedures::edit::xml_id;
+use resource_agents_agents::container_spec::Payload;
 
 use super::placement::{Condition, NAME};
 use super::service::Service;
 use crate::document::variables::Variables;
 use crate::document::yaml::YamlNode;
 use crate::host::Host;
+use crate::host::engines::Survey;
 use crate::input::{Cluster, Purpose};
 
 /// Settings shared by all services.
@@ -30,6 +34,7 @@ pub(crate) struct Project<'a> {
     pub(crate) engine: Engine,
     pub(crate) cluster: &'a Cluster<'a>,
     pub(crate) host: &'a Host,
+    pub(crate) survey: Survey,
     /// The application as the cluster has it.
     pub(crate) previous: Definition,
     pub(crate) history: History,
@@ -52,6 +57,20 @@ impl<'a> Project<'a> {
     /// The top-level definition of a network, volume, secret or config.
     pub(crate) fn declared(&self, kind: &str, name: &str) -> Option<&YamlNode> {
         self.root.get(kind)?.get(name)
+    }
+
+    /// The value of a parameter that a service has in the cluster, also if it is a secret.
+    pub(crate) fn stored_parameter(&self, id: &str, name: &str) -> Option<String> {
+        match self.previous.get(id)?.parameter(name)? {
+            value if value == MARK => (self.cluster.stored_secret)(id, name),
+            value => Some(value),
+        }
+    }
+
+    /// The environment and files that the cluster has for a service.
+    pub(crate) fn stored_payload(&self, id: &str) -> Option<Payload> {
+        let name = self.previous.get(id)?.parameter(PAYLOAD)?;
+        Payload::from_secrets(&name, |parameter: &str| self.stored_parameter(id, parameter))
     }
 
     pub(crate) fn quirks(&self) -> &'static Quirks {

@@ -38,6 +38,7 @@ pub(crate) struct Service {
     pub(crate) ports: Vec<String>,
     pub(crate) exposed: Vec<String>,
     pub(crate) mounts: Vec<Mount>,
+    pub(crate) mounts_engine_socket: bool,
     pub(crate) payload: Payload,
     /// The contents of its secrets.
     pub(crate) secrets: Vec<String>,
@@ -62,6 +63,8 @@ pub(crate) struct Service {
     /// Set by `together`: the services on whose node it should run, and whether all its replicas do so.
     pub(crate) stays_with: BTreeSet<String>,
     pub(crate) is_gathered: bool,
+    /// Set by `storage_ties`: pairs of storage resources, of which the first follows the second.
+    pub(crate) storage_ties: Vec<(String, String)>,
     /// Set by `ports`: the services whose nodes it must leave to them.
     pub(crate) avoids: BTreeSet<String>,
     /// Warnings about differences from Compose.

@@ -1,6 +1,5 @@
 //! Finds the data that an application has so far, under the cluster or under Compose, and the containers that use it.
 
-use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -8,7 +7,9 @@ use anyhow::{bail, ensure};
 use application_workload::application::image_volumes;
 use application_workload::application::relocation::overlap;
 use cib_model::container::bundle_of;
-use cib_model::container::copy::{Origin, PlainContainer, Transfer, image_volume_name};
+use cib_model::container::copy::{
+    MOVED_PREFIX, ORIGINAL_SUFFIX, Origin, PlainContainer, Transfer, image_volume_name,
+};
 use common_text::command;
 
 use super::locations::runtime_directory;
@@ -25,27 +26,31 @@ pub(crate) struct Found {
 
 pub(crate) struct Origins<'a> {
     project: &'a Project<'a>,
-    survey: Option<fn() -> Engines>,
-    /// Most deployments copy nothing, and need not ask.
-    engines: OnceCell<Engines>,
 }
 
 impl<'a> Origins<'a> {
-    pub(crate) fn new(project: &'a Project<'a>, survey: Option<fn() -> Engines>) -> Origins<'a> {
-        let survey = if project.cluster.local_node.is_some() { survey } else { None };
-        Origins { project, survey, engines: OnceCell::new() }
+    pub(crate) fn new(project: &'a Project<'a>) -> Origins<'a> {
+        Origins { project }
     }
 
     fn engines(&self) -> &Engines {
-        self.engines.get_or_init(|| self.survey.map(|survey| survey()).unwrap_or_default())
+        self.project.survey.engines()
     }
 
     /// One for each engine that was asked in vain.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let failures = self.engines.get().into_iter().flat_map(|engines| &engines.failures);
+        let failures = self.project.survey.failures().iter();
         failures
             .map(|reason| format!("{reason}, so none of its containers is taken over"))
             .collect()
+    }
+
+    /// Whether the application has been removed, and Compose runs it again. What the storage has is outdated then.
+    pub(crate) fn has_returned_to_compose(&self) -> bool {
+        let is_running =
+            |one: &Container| one.plain.is_running && plain(&one.project) == self.project.name;
+        self.project.previous.services.is_empty()
+            && self.engines().containers.iter().any(is_running)
     }
 
     fn here(&self, origin: Origin) -> Option<Found> {
@@ -91,6 +96,10 @@ impl<'a> Origins<'a> {
             {
                 Ok(Some(Found { origin, node }))
             }
+            _ if is_set_aside(Path::new(path)) => bail!(
+                "an earlier deployment has moved the data of {path} to the place that this link names; replace the \
+                 link with that data, or with the older {path}{ORIGINAL_SUFFIX}"
+            ),
             _ if Path::new(path).try_exists().is_ok_and(|exists| !exists) => Ok(None),
             _ => Ok(self.here(origin)),
         }
@@ -166,7 +175,7 @@ impl<'a> Origins<'a> {
     }
 
     fn named(&self, name: &str) -> anyhow::Result<Option<Found>> {
-        let Engines { containers, volumes, failures } = self.engines();
+        let Engines { containers, volumes, failures, .. } = self.engines();
         let mut found = Vec::from_iter(volumes.iter().filter(|volume| volume.name == name));
         if found.len() > 1 {
             found.retain(|volume| {
@@ -211,20 +220,59 @@ impl<'a> Origins<'a> {
         all
     }
 
-    /// The containers of this host that the application replaces: those of its Compose project, and whichever writes
-    /// to its data.
+    /// The name of an origin, and the directory that has its data if it is a volume.
+    fn places<'b>(&'b self, transfer: &'b Transfer) -> impl Iterator<Item = &'b str> {
+        let source = transfer.origin.source();
+        let volumes = self.engines().volumes.iter();
+        let own = volumes.filter(move |one| one.name == source && !one.directory.is_empty());
+        [source].into_iter().chain(own.map(|volume| volume.directory.as_str()))
+    }
+
+    /// One warning for each container outside the project that can see some of the data, even if it is stopped.
+    pub(crate) fn other_users(&self, transfers: &[Transfer]) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for container in &self.engines().containers {
+            let name = &container.plain.name;
+            let is_own = plain(&container.project) == self.project.name
+                || self.project.previous.get(bundle_of(name).unwrap_or(name)).is_some();
+            if is_own {
+                continue;
+            }
+
+            let mut moves = Vec::new();
+            for transfer in transfers {
+                let is_seen =
+                    |place| container.mounts.iter().any(|one| overlap(&one.source, place));
+                if self.places(transfer).any(is_seen) {
+                    moves.push(format!("{} to {}", transfer.origin.source(), transfer.destination));
+                }
+            }
+            if !moves.is_empty() {
+                warnings.push(format!(
+                    "the container {name} mounts data that moves ({}), and will not see it any more; if it makes \
+                     backups, make it a service of {}, so that it follows the data",
+                    moves.join(", "),
+                    self.project.name
+                ));
+            }
+        }
+        warnings
+    }
+
+    /// The containers of this host that the application replaces: those of its Compose project, and whichever mounts
+    /// its data. A reader would keep the original through its mount, whatever becomes of the name.
     pub(crate) fn containers(&self, transfers: &[Transfer]) -> anyhow::Result<Vec<PlainContainer>> {
         let Project { cluster, previous, name: application, .. } = self.project;
         let mut found = Vec::new();
 
         for container in &self.engines().containers {
             let PlainContainer { engine, name, is_running, starts_at_boot } = &container.plain;
-            let written = container.mounts.iter().filter(|mount| mount.writes).find(|mount| {
-                let source = Path::new(&mount.source);
-                transfers.iter().any(|transfer| source.starts_with(transfer.origin.source()))
+            let of_data = container.mounts.iter().find(|mount| {
+                let mut places = transfers.iter().flat_map(|transfer| self.places(transfer));
+                places.any(|place| Path::new(&mount.source).starts_with(place))
             });
             let is_of_project = plain(&container.project) == *application;
-            if !(*is_running || *starts_at_boot) || (written.is_none() && !is_of_project) {
+            if !(*is_running || *starts_at_boot) || (of_data.is_none() && !is_of_project) {
                 continue;
             }
 
@@ -232,10 +280,10 @@ impl<'a> Origins<'a> {
             if previous.get(resource).is_some() {
                 continue;
             }
-            if let Some(mount) = written.filter(|_| !is_of_project) {
+            if !is_of_project && let Some(mount) = of_data {
                 ensure!(
                     crm_procedures::edit::resource(cluster.cib, resource).is_none(),
-                    "the resource {resource} also writes to {}; say in x-systole where that stays",
+                    "the resource {resource} also mounts {}; say in x-systole where that stays",
                     mount.source
                 );
             }
@@ -250,4 +298,9 @@ impl<'a> Origins<'a> {
         }
         Ok(found)
     }
+}
+
+fn is_set_aside(path: &Path) -> bool {
+    let mut links = path.ancestors().filter_map(|ancestor| ancestor.read_link().ok());
+    links.any(|target| target.starts_with(MOVED_PREFIX))
 }

@@ -18,7 +18,7 @@ use application_workload::application::Definition;
 use application_workload::application::relocation::{Relocation, image_volume_path, overlap};
 use cib_model::container::copy::{Storage, Transfer};
 use common_text::command;
-use resource_agents_agents::container_spec::{FILES_MAX, Volume};
+use resource_agents_agents::container_spec::Volume;
 use resource_agents_agents::ensure_self_contained;
 use volume_workload::definition::Definition as VolumeDefinition;
 use volume_workload::request::New;
@@ -27,7 +27,8 @@ use volume_workload::size;
 use super::data::{self, Data, Movable, Named};
 use super::locations;
 use super::origins::{Found, Origins};
-use crate::input::{Options, Purpose, Replication};
+use crate::changes::{changed_original, has_changed_since};
+use crate::input::{Purpose, Replication};
 use crate::model::extension::Home;
 use crate::model::mount::{Mount, Origin};
 use crate::model::project::Project;
@@ -165,6 +166,8 @@ pub(crate) struct Relocator<'a> {
     placed: Vec<String>,
     /// See [`Replicated::paths`](application_workload::application::history::Replicated::paths).
     in_use: BTreeMap<String, i64>,
+    /// The mounted paths that have a copy, each with the path of that in the storage's directory.
+    originals: BTreeMap<String, String>,
     /// The targets of each service's image volumes.
     image_volumes: BTreeMap<String, Vec<String>>,
     result: Relocation,
@@ -177,7 +180,6 @@ impl<'a> Relocator<'a> {
         project: &'a Project<'a>,
         storage: &Storage,
         services: &[Service],
-        options: &Options,
     ) -> Relocator<'a> {
         let (mut roots, mut placed) = (Vec::new(), Vec::new());
         for mount in services.iter().flat_map(|service| &service.mounts) {
@@ -195,12 +197,19 @@ impl<'a> Relocator<'a> {
         let exists = project.cluster.cib.root().find_id(&storage.id).is_some();
         let earlier = project.history.replicated.as_ref();
         let earlier = earlier.filter(|earlier| exists && earlier.storage.id == storage.id);
+        let origins = Origins::new(project);
+        let in_use = match earlier {
+            Some(earlier) if !origins.has_returned_to_compose() => earlier.paths.clone(),
+            _ => BTreeMap::new(),
+        };
+
         Relocator {
             project,
-            origins: Origins::new(project, options.survey),
+            origins,
+            originals: BTreeMap::new(),
             roots,
             placed,
-            in_use: earlier.map(|earlier| earlier.paths.clone()).unwrap_or_default(),
+            in_use,
             image_volumes: BTreeMap::new(),
             result: Relocation { storage: storage.clone(), ..Relocation::default() },
             changes: Vec::new(),
@@ -229,6 +238,14 @@ impl<'a> Relocator<'a> {
         let Some(path) = path else { return Ok(()) };
 
         let path = self.absolute(&path);
+        // Such a service usually passes the path on to the engine, as Dockge does.
+        if data.source == mount.target && service.mounts_engine_socket {
+            self.notes.push(format!(
+                "line {}: {} moves to {path}, so containers that {} starts do not find it under its old path; if \
+                 they must, give the mount x-systole.replicated: SIZE, which keeps the path",
+                mount.line, data.source, service.name
+            ));
+        }
         *data = data::host_data(path, seed, Some(Home::Storage(self.result.storage.id.clone())));
         Ok(())
     }
@@ -257,7 +274,9 @@ impl<'a> Relocator<'a> {
             || locations::detected_home(self.project, path).is_some()
             || self.is_used_by_others(&root);
         match self.used_since(&own) {
-            Some(since_s) => self.warn_if_changed(&root, &own, since_s),
+            Some(since_s) => {
+                self.notes.extend(changed_original(&root, &self.absolute(&own), since_s));
+            }
             None if stays => return Ok(None),
             None => {
                 ensure!(
@@ -266,12 +285,35 @@ impl<'a> Relocator<'a> {
                     self.result.storage.id
                 );
                 self.ensure_no_part_in_use(&root, &own)?;
-                let found = self.origins.of_path(&root)?;
+                let mut found = self.origins.of_path(&root)?;
+                if self.is_new_and_empty(&root) {
+                    found = None;
+                }
                 self.fill(&own, &root, found)?;
                 self.note_inner_mount(&own, path[root.len()..].trim_matches('/'));
             }
         }
+        self.originals.insert(root.clone(), own.clone());
         Ok(Some(own + &path[root.len()..]))
+    }
+
+    /// Whether an update adds a directory that is just as the agent would create it. No copy is needed then, so the
+    /// storage may be on any node.
+    fn is_new_and_empty(&self, path: &str) -> bool {
+        let is_mounted = |service: &application_workload::application::Service| {
+            service.mounts().iter().any(|[source, ..]| overlap(source, path))
+        };
+        let Project { previous, history, .. } = self.project;
+        let is_new = !self.in_use.is_empty()
+            && !previous.services.iter().any(is_mounted)
+            && !history.data.keys().any(|known| overlap(known, path));
+
+        let directory = Path::new(path);
+        is_new
+            && directory
+                .metadata()
+                .is_ok_and(|found| found.uid() == 0 && found.mode() & 0o777 == 0o755)
+            && directory.read_dir().is_ok_and(|mut entries| entries.next().is_none())
     }
 
     /// The original of such a part is outdated, and the storage lacks the rest.
@@ -357,22 +399,13 @@ impl<'a> Relocator<'a> {
             .retain(|line| *line != format!("begin {label} without data, in {destination}"));
         self.changes.push(format!("copy {} on {node} to {destination}", origin.source()));
         self.result.node = node;
-        self.result.transfers.push(Transfer { origin, destination, inner_mounts: Vec::new() });
+        self.result.transfers.push(Transfer {
+            origin,
+            destination,
+            inner_mounts: Vec::new(),
+            sets_origin_aside: true,
+        });
         Ok(())
-    }
-
-    /// People edit a mounted file of settings, and expect the next deployment to use it.
-    fn warn_if_changed(&mut self, original: &str, path: &str, since_s: i64) {
-        if has_changed_since(Path::new(original), since_s) {
-            let mut note = format!(
-                "{original} has changed, but the services use its copy {}; change that",
-                self.absolute(path)
-            );
-            if Path::new(original).is_file() {
-                note += ", or mount it with :ro to have each deployment store it";
-            }
-            self.notes.push(note);
-        }
     }
 
     /// Call once all mounts are placed. Whether an image declares volumes is known only after its pull, so each
@@ -462,7 +495,20 @@ impl<'a> Relocator<'a> {
         let may_have_containers = previous.services.is_empty() || !relocation.transfers.is_empty();
         if may_have_containers && local_node.as_ref() == Some(&relocation.node) {
             relocation.containers = self.origins.containers(&relocation.transfers)?;
+            notes.extend(self.origins.other_users(&relocation.transfers));
         }
+
+        for transfer in &mut relocation.transfers {
+            let origin = transfer.origin.source();
+            if is_still_needed(self.project, definition, origin) {
+                notes.push(format!(
+                    "{origin} also has files of the project or the host, so it stays in place with outdated data; \
+                     make sure that no backup reads it, and that Compose is not started on it"
+                ));
+                transfer.sets_origin_aside = false;
+            }
+        }
+        source.files.originals = self.originals;
 
         if let Some(new) = source.volumes.iter_mut().find(|new| new.name == relocation.storage.id) {
             new.first = (!relocation.transfers.is_empty()).then(|| relocation.node.clone());
@@ -511,17 +557,26 @@ fn is_system(path: &str) -> bool {
     SYSTEM.iter().any(|root| Path::new(path).starts_with(root))
 }
 
-/// Looks at as many files as the cluster could store.
-fn has_changed_since(root: &Path, since_s: i64) -> bool {
-    let mut left = vec![root.to_owned()];
-    for _ in 0..FILES_MAX {
-        let Some(path) = left.pop() else { break };
-        let Ok(metadata) = path.metadata() else { continue };
-        if metadata.is_file() && metadata.mtime() > since_s {
-            return true;
-        }
-        let entries = path.read_dir().into_iter().flatten().flatten();
-        left.extend(entries.take(FILES_MAX).map(|entry| entry.path()));
+/// Whether renaming an origin would take away something other than the application's data.
+fn is_still_needed(project: &Project<'_>, definition: &Definition, origin: &str) -> bool {
+    const OF_MANY: [&str; 8] =
+        ["/home", "/media", "/mnt", "/opt", "/root", "/srv", "/var", "/var/lib"];
+
+    let origin = Path::new(origin);
+    if OF_MANY.iter().any(|path| origin == Path::new(path))
+        || origin.parent() == Some(Path::new("/home"))
+    {
+        return true;
     }
-    false
+
+    let mut needed = project.variables.inputs();
+    needed.insert(project.directory.clone());
+    let mounts = definition.services.iter().flat_map(|service| service.mounts());
+    needed.extend(mounts.map(|[source, ..]| source.into()));
+
+    let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    origin.is_absolute()
+        && needed
+            .iter()
+            .any(|path| path.starts_with(origin) || real(path).starts_with(real(origin)))
 }

@@ -22,7 +22,6 @@ use crate::model::mount::{Mount, Origin, Use};
 use crate::model::project::Project;
 use crate::model::service::Service;
 use crate::output::Source;
-use crate::read::files;
 
 /// What decides the node of a service's data.
 struct Nodes {
@@ -167,7 +166,7 @@ fn data_of(
         && mount.extension.home.is_none()
         && detected_home(project, path).is_none()
     {
-        match files::read_tree(Path::new(path), service.room()) {
+        match service.read_stored_path(project, Path::new(path), &mount.target) {
             Ok(files) => {
                 service.payload.mounts.insert(mount.target.clone(), files);
                 return Ok(None);
@@ -343,7 +342,7 @@ fn stranded(project: &Project<'_>, services: &[Service]) -> Option<String> {
     };
     let remedy = if project.replicated.is_some() {
         "--replicated leaves that where it is, because it belongs to the host, another application or a driver; \
-         mark it as x-systole.per_node if every node has its own, or as x-systole.shared"
+         if it is data, give it x-systole.replicated: SIZE, and if every node has its own, x-systole.per_node"
     } else {
         "'systole app deploy --replicated SIZE' moves the data onto a replicated volume; mark a path as \
          x-systole.per_node if every node has it"

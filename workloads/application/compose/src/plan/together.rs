@@ -49,12 +49,13 @@ struct Sets<'a> {
     apart: BTreeMap<(usize, usize), Obstacle>,
 }
 
+/// Returns the set of each service, and then of each service of the other applications.
 pub(crate) fn arrange(
     project: &Project<'_>,
     services: &mut [Service],
     mut links: Vec<Link>,
     notes: &mut Vec<String>,
-) {
+) -> Vec<usize> {
     links.sort_by_key(|link| !link.is_used);
     gather_replicas(project, services, &links);
 
@@ -73,6 +74,7 @@ pub(crate) fn arrange(
     }
     sets.follow_other_applications(&mut leaders);
     notes.extend(sets.describe(&broken));
+    let set_of = sets.set_of;
 
     for (service, leaders) in services.iter_mut().zip(leaders) {
         service.stays_with = leaders;
@@ -82,6 +84,7 @@ pub(crate) fn arrange(
             client.options.extend_from_slice(entries(link));
         }
     }
+    set_of
 }
 
 fn entries(link: &Link) -> &[String] {
@@ -313,8 +316,11 @@ impl<'a> Sets<'a> {
 /// Whether both have data, and one's data can be on a node without the other's.
 fn have_different_storage(one: &Service, other: &Service) -> bool {
     let has_data = |service: &Service| service.is_pinned || !service.storage.is_empty();
+    // `storage_ties` keeps the storage of different applications together.
+    let is_tied = (one.is_foreign || other.is_foreign) && !one.is_pinned && !other.is_pinned;
     has_data(one)
         && has_data(other)
+        && !is_tied
         && !(one.is_pinned && other.is_pinned)
         && one.storage.is_disjoint(&other.storage)
 }

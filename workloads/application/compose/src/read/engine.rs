@@ -1,18 +1,21 @@
 //! Chooses the container engine.
 
 use application_workload::application::Definition;
+use application_workload::application::history::History;
 use application_workload::engine::Engine;
 
 use crate::document::naming::plain;
 use crate::host::Host;
-use crate::host::engines::Container;
+use crate::host::engines::{Container, Survey};
 use crate::input::{Options, Purpose};
 
 /// The engine for the services: the one that the user names, or else the one that the application has.
 pub(crate) fn choose(
     options: &Options,
     host: &Host,
+    survey: &Survey,
     previous: &Definition,
+    history: &History,
     project: &str,
 ) -> Engine {
     if let Some(engine) = options.engine {
@@ -25,18 +28,25 @@ pub(crate) fn choose(
         return Engine::Podman;
     }
 
+    if let Some(engine) = history.engine.as_deref().and_then(Engine::named) {
+        return engine;
+    }
+
     let has_only_docker =
         !(host.is_installed)(Engine::Podman) && (host.is_installed)(Engine::Docker);
-    if has_only_docker || is_taken_from_docker(options, project) {
+    if has_only_docker || is_taken_from_docker(survey, project) {
         Engine::Docker
     } else {
         Engine::Podman
     }
 }
 
-/// Whether `--replicated` takes over containers that Compose runs on Docker.
-fn is_taken_from_docker(options: &Options, project: &str) -> bool {
-    let (Some(_), Some(survey)) = (&options.replicated, options.survey) else { return false };
+/// Whether Compose has run the project on Docker.
+fn is_taken_from_docker(survey: &Survey, project: &str) -> bool {
     let is_on_docker = |one: &Container| Engine::named(&one.plain.engine) == Some(Engine::Docker);
-    survey().containers.iter().any(|one| plain(&one.project) == project && is_on_docker(one))
+    survey
+        .engines()
+        .containers
+        .iter()
+        .any(|one| plain(&one.project) == project && is_on_docker(one))
 }

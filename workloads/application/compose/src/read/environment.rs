@@ -74,6 +74,7 @@ impl Service {
             bail!("line {}: its env_file {path} does not exist; create it", item.line);
         }
         let text = common_fs::read_input(Path::new(&path)).map_err(|error| Fatal(error.into()))?;
+        project.variables.note_input(Path::new(&path));
         project.variables.charge_bytes(text.len()).map_err(Fatal)?;
 
         let values = if is_raw {

@@ -8,7 +8,7 @@ use resource_agents_agents::container_spec::{Content, FILES_MAX, File, PAYLOAD_M
 
 use super::error::Fatal;
 use crate::document::paths::absolute;
-use crate::document::values::{is_true, text};
+use crate::document::values::{MASK, is_true, text};
 use crate::document::yaml::YamlNode;
 use crate::model::project::Project;
 use crate::model::service::Service;
@@ -98,7 +98,9 @@ impl Service {
                 let name = item.text().or_else(|| text(item, "source")).unwrap_or_default();
                 let place =
                     || format!("line {}: the {} {name}", item.line, kind.trim_end_matches('s'));
-                let mut files = self.read_declared(project, kind, name).with_context(place)?;
+                let target = absolute(Path::new(directory), text(item, "target").unwrap_or(name));
+                let mut files =
+                    self.read_declared(project, kind, name, &target).with_context(place)?;
 
                 for file in &mut files {
                     let number = |key: &str| {
@@ -116,7 +118,6 @@ impl Service {
                     self.secrets.extend(contents.filter_map(|bytes| String::from_utf8(bytes).ok()));
                 }
 
-                let target = absolute(Path::new(directory), text(item, "target").unwrap_or(name));
                 ensure!(!target.contains(':'), "{}: its target contains a colon", place());
                 self.payload.mounts.insert(target, files);
             }
@@ -127,11 +128,40 @@ impl Service {
         Ok(())
     }
 
+    /// Reads what is to be stored for `target`. If this node lacks the path, as after a failover, the cluster's copy
+    /// stays.
+    pub(crate) fn read_stored_path(
+        &mut self,
+        project: &Project<'_>,
+        path: &Path,
+        target: &str,
+    ) -> anyhow::Result<Vec<File>> {
+        if path.try_exists().is_ok_and(|exists| !exists)
+            && let Some(files) = self.stored_files(project, target)
+        {
+            self.notes.push(format!(
+                "{} does not exist on this node, so {} keeps the copy that the cluster has",
+                path.display(),
+                self.name
+            ));
+            return Ok(files);
+        }
+
+        let files = read_tree(path, self.room())?;
+        project.variables.note_input(path);
+        Ok(files)
+    }
+
+    fn stored_files(&self, project: &Project<'_>, target: &str) -> Option<Vec<File>> {
+        project.stored_payload(&self.id)?.mounts.remove(target)
+    }
+
     fn read_declared(
-        &self,
+        &mut self,
         project: &Project<'_>,
         kind: &str,
         name: &str,
+        target: &str,
     ) -> anyhow::Result<Vec<File>> {
         let declared = project
             .declared(kind, name)
@@ -139,7 +169,8 @@ impl Service {
         declared.get("name").inspect(|name| name.accept());
 
         let content = if let Some(path) = text(declared, "file") {
-            return read_tree(Path::new(&absolute(&project.directory, path)), self.room());
+            let path = absolute(&project.directory, path);
+            return self.read_stored_path(project, Path::new(&path), target);
         } else if let Some(variable) = text(declared, "environment") {
             project
                 .variables
@@ -154,6 +185,10 @@ impl Service {
         } else {
             bail!("it has no file, environment or content");
         };
+        if content == MASK {
+            let stored = self.stored_files(project, target);
+            return stored.context("it is masked, and the cluster has no copy; write its content");
+        }
         Ok(vec![File {
             mode: 0o444,
             content: Some(Content::new(content.as_bytes())),

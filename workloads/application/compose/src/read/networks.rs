@@ -1,10 +1,12 @@
 //! The networks that a service joins.
 
 use anyhow::ensure;
+use cib_model::container::NETWORKS;
 use resource_agents_agents::container_spec::Network;
 
 use crate::document::values::{as_options, external_name, is_true, text, texts};
 use crate::document::yaml::YamlNode;
+use crate::input::Purpose;
 use crate::model::network::{INTERNAL, is_internal};
 use crate::model::project::Project;
 use crate::model::service::Service;
@@ -58,10 +60,29 @@ impl Service {
     }
 }
 
+/// Imports, and the deployments of release 0.5.0 and before, name the default network without `_default`. It keeps
+/// that name, because another one would restart all services, and cut off other applications.
+fn has_short_default_network(project: &Project<'_>) -> bool {
+    let deployed = project.previous.services.iter().filter_map(|one| one.parameter(NETWORKS));
+    let deployed: Vec<Network> = deployed
+        .flat_map(|json| serde_json::from_str::<Vec<Network>>(&json).unwrap_or_default())
+        .collect();
+    if deployed.iter().any(|network| network.name == format!("{}_{DEFAULT}", project.name)) {
+        return false;
+    }
+
+    let mut of_others = project.others.iter().flat_map(|other| &other.networks);
+    project.purpose == Purpose::Import
+        || !project.previous.services.is_empty()
+        || of_others.any(|network| network.external && network.name == project.name)
+}
+
 fn declared(project: &Project<'_>, key: &str) -> anyhow::Result<Network> {
-    // The default network keeps the name that it had in the imports of earlier releases.
-    let name =
-        if key == DEFAULT { project.name.clone() } else { format!("{}_{key}", project.name) };
+    let name = if key == DEFAULT && has_short_default_network(project) {
+        project.name.clone()
+    } else {
+        format!("{}_{key}", project.name)
+    };
     let mut network = Network { name, ..Network::default() };
 
     let Some(declared) = project.declared("networks", key) else {

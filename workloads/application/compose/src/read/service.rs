@@ -8,7 +8,7 @@ use common_text::words::{self, Dialect};
 
 use super::error::Fatal;
 use super::{extension, health, options};
-use crate::document::values::{is_true, text, texts};
+use crate::document::values::{MASK, is_true, text, texts};
 use crate::document::yaml::YamlNode;
 use crate::model::project::Project;
 use crate::model::service::{Condition, Ending, Need, Pull, Service};
@@ -48,19 +48,16 @@ fn replicas(project: &Project<'_>, service: &YamlNode) -> anyhow::Result<u32> {
     Ok(text.parse().unwrap_or(u32::MAX))
 }
 
-/// As in Compose, the tag `latest` is pulled each time.
-fn pull_policy(service: &YamlNode, image: &str) -> Pull {
+/// As in `docker compose up`, the tag `latest` is not special.
+fn pull_policy(service: &YamlNode) -> Pull {
     let policy = service.get("pull_policy");
     policy.inspect(|policy| {
         policy.expect(&["always", "never", "missing", "if_not_present", "build"])
     });
 
-    let last_part = image.rsplit('/').next().unwrap_or(image);
-    let is_latest = !last_part.contains([':', '@']) || last_part.ends_with(":latest");
     match policy.and_then(YamlNode::peek) {
         Some("never" | "build") => Pull::Never,
         Some("always") => Pull::Always,
-        _ if is_latest => Pull::Always,
         _ => Pull::Missing,
     }
 }
@@ -128,7 +125,7 @@ impl Service {
             id: project.id(name),
             line: part.line.clone(),
             image: image.to_owned(),
-            pull: pull_policy(part, image),
+            pull: pull_policy(part),
             replicas: replicas(project, part)?,
             options: options::read(part, project.quirks()),
             container_name: text(part, "container_name").map(str::to_owned),
@@ -147,7 +144,11 @@ impl Service {
         service.read_networks(project, part)?;
         service.read_ports(part);
         service.read_environment(project, part)?;
+        service.unmask_environment(project)?;
         service.read_mounts(project, part)?;
+        service.mounts_engine_socket = service.mounts.iter().any(|mount| {
+            mount.target.ends_with("/docker.sock") || mount.target.ends_with("/podman.sock")
+        });
         service.read_files(project, part)?;
         service.read_ending(part)?;
         service.read_placement(project, part).map_err(Fatal)?;
@@ -171,6 +172,18 @@ impl Service {
             }
         }
         Ok(service)
+    }
+
+    /// A file that the cluster has printed keeps its secrets.
+    fn unmask_environment(&mut self, project: &Project<'_>) -> anyhow::Result<()> {
+        for (name, value) in self.payload.environment.iter_mut().filter(|(_, value)| *value == MASK)
+        {
+            let stored = project.stored_payload(&self.id);
+            *value = stored.and_then(|mut stored| stored.environment.remove(name)).with_context(
+                || format!("the cluster has no value for its masked variable {name}; write one"),
+            )?;
+        }
+        Ok(())
     }
 
     /// Podman and Docker accept only a program as the entrypoint, so its arguments are prepended to the command.

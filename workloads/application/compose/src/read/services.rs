@@ -7,6 +7,7 @@ use cib_model::container::APPLICATION;
 
 use super::error::Fatal;
 use crate::document::naming::NAME_MAX;
+use crate::document::variables::Variables;
 use crate::document::yaml::YamlNode;
 use crate::input::Purpose;
 use crate::model::project::Project;
@@ -24,8 +25,6 @@ pub(crate) fn read(
     listed: &YamlNode,
     notes: &mut Vec<String>,
 ) -> anyhow::Result<Vec<Service>> {
-    let profiles = project.variables.get("COMPOSE_PROFILES").unwrap_or_default();
-    let profiles: BTreeSet<&str> = profiles.split(',').map(str::trim).collect();
     let mut services: Vec<Service> = Vec::new();
     let mut containers = 0_u32;
 
@@ -39,7 +38,7 @@ pub(crate) fn read(
             part.accept();
             notes.push(format!("line {line}: the service {name} is skipped: {why}"));
         };
-        if !is_enabled_by(part, &profiles) {
+        if !is_enabled(part, &project.variables) {
             skip("it only runs if COMPOSE_PROFILES includes one of its profiles");
             continue;
         }
@@ -109,8 +108,11 @@ fn ensure_available(project: &Project<'_>, service: &str) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Whether these profiles enable a service.
-fn is_enabled_by(service: &YamlNode, profiles: &BTreeSet<&str>) -> bool {
+/// Whether the active profiles enable a service.
+pub(crate) fn is_enabled(service: &YamlNode, variables: &Variables) -> bool {
+    let profiles = variables.get("COMPOSE_PROFILES").unwrap_or_default();
+    let profiles: BTreeSet<&str> = profiles.split(',').map(str::trim).collect();
+
     let own: Vec<&str> = service
         .get("profiles")
         .into_iter()

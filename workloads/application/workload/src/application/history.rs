@@ -29,6 +29,24 @@ pub struct History {
     /// Whether an import has changed the application since the latest revision.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_replaced: bool,
+    /// The files of the latest deployment from each node.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub project_files: BTreeMap<String, ProjectFiles>,
+    /// The pinned image of each removed service, and the engine. A service that returns to its data keeps them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub removed_images: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine: Option<String>,
+}
+
+/// The files of a project on one node, whose changes have no effect by themselves.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProjectFiles {
+    /// What a deployment has read, each with a fingerprint.
+    pub inputs: BTreeMap<String, String>,
+    /// The paths whose data is on the storage, each with the key of its copy in [`Replicated::paths`].
+    pub originals: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +58,9 @@ pub struct Revision {
     /// How it came about, such as `deployed`.
     pub origin: String,
     pub definition: Definition,
+    /// The merged Compose file, with secrets and the values of the environment masked; null if it is not known.
+    #[serde(skip_serializing_if = "serde_json::Value::is_null")]
+    pub file: serde_json::Value,
 }
 
 /// What later deployments remember. It outlasts the application, as the data does.
@@ -49,6 +70,15 @@ pub struct Replicated {
     /// The paths in the storage's directory that have the current data, each with the time since when, in seconds
     /// since the epoch. Nothing is copied there again.
     pub paths: BTreeMap<String, i64>,
+}
+
+impl Replicated {
+    /// Since when a path in the storage's directory has the current data.
+    pub fn since_s(&self, path: &str) -> Option<i64> {
+        let mut paths = self.paths.iter();
+        let enclosing = paths.find(|(own, _)| std::path::Path::new(path).starts_with(own));
+        enclosing.map(|(_, since_s)| *since_s)
+    }
 }
 
 /// The blocks, each with the name of its application.
@@ -95,11 +125,59 @@ impl History {
             at_s,
             origin: origin.to_owned(),
             definition: definition.clone(),
+            file: serde_json::Value::Null,
         });
         while self.revisions.len() > REVISIONS_MAX
             || (self.revisions.len() > 2 && self.to_json().len() > SIZE_MAX)
         {
             self.revisions.remove(0);
+        }
+    }
+
+    /// Records what the latest revision was made from.
+    pub(crate) fn note_files(
+        &mut self,
+        file: &serde_json::Value,
+        project_files: Option<&(String, ProjectFiles)>,
+    ) {
+        let Some(latest) = self.revisions.last_mut() else {
+            self.project_files.clear();
+            return;
+        };
+        if !file.is_null() {
+            latest.file = file.clone();
+        }
+        self.project_files.extend(project_files.cloned());
+    }
+
+    /// An application without data leaves no history behind.
+    fn has_data(&self) -> bool {
+        !self.data.is_empty() || self.replicated.is_some()
+    }
+
+    pub(crate) fn note_engine(&mut self, definition: &Definition) {
+        if self.has_data()
+            && let Some(service) = definition.services.first()
+        {
+            self.engine = Some(service.runtime());
+        }
+    }
+
+    /// Keeps the images of the services that `wanted` lacks.
+    pub(crate) fn note_removed(&mut self, previous: &Definition, wanted: &Definition) {
+        self.removed_images.retain(|id, _| wanted.get(id).is_none());
+        if wanted.services.is_empty() {
+            self.note_engine(previous);
+        }
+
+        let has_data = |service: &Service| !service.data_sources().is_empty();
+        if !self.has_data() && !previous.services.iter().any(has_data) {
+            return;
+        }
+        for service in previous.services.iter().filter(|one| wanted.get(&one.id).is_none()) {
+            if service.image().contains('@') && self.removed_images.len() < PATHS_MAX {
+                self.removed_images.insert(service.id.clone(), service.image());
+            }
         }
     }
 

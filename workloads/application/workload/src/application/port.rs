@@ -36,6 +36,11 @@ impl HostPort {
         own.find(|port| others.iter().any(|other| port.overlaps(other)))
     }
 
+    /// `None` for all addresses.
+    pub fn address(&self) -> Option<IpAddr> {
+        self.address
+    }
+
     pub fn is_loopback(&self) -> bool {
         self.address.is_some_and(|address| address.is_loopback())
     }

@@ -20,6 +20,19 @@ pub fn address_id(bundle: &str) -> String {
     format!("{bundle}-address")
 }
 
+/// The beginning of the ids of the colocations between storage resources that a service brings along.
+pub fn storage_tie_prefix(bundle: &str) -> String {
+    format!("{CONSTRAINT_PREFIX}{bundle}.storage-tie.")
+}
+
+/// The colocations between storage resources, each with the service that it belongs to.
+pub fn storage_ties(cib: &Doc) -> impl Iterator<Item = (&str, Node<'_>)> {
+    constraints(cib).filter_map(|constraint| {
+        let rest = constraint.attr("id")?.strip_prefix(CONSTRAINT_PREFIX)?;
+        Some((rest.split_once(".storage-tie.")?.0, constraint))
+    })
+}
+
 fn constraints(cib: &Doc) -> impl Iterator<Item = Node<'_>> {
     cib_model::section(cib.root(), "constraints").into_iter().flat_map(Node::children)
 }
@@ -121,6 +134,7 @@ impl Service {
             }
         };
         let mut own: Vec<Node<'_>> = constraints(cib).filter(is_own).collect();
+        own.extend(storage_ties(cib).filter(|(owner, _)| *owner == id).map(|(_, tie)| tie));
         own.sort_by_key(|constraint| constraint.attr("id"));
 
         let mut doc = Doc::new("service");
@@ -404,6 +418,11 @@ fn replace_or_append(doc: &mut Doc, parent: NodeId, element: Node<'_>) {
 
 /// Deletes a constraint, or a resource together with everything that refers to it.
 pub fn delete(cib: &mut Doc, id: &str) {
+    let ties = storage_ties(cib).filter(|(owner, _)| *owner == id);
+    for tie in Vec::from_iter(ties.map(|(_, tie)| tie.id())) {
+        cib.detach(tie);
+    }
+
     let sections = ["resources", "constraints"].map(|name| cib_model::section(cib.root(), name));
     let is_it = |one: &Node<'_>| one.attr("id") == Some(id) && one.name() != "resource_ref";
     let found =

@@ -207,7 +207,7 @@ impl Copying {
     /// The application stays on the copy.
     pub(super) fn retire(&mut self) -> Action {
         self.stage = Stage::Retiring;
-        Action::new("Leaving the original data in place")
+        Action::new("Taking the original data out of service")
     }
 
     /// The application returns to the origins.
@@ -233,10 +233,10 @@ impl Copying {
             None if seen.online.contains(node) && age.elapsed.as_secs() < JOB_S => {
                 return Some(Step::wait(u64::MAX, ""));
             }
+            None if self.stage == Stage::Retiring => format!(
+                "{node} did not answer, so remove the plain containers there and rename the outdated data yourself"
+            ),
             None if relocation.containers.is_empty() => String::new(),
-            None if self.stage == Stage::Retiring => {
-                format!("{node} did not answer, so remove the plain containers there yourself")
-            }
             None => format!("{node} did not answer, so start the plain containers there yourself"),
         };
         self.stage = Stage::Ended;

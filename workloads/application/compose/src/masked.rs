@@ -1,0 +1,193 @@
+//! The Compose file that the cluster keeps for a revision, and prints.
+//!
+//! It is stored in the CIB, so it has no value of the environment, and no secret that can be recognized. A printed
+//! file can be deployed again: a masked variable or config keeps the value that the cluster has.
+
+use std::fmt::Write;
+
+use anyhow::ensure;
+use cib_model::{HIDDEN, redaction};
+use resource_agents_agents::container_spec::Payload;
+use serde_json::{Map, Value};
+
+use crate::document::values::MASK;
+use crate::document::yaml::YamlNode;
+use crate::model::project::Project;
+use crate::model::service::Service;
+
+/// A larger file is not kept, because the CIB has it once for each revision.
+const SIZE_MAX: usize = 64 << 10;
+
+/// Keys of a service that have had their effect.
+const RESOLVED: [&str; 3] = ["env_file", "environment", "profiles"];
+
+/// The merged file with the services that run; null if it is too large.
+pub(crate) fn file(project: &Project<'_>, services: &[Service]) -> Value {
+    let mut root = project.root.to_json();
+    let listed = root["services"].take();
+    let Some(top) = root.as_object_mut() else { return Value::Null };
+    top.retain(|key, _| ["configs", "networks", "secrets", "volumes"].contains(&key.as_str()));
+
+    let mut secrets = Vec::new();
+    let variables = services.iter().flat_map(|service| &service.payload.environment);
+    for (name, value) in variables.chain(&project.variables.known) {
+        // The shell's working directory only has the name of a secret.
+        if !name.ends_with("PWD") || !value.starts_with('/') {
+            secrets.extend(redaction::secrets_in(name, value));
+        }
+    }
+    for text in services.iter().flat_map(|service| &service.secrets) {
+        secrets.extend(redaction::secrets_in("secret", text.trim()));
+    }
+    for (_, section) in top {
+        mask("", section, &secrets);
+    }
+
+    for service in services {
+        let mut settings = listed[&service.name].as_object().cloned().unwrap_or_default();
+        if service.is_built {
+            // The arguments of a build may be secret, and only its presence has an effect.
+            settings.insert("build".to_owned(), ".".into());
+        }
+        settings.retain(|key, _| {
+            let is_extension = key.starts_with("x-") && key != "x-systole";
+            !is_extension && !RESOLVED.contains(&key.as_str())
+        });
+
+        let mut settings = Value::Object(settings);
+        mask("", &mut settings, &secrets);
+        if !service.payload.environment.is_empty() {
+            let names = service.payload.environment.keys();
+            settings["environment"] = names.map(|name| (name.clone(), MASK)).collect();
+        }
+        root["services"][&service.name] = settings;
+    }
+    root["name"] = project.name.as_str().into();
+
+    if root.to_string().len() > SIZE_MAX { Value::Null } else { root }
+}
+
+/// Masks the secrets in the value of a key. The depth is limited by the YAML reader.
+fn mask(key: &str, value: &mut Value, secrets: &[String]) {
+    match value {
+        Value::Object(entries) => {
+            for (inner_key, inner) in entries {
+                if !is_name(inner_key) {
+                    mask(inner_key, inner, secrets);
+                }
+            }
+        }
+        Value::Array(items) => {
+            for item in items {
+                mask("", item, secrets);
+            }
+        }
+        Value::String(text) if key == "content" => MASK.clone_into(text),
+        Value::String(text) => {
+            let mut shown = redaction::word(&redaction::value(key, text));
+            if shown != *text {
+                shown = shown.replace(HIDDEN, MASK);
+            }
+            for secret in secrets {
+                shown = shown.replace(secret, MASK);
+            }
+            *text = shown;
+        }
+        _ => {}
+    }
+}
+
+/// Whether a key has names or paths. A weak password, such as `postgres`, must not garble those.
+fn is_name(key: &str) -> bool {
+    [
+        "container_name",
+        "depends_on",
+        "file",
+        "image",
+        "name",
+        "networks",
+        "ports",
+        "secrets",
+        "source",
+        "target",
+        "user",
+        "volumes",
+    ]
+    .contains(&key)
+}
+
+/// Fails if a printed file has a mask whose value the cluster cannot put back.
+pub(crate) fn ensure_complete(node: &YamlNode) -> anyhow::Result<()> {
+    fn has_mask(value: &Value) -> bool {
+        match value {
+            Value::String(text) => text.contains(MASK),
+            Value::Array(items) => items.iter().any(has_mask),
+            Value::Object(entries) => entries.iter().any(|(key, inner)| {
+                !["content", "environment"].contains(&key.as_str()) && has_mask(inner)
+            }),
+            _ => false,
+        }
+    }
+
+    ensure!(
+        !has_mask(&node.to_json()),
+        "the file has {MASK} outside of an environment or a config; write the secret in its place"
+    );
+    Ok(())
+}
+
+/// A stored file as YAML. `payload_of` yields the environment of a service by its name, if the user may read that.
+pub fn print_file(stored: &Value, payload_of: &dyn Fn(&str) -> Option<Payload>) -> String {
+    let mut file = stored.clone();
+    let mut environments = Vec::new();
+    for name in stored["services"].as_object().into_iter().flat_map(Map::keys) {
+        environments.extend(payload_of(name).map(|payload| (name, payload.environment)));
+    }
+
+    let all = environments.iter().flat_map(|(_, environment)| environment);
+    let secrets = Vec::from_iter(all.flat_map(|(name, value)| redaction::secrets_in(name, value)));
+    for (service, environment) in &environments {
+        for (name, value) in environment {
+            let is_secret = redaction::value(name, value) != *value
+                || secrets.iter().any(|secret| value.contains(secret));
+            if !is_secret {
+                file["services"][service]["environment"][name] = value.as_str().into();
+            }
+        }
+    }
+
+    let mut text = String::new();
+    write_yaml(&mut text, &file, 0);
+    text.trim_start().to_owned() + "\n"
+}
+
+/// Writes a value after its key or dash.
+fn write_yaml(out: &mut String, value: &Value, depth: usize) {
+    let indent = "  ".repeat(depth);
+    match value {
+        Value::Object(entries) if !entries.is_empty() => {
+            for (key, inner) in entries {
+                let _ = write!(out, "\n{indent}{}:", scalar(key));
+                write_yaml(out, inner, depth + 1);
+            }
+        }
+        Value::Array(items) if !items.is_empty() => {
+            for item in items {
+                let _ = write!(out, "\n{indent}-");
+                write_yaml(out, item, depth + 1);
+            }
+        }
+        // Variables have been substituted already.
+        Value::String(text) => *out += &format!(" {}", scalar(&text.replace('$', "$$"))),
+        Value::Null => {}
+        other => *out += &format!(" {other}"),
+    }
+}
+
+/// Quotes whatever YAML could take for something other than this text.
+fn scalar(text: &str) -> String {
+    let is_keyword = ["null", "no", "off", "on", "yes"].contains(&text.to_lowercase().as_str());
+    let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/')
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c));
+    if is_plain && !is_keyword { text.to_owned() } else { Value::from(text).to_string() }
+}
