@@ -6,7 +6,7 @@ use std::path::Path;
 
 use admin_ops::shared::corosync_conf::CONF;
 use admin_ops::writing::trial::probes::Probe;
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, anyhow, ensure};
 use membership_conf::{Config, parse_named};
 use serde::{Deserialize, Serialize};
 
@@ -55,13 +55,29 @@ struct Offer {
     resource_probes: Vec<Probe>,
 }
 
+/// A host has answered that it has not installed its files.
+#[derive(Debug)]
+pub struct Declined {
+    name: String,
+    reason: String,
+}
+
+impl std::fmt::Display for Declined {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Declined { name, reason } = self;
+        write!(f, "{name} could not join: {reason}\nCorrect that, and run the command again")
+    }
+}
+
+impl std::error::Error for Declined {}
+
 fn send_offer(guest: &mut Channel, offer: anyhow::Result<Offer>) -> anyhow::Result<()> {
     guest.send(&offer.as_ref().map_err(|error| format!("{error:#}")))?;
     let name = offer?.grant.name;
     let again = "the node may not have received its files; run the command again";
     let written: Result<(), String> = guest.receive().context(again)?;
     if let Err(reason) = written {
-        bail!("{name} could not join: {reason}\nCorrect that, and run the command again");
+        return Err(Declined { name, reason }.into());
     }
     Ok(())
 }

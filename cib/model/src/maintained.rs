@@ -29,6 +29,10 @@ impl<'a> RecordedNode<'a> {
         self.0.attr("id")
     }
 
+    pub fn name(self) -> Option<&'a str> {
+        self.0.attr("uname")
+    }
+
     /// Whether this is a remote node, whose id is its name.
     pub fn is_remote(self) -> bool {
         self.0.attr("remote_node") == Some("true")

@@ -164,6 +164,8 @@ pub(crate) fn breaches(
         if let Some(new) = present.get(&(needs.noun, &needs.name)) {
             findings.extend(lost_constraints(needs, &old_index, &new_index));
             findings.extend(changed_settings(needs, new));
+        } else {
+            findings.extend(disguise(needs, after));
         }
 
         let breach = |finding| Breach { noun: needs.noun, name: needs.name.clone(), finding };
@@ -189,6 +191,13 @@ fn partial_deletion(needs: &Needs, before: &Doc, after: &Doc) -> Option<Finding>
 
     let what = format!("{} cannot work without {}", needs.title(), deleted.join(" and "));
     Some(needs.breach(what, &needs.how_to_delete))
+}
+
+/// The resources of a service stay, but would no longer be recognized as that service, and so lose all protection.
+fn disguise(needs: &Needs, after: &Doc) -> Option<Finding> {
+    edit::resource(after, needs.parts.first()?)?;
+    let what = format!("{} would no longer be part of {}", needs.subject(), needs.title());
+    Some(needs.breach(what, &needs.how_to_change))
 }
 
 fn lost_constraints(needs: &Needs, before: &Index<'_>, after: &Index<'_>) -> Option<Finding> {

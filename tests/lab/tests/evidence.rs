@@ -180,3 +180,33 @@ fn a_new_resource_is_tried_on_all_nodes_first() {
     assert!(output.contains("could not be tried on node2: it is offline"), "{output}");
     assert!(cluster.must("node1", "config show").contains("primitive other"));
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn another_agent_and_a_lifted_restriction_of_probes_are_tried_first() {
+    let cluster = pair("first-probes");
+    cluster.sh("node2", "touch /run/app.broken").unwrap();
+    let import = |xml: &str| {
+        let command =
+            format!("echo '{xml}' >/run/app.xml; systole import /run/app.xml --yes 2>&1; true");
+        cluster.sh("node1", &command).unwrap()
+    };
+    let app = r#"<primitive id="app" class="ocf" provider="site" type="own"/>"#;
+    let objection = "its probe fails on node2: the card is on fire";
+
+    cluster
+        .sh("node1", "touch /run/app.conf; systole resource create app ocf:systole:dummy --wait")
+        .unwrap();
+    let refusal = import(app);
+    assert!(refusal.contains(objection), "{refusal}");
+
+    cluster.sh("node1", "systole resource delete app && crm_resource --wait").unwrap();
+    let ban = r#"<rsc_location id="ban" rsc="app" node="node2" score="-INFINITY" resource-discovery="never"/>"#;
+    import(&format!("{app}{ban}"));
+    cluster.sh("node1", "crm_resource --wait").unwrap();
+    let refusal = cluster.must_fail("node1", "constraint delete ban");
+    assert!(refusal.contains(objection), "{refusal}");
+
+    cluster.sh("node2", "rm /run/app.broken").unwrap();
+    cluster.sh("node1", "systole constraint delete ban").unwrap();
+}

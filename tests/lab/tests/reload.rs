@@ -259,6 +259,7 @@ fn a_host_that_runs_a_managed_service_joins_only_by_force() {
     let refusal = join("");
     assert!(refusal.contains(objection) && refusal.contains("--force"), "{refusal}");
     cluster.sh("node4", &format!("test ! -e {CONF}")).unwrap();
+    assert!(!cluster.sh("node2", &format!("cat {CONF}")).unwrap().contains("node4"));
 
     let forced = join("--force");
     assert!(forced.contains(objection) && forced.contains("configured as node4"), "{forced}");

@@ -108,6 +108,17 @@ fn a_database_of_an_earlier_release_is_complete_and_protected() {
         replaced(&cib, "name=\"promotable\" value=\"true\"", "name=\"promotable\" value=\"false\"");
     assert!(refusals(&cib, &demoted).contains("number of primaries"));
     assert_eq!((refusals(&demoted, &cib), unmet(&demoted).len()), (String::new(), 1));
+
+    let mut by_default = cib.clone();
+    let configuration = cib.root().child("configuration").unwrap().id();
+    let defaults = by_default.append_with(configuration, "rsc_defaults", &[]);
+    let set = by_default.append_with(defaults, "meta_attributes", &[("id", "defaults")]);
+    by_default.append_with(
+        set,
+        "nvpair",
+        &[("id", "two"), ("name", "promoted-max"), ("value", "2")],
+    );
+    assert!(refusals(&cib, &by_default).contains("number of primaries"));
 }
 
 #[test]
@@ -238,6 +249,13 @@ fn an_application_keeps_the_constraints_and_paths_of_its_deployment() {
         "{text}"
     );
     assert_eq!(refusals(&moved(&cib), &cib), "");
+
+    let mut unmounted = cib.clone();
+    let storage = cib.root().descendants().find(|one| one.name() == "storage").unwrap().id();
+    unmounted.detach(storage);
+    assert!(refusals(&cib, &unmounted).contains("from /srv/db to nothing"));
+    let disowned = with_parameter(&cib, "shop-db", "application", "other");
+    assert!(refusals(&cib, &disowned).contains("no longer be part of the application shop"));
 
     let mut imported_again = unpinned(&cib);
     History::note_import(&mut imported_again, "shop");

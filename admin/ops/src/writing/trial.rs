@@ -31,11 +31,16 @@ pub fn add_objections(
     before: &Doc,
     after: &Doc,
 ) -> anyhow::Result<()> {
-    let has_same_resources = match (resources_of(before), resources_of(after)) {
+    let is_same = |section: &str| match (
+        cib_model::section(before.root(), section),
+        cib_model::section(after.root(), section),
+    ) {
         (Some(old), Some(new)) => old.is_written_as(new),
-        (_, new) => new.is_none(),
+        (old, new) => old.is_none() && new.is_none(),
     };
-    if !cluster.is_live() || has_same_resources || !review.refusals.is_empty() {
+    let may_cause_probes =
+        !is_same("resources") || (probes::restricts_discovery(before) && !is_same("constraints"));
+    if !cluster.is_live() || !may_cause_probes || !review.refusals.is_empty() {
         return Ok(());
     }
     if !cib_schema::validate(after).is_empty() {

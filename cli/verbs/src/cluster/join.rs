@@ -122,7 +122,8 @@ fn ensure_harmless(resource_probes: &[Probe], is_forced: bool, json: bool) -> an
     }
     ensure!(
         trial.objections.is_empty(),
-        "{}\nThis host was not changed; use 'systole cluster join --force' to join anyway",
+        "{}\nThis host was not changed. The token is used up, so invite it again; with that token, 'systole cluster \
+         join --force' joins anyway",
         trial.objections.join("\n")
     );
     Ok(())

@@ -11,6 +11,7 @@ use admin_ops::state::status::view_of;
 use admin_ops::writing::trial::probes;
 use anyhow::ensure;
 use clap::{Args, Subcommand};
+use common_text::command;
 use crm_api::Request;
 
 use super::abandon::{IfPowered, Plan};
@@ -133,7 +134,7 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
     let node = verb.node()?;
     let file = Path::new(CONF);
     // Validate now, so that errors are reported here and not on the joining node.
-    text_with(file, &node)?;
+    let (_, is_new) = text_with(file, &node)?;
     let mut guest = verb.offer.wait(session, &node.name)?;
     let resource_probes =
         if node.votes_only { Vec::new() } else { probes::for_new_node(session, &node.name)? };
@@ -141,7 +142,20 @@ fn add(session: &mut Session, verb: &Add) -> anyhow::Result<()> {
     // The joining node is told the result, also if it is an error.
     let granted =
         configure_node(session, verb, &node).and_then(|text| join::grant(&node.name, text));
-    join::send_grant(&mut guest, granted, resource_probes)?;
+    if let Err(error) = join::send_grant(&mut guest, granted, resource_probes) {
+        // The vote of a node that never comes would count against the quorum.
+        if is_new
+            && error.is::<join::Declined>()
+            && let Err(problem) = withdraw(session, &node.name)
+        {
+            session.warn(&format!(
+                "{} still counts for the quorum ({problem:#}); unless it will join, run {}",
+                node.name,
+                command!("systole cluster node remove {}", node.name)
+            ));
+        }
+        return Err(error);
+    }
 
     let text = format!(
         "{} received its files. It becomes a member once its daemon is started.",
@@ -167,6 +181,18 @@ fn configure_node(session: &mut Session, verb: &Add, node: &NewNode) -> anyhow::
         sites::place(session, &node.name, site)?;
     }
     Ok(text)
+}
+
+/// Undoes [`configure_node`] for a node that has never been a member.
+fn withdraw(session: &mut Session, name: &str) -> anyhow::Result<()> {
+    wait_until_known(session, name)?;
+    let (text, config) = files::read(Path::new(CONF))?;
+    let text = conf::without_node(&text, &config, name)?;
+    session.ask(Request::Reload { text: Some(text), new_key: false })?;
+
+    admin_base::nodes::purge(name).map_err(|error| anyhow::anyhow!("{}", error.text))?;
+    note(session.json, &format!("{name} was taken out of the configuration again."));
+    Ok(())
 }
 
 /// Waits until the daemon lists a new node, which it does shortly after the ring has adopted the file.

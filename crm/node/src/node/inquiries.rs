@@ -10,6 +10,7 @@ mod replies;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cib_model::{RecordedNode, base_name};
 use crm_api::inquiry::{Answer, CALLS_MAX, Call, Encoded, Question, Silence};
 use crm_api::watchdog::State;
 use crm_api::{LogSelection, exit};
@@ -145,8 +146,8 @@ impl Node {
                 Some(Call { operation, .. }) => Err((
                     exit::USAGE,
                     format!(
-                        "cannot run {} of {} outside the scheduler: only a resource that is not \
-                         configured can be probed there",
+                        "cannot run {} of {} outside the scheduler: only a resource that is new \
+                         to a node can be probed there",
                         operation.action, operation.resource
                     ),
                 )),
@@ -156,10 +157,25 @@ impl Node {
         }
     }
 
-    /// A configured resource is probed only by the executor, because agents do not expect concurrent calls.
+    /// Once the executor has a resource on a node, only it calls that agent, which does not expect concurrent calls.
     fn is_harmless(&self, call: &Call) -> bool {
-        let id = cib_model::base_name(&call.operation.resource);
-        call.is_survey() || (call.is_probe() && self.cib().root().find_id(id).is_none())
+        if !call.is_probe() {
+            return call.is_survey();
+        }
+        let Call { node, operation } = call;
+        let id = base_name(&operation.resource);
+        if self.cib().root().find_id(id).is_none() {
+            return true;
+        }
+
+        let mut states = RecordedNode::all(self.cib().root());
+        let Some(state) = states.find(|state| state.name() == Some(node)) else { return true };
+        let agent = &operation.agent;
+        !state.history().iter().any(|(known, record)| {
+            base_name(known) == id
+                && (&record.class, &record.provider, &record.agent)
+                    == (&agent.class, &agent.provider, &agent.name)
+        })
     }
 
     /// Calls concern only the nodes that they name, but any member may be connected to a remote node.

@@ -190,7 +190,9 @@ fn the_remedies_for_tables_roles_and_physical_slots_work() {
     let primary = db.wait_redundant();
     for sql in [
         r#"create unlogged table "Odd Name" as select repeat('x', 10)::text as text"#,
-        "create unlogged table unused (number int primary key)",
+        "create unlogged table unused (number serial primary key)",
+        "create unlogged sequence tickets; select nextval('tickets')",
+        "select pg_create_physical_replication_slot('remote', true)",
         r#"create role "Bulk Loader"; alter role "Bulk Loader" set synchronous_commit = off"#,
         "select pg_create_physical_replication_slot('backup', true)",
     ] {
@@ -199,8 +201,10 @@ fn the_remedies_for_tables_roles_and_physical_slots_work() {
 
     let table = wait_until_named(&db, "table-unlogged", "Odd Name");
     let role = wait_until_named(&db, "commits-unreplicated", "Bulk Loader");
-    let slot = wait_until_named(&db, "slot-unreplicated", "backup");
-    assert_eq!(named(&db, "table-unlogged").len(), 1);
+    let slot = wait_until_named(&db, "slot-unreplicated", "slot backup");
+    let other_slot = wait_until_named(&db, "slot-unreplicated", "slot remote");
+    let sequence = wait_until_named(&db, "table-unlogged", "tickets");
+    assert_eq!(named(&db, "table-unlogged").len(), 2);
     assert_mentions(&db.must_fail(&primary, "database switchover pg"), &["Odd Name", "backup"]);
 
     db.must(&primary, "database restart pg");
@@ -208,12 +212,35 @@ fn the_remedies_for_tables_roles_and_physical_slots_work() {
 
     db.must_sql(&primary, statement_of(&table));
     db.must_sql(&primary, statement_of(&role));
+    db.must_sql(&primary, statement_of(&sequence));
     db.must_sh(&primary, statement_of(&slot));
+    db.must_sh(&primary, statement_of(&other_slot));
     db.until("nothing is at stake", || db.status()["risks"] == serde_json::json!([]));
 
     db.must(&primary, "database switchover pg");
     let successor = db.wait_redundant();
     assert_eq!(db.must_sql(&successor, r#"select count(*) from "Odd Name""#), "1");
-    let slots = "select count(*) from pg_replication_slots where slot_name = 'backup'";
-    assert_eq!(db.must_sql(&successor, slots), "1");
+    let slots = "select count(*) from pg_replication_slots where slot_name in ('backup', 'remote')";
+    assert_eq!(db.must_sql(&successor, slots), "2");
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn settings_with_which_the_primary_could_not_start_again_are_refused() {
+    let db = start("db-unstartable", 2, "");
+    let primary = db.wait_redundant();
+    db.must(&primary, "database set pg wal_level=logical max_prepared_transactions=5");
+    let primary = db.wait_redundant();
+    db.must_sql(&primary, "select pg_create_logical_replication_slot('capture', 'pgoutput')");
+    db.must_sql(&primary, "begin; create table kept (); prepare transaction 'open'");
+
+    assert_mentions(
+        &db.must_fail(&primary, "database set pg wal_level=replica"),
+        &["slot capture"],
+    );
+    assert_mentions(
+        &db.must_fail(&primary, "database set pg max_prepared_transactions=0"),
+        &["pg_prepared_xacts"],
+    );
+    assert_eq!(db.wait_redundant(), primary);
 }

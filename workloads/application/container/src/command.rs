@@ -350,7 +350,8 @@ impl Runtime for Command {
         const SETTINGS: &str = "{{.Config.StopSignal}},{{.HostConfig.RestartPolicy.Name}}";
 
         // The engine also accepts a prefix of an id as a name, so the result may be about another container.
-        let identity = if could_be_id(name) { " {{.Id}} {{.Name}}" } else { "" };
+        // With `.Id`, Docker would evaluate the whole template on its raw JSON, which lacks unset fields.
+        let identity = if could_be_id(name) { " {{.ID}} {{.Name}}" } else { "" };
         let format = format!("{STATE}{identity};{SETTINGS}");
 
         let output = self.call(&["container", "inspect", "--format", &format, name])?;

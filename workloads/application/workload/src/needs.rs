@@ -74,8 +74,13 @@ fn data_paths(
     let mut with_data = data_targets(service);
     with_data.extend(revised.into_iter().flat_map(|(_, revised)| data_targets(revised)));
 
+    let mut mounts = sources(service);
+    for target in &with_data {
+        mounts.entry(target.clone()).or_insert_with(|| "nothing".to_owned());
+    }
+
     let mut all = Vec::new();
-    for (target, source) in sources(service) {
+    for (target, source) in mounts {
         let expected = revised.and_then(|(revision, revised)| {
             let value = sources(revised).remove(&target)?;
             let restore = command!("systole app rollback {} --to {}", application, revision.number);

@@ -22,6 +22,7 @@ use crate::config::Config;
 use crate::directory::CONTROL_FILE;
 use crate::installation::{Installation, reason};
 use crate::logins::Logins;
+use crate::observe::QUERY_TIME;
 use crate::settings::{self, AUTO_FILE, Replication};
 use crate::sql::{Connection, Error};
 use crate::{aside, processes, untrusted};
@@ -253,6 +254,39 @@ impl<'a> Trial<'a> {
             if value < minimum {
                 bail!("{name}={value} is too low for {purpose}: use at least {minimum}");
             }
+        }
+        self.check_contents()
+    }
+
+    /// The real server refuses to start with settings that its logical slots or prepared transactions do not fit.
+    fn check_contents(&self) -> anyhow::Result<()> {
+        // A server that does not run has no primary role to lose by a failed start.
+        let Ok(sql) = Connection::open(self.real, QUERY_TIME) else { return Ok(()) };
+        let query = "select (select min(slot_name) from pg_replication_slots where slot_type = 'logical' and not temporary),
+                            (select count(*) from pg_prepared_xacts)";
+        let answer = sql.query(query, QUERY_TIME);
+        sql.close();
+        let Ok([logical_slot, prepared]) =
+            <[String; 2]>::try_from(answer.unwrap_or_default().concat())
+        else {
+            return Ok(());
+        };
+
+        if !logical_slot.is_empty() && self.setting("wal_level")? != "logical" {
+            bail!(
+                "the logical slot {logical_slot} needs wal_level=logical: drop all such slots first"
+            );
+        }
+        let prepared: usize = prepared.parse().unwrap_or(0);
+        if prepared > 0
+            && self
+                .setting("max_prepared_transactions")?
+                .parse()
+                .is_ok_and(|limit: usize| limit < prepared)
+        {
+            bail!(
+                "max_prepared_transactions is too low for the {prepared} in pg_prepared_xacts: end those first"
+            );
         }
         Ok(())
     }

@@ -97,6 +97,8 @@ pub enum Origin {
 pub enum Table {
     /// The names are quoted for SQL, and that of the table has its schema.
     Named { database: String, name: String },
+    /// After a promotion it begins again, and repeats its values.
+    Sequence { database: String, sequence: String },
     /// Its database could not be asked for the name, or its creation is not committed yet.
     Unnamed { file: String },
 }

@@ -40,8 +40,16 @@ impl Table {
             Table::Named { database, name } => {
                 format!("the unlogged table {name} in the database {database}")
             }
+            Table::Sequence { database, sequence } => {
+                format!("the unlogged sequence {sequence} in the database {database}")
+            }
             Table::Unnamed { file } => format!("the unlogged table in the file {file}"),
         }
+    }
+
+    fn describe_contents(&self) -> String {
+        let contents = if matches!(self, Table::Sequence { .. }) { "position" } else { "rows" };
+        format!("the {contents} of {}", self.describe())
     }
 }
 
@@ -69,7 +77,7 @@ impl Database {
             Some(stakes) => {
                 has_more = (stakes.slots.has_more && !lost.is_empty()) || stakes.unlogged.has_more;
                 let tables = stakes.unlogged.items.iter();
-                lost.extend(tables.map(|table| format!("the rows of {}", table.describe())));
+                lost.extend(tables.map(Table::describe_contents));
             }
             // Release 0.5.0 does not name a slot that a consumer has created, but shows that one is in use.
             None if primary.details.subscribers_at.is_some() && slots.is_empty() => {
@@ -168,8 +176,16 @@ impl Database {
         let name = &slot.name;
         if slot.is_physical {
             let declared = self.declared_slots.split(',').map(str::trim);
-            let all: Vec<&str> =
-                declared.filter(|item| !item.is_empty()).chain([&**name]).collect();
+            let mut all: Vec<&str> = declared.filter(|item| !item.is_empty()).collect();
+
+            // The command replaces the list, so the remedies for several slots must not undo each other.
+            let present = self.primary().and_then(|(_, primary)| primary.details.stakes.as_ref());
+            let present = present.into_iter().flat_map(|stakes| &stakes.slots.items);
+            for other in present.filter(|other| other.is_physical).chain([slot]) {
+                if !all.iter().any(|item| item.split(':').next() == Some(&other.name)) {
+                    all.push(&other.name);
+                }
+            }
             let words = ["database", "set", &self.id, &format!("slots={}", all.join(","))];
             return Remedy::run("To keep it on all nodes, run", Command::of_workload(&words, None));
         }
@@ -198,20 +214,24 @@ impl Database {
             format!("ALTER_REPLICATION_SLOT \"{name}\" (FAILOVER true)"),
         ]);
         Remedy::repair(format!(
-            "To have PostgreSQL copy it, stop its consumer, run {alter} on the primary, and start the consumer. For a \
-             subscription, disable it and use 'ALTER SUBSCRIPTION ... SET (failover = true)' instead"
+            "To have PostgreSQL copy it, stop its consumer, run {alter} on the primary as the server's user, \
+             and start the consumer. For a subscription, disable it and use 'ALTER SUBSCRIPTION ... SET (failover = true)' instead"
         ))
         .naming(&alter)
     }
 
     fn unlogged_risk(&self, table: &Table) -> Problem {
         let id = &self.id;
-        let cause = format!("A change of the primary of {id} would empty {}", table.describe());
+        let effect = if matches!(table, Table::Sequence { .. }) { "reset" } else { "empty" };
+        let cause = format!("A change of the primary of {id} would {effect} {}", table.describe());
         let remedy = match table {
             Table::Named { database, name } => {
                 format!(
                     "To keep its rows, run 'ALTER TABLE {name} SET LOGGED' in the database {database}"
                 )
+            }
+            Table::Sequence { database, sequence } => {
+                format!("Run 'ALTER SEQUENCE {sequence} SET LOGGED' in the database {database}")
             }
             Table::Unnamed { .. } => {
                 "To keep its rows, find it with oid2name, and run 'ALTER TABLE ... SET LOGGED'"

@@ -144,8 +144,14 @@ fn settings(id: &str, clone: &str, primitive: Node<'_>) -> Vec<Setting> {
 fn one_primary(clone: &str, primitive: Node<'_>) -> Setting {
     let mut lineage = std::iter::successors(primitive.parent(), |element| element.parent());
     let parent = lineage.find(|element| matches!(element.name(), "clone" | "master"));
+    let configuration = lineage.find(|element| element.name() == "configuration");
+    let defaults = configuration.and_then(|all| all.child("rsc_defaults"));
     let meta = |names: &[&str]| {
-        let mut pairs = parent?.children_named("meta_attributes").flat_map(Node::children);
+        let own = parent?.children_named("meta_attributes");
+        // A set with a rule is most likely meant for other resources.
+        let inherited =
+            defaults.into_iter().flat_map(Node::children).filter(|set| set.child("rule").is_none());
+        let mut pairs = own.chain(inherited).flat_map(Node::children);
         pairs
             .find(|pair| pair.attr("name").is_some_and(|name| names.contains(&name)))?
             .attr("value")

@@ -1,4 +1,4 @@
-//! The probes that the cluster will run for a new resource or on a new node, tried beforehand.
+//! The first probes of an agent on a node, which a change or a new node will cause, tried beforehand.
 //!
 //! After a failed probe the resource counts as active, so the cluster stops it. An agent that cannot answer a probe
 //! usually fails that stop too, and then the node is fenced.
@@ -73,9 +73,67 @@ impl Conclusion {
     }
 }
 
-fn primitive_ids(cib: &Doc) -> BTreeSet<&str> {
-    let all = cib_model::section(cib.root(), "resources").into_iter().flat_map(Node::descendants);
-    all.filter(|element| element.name() == "primitive").filter_map(|one| one.attr("id")).collect()
+/// Whether a location constraint keeps some resource from being probed on some node.
+pub(super) fn restricts_discovery(cib: &Doc) -> bool {
+    let all = cib_model::section(cib.root(), "constraints").into_iter().flat_map(Node::children);
+    all.filter_map(|one| one.attr("resource-discovery")).any(|value| value != "always")
+}
+
+/// The agent of each primitive, which may be that of its template.
+fn agents(cib: &Doc) -> BTreeMap<&str, [Option<&str>; 3]> {
+    let all = BTreeMap::from_iter(cib_model::identified_in_resources(cib.root()));
+    let mut found = BTreeMap::new();
+    for (id, primitive) in all.iter().filter(|(_, element)| element.name() == "primitive") {
+        let template = primitive.attr("template").and_then(|template| all.get(template));
+        let definition = template.unwrap_or(primitive);
+        found.insert(*id, ["class", "provider", "type"].map(|name| definition.attr(name)));
+    }
+    found
+}
+
+/// The cluster probes a resource again once it has erased the history of its former agent.
+fn without_history_of(cib: &Doc, ids: &BTreeSet<&str>) -> Doc {
+    let mut cib = cib.clone();
+    let is_erased = |entry: &Node<'_>| {
+        entry.name() == "lrm_resource"
+            && entry.attr("id").is_some_and(|id| ids.contains(base_name(id)))
+    };
+    let status = cib.root().child("status").into_iter().flat_map(Node::descendants);
+    let erased: Vec<_> = status.filter(is_erased).map(Node::id).collect();
+    for entry in erased {
+        cib.detach(entry);
+    }
+    cib
+}
+
+/// The probes that a change causes on these nodes: of new primitives, of those with another agent, and wherever
+/// `resource-discovery` no longer prevents one.
+fn caused_by_change(before: &Doc, after: &Doc, nodes: &BTreeSet<String>) -> Vec<(String, Probe)> {
+    let old_agents = agents(before);
+    let mut new_agents = agents(after);
+    new_agents.retain(|id, agent| old_agents.get(id) != Some(agent));
+    let renewed = BTreeSet::from_iter(new_agents.into_keys());
+    let may_discover_more = restricts_discovery(before);
+    if renewed.is_empty() && !may_discover_more {
+        return Vec::new();
+    }
+
+    let (model, _) = model_of(without_history_of(after, &renewed));
+    let is_candidate =
+        |id: &str| renewed.contains(id) || (may_discover_more && old_agents.contains_key(id));
+    let mut probes = planned(model, |node, id| nodes.contains(node) && is_candidate(id));
+
+    let is_renewed = |probe: &Probe| renewed.contains(base_name(&probe.operation.resource));
+    if !probes.iter().all(|(_, probe)| is_renewed(probe)) {
+        // The cluster is about to run these anyway.
+        let due = planned(model_of(before.clone()).0, |_, _| true);
+        let due =
+            BTreeSet::from_iter(due.iter().map(|(node, probe)| (node, &probe.operation.resource)));
+        probes.retain(|(node, probe)| {
+            is_renewed(probe) || !due.contains(&(node, &probe.operation.resource))
+        });
+    }
+    probes
 }
 
 /// The probes in the next plan that `is_wanted` selects by node and resource id. So the scheduler decides where a
@@ -140,7 +198,7 @@ fn limit(probes: &mut Vec<(String, Probe)>) -> usize {
     dropped.len()
 }
 
-/// Has the nodes probe the primitives that a change adds, and adds what that shows to its review.
+/// Has the nodes run the probes that a change causes, and adds what that shows to its review.
 pub(super) fn try_new_resources(
     review: &mut Review,
     cluster: &mut Cluster,
@@ -148,9 +206,7 @@ pub(super) fn try_new_resources(
     after: &Doc,
     silent: &mut BTreeMap<String, Silence>,
 ) -> anyhow::Result<()> {
-    let old_ids = BTreeSet::from_iter(before.root().descendants().filter_map(|one| one.attr("id")));
-    let new_ids = &primitive_ids(after) - &old_ids;
-    if new_ids.is_empty() {
+    if agents(before) == agents(after) && !restricts_discovery(before) {
         return Ok(());
     }
 
@@ -159,8 +215,7 @@ pub(super) fn try_new_resources(
     let mut nodes = BTreeSet::from_iter(members.iter().map(|(_, name, _)| name.clone()));
     nodes.extend(cib_model::remote_nodes(before.root()).map(|remote| remote.name));
 
-    let (model, _) = model_of(after.clone());
-    let mut probes = planned(model, |node, id| nodes.contains(node) && new_ids.contains(id));
+    let mut probes = caused_by_change(before, after, &nodes);
     let untried = limit(&mut probes);
     if probes.is_empty() {
         return Ok(());
@@ -249,7 +304,7 @@ fn has_secret(operation: &Operation) -> bool {
 /// As [`Cluster::ask`].
 pub fn for_new_node(cluster: &mut Cluster, node: &str) -> anyhow::Result<Vec<Probe>> {
     let mut cib = cluster.cib()?;
-    if primitive_ids(&cib).is_empty() {
+    if agents(&cib).is_empty() {
         return Ok(Vec::new());
     }
 

@@ -1,10 +1,11 @@
-//! Finds the unlogged tables that hold data.
+//! Finds the unlogged tables that hold data, and the unlogged sequences.
 //!
 //! Each unlogged relation has an initialization fork, the file `NUMBER_init`, which replaces its data after a promotion.
 //! That fork is empty for a table, and has a page for an index or a sequence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -26,8 +27,9 @@ const FILES_MAX: usize = 4 * ITEMS_MAX;
 /// Remembers what need not be read again.
 #[derive(Default)]
 pub(super) struct Finder {
-    /// For each directory of a database: when it had last changed, and the file numbers of its unlogged tables.
-    listings: BTreeMap<PathBuf, (SystemTime, BTreeSet<u32>)>,
+    /// For each directory of a database: when it had last changed, and the file numbers of its unlogged tables and
+    /// sequences.
+    listings: BTreeMap<PathBuf, (SystemTime, Vec<u32>)>,
     names: BTreeMap<PathBuf, Names>,
 }
 
@@ -40,7 +42,7 @@ struct Names {
 
 impl Names {
     fn is_valid_for(&self, numbers: &[u32]) -> bool {
-        let is_complete = self.tables.iter().all(|table| matches!(table, Table::Named { .. }));
+        let is_complete = self.tables.iter().all(|table| !matches!(table, Table::Unnamed { .. }));
         let time = if is_complete { NAMES_TIME } else { MISSING_NAMES_TIME };
         self.numbers == numbers && self.at.elapsed() < time
     }
@@ -117,16 +119,31 @@ fn database_directories(data: &Path, version: u32) -> BTreeSet<PathBuf> {
     all.filter(|path| file_name(path).parse::<u32>().is_ok()).collect()
 }
 
-fn unlogged_tables(directory: &Path) -> BTreeSet<u32> {
-    let mut numbers = BTreeSet::new();
+/// The tables come first, so that the sequences of empty tables do not take their places.
+fn unlogged_tables(directory: &Path) -> Vec<u32> {
+    let mut tables = BTreeSet::new();
+    let mut sequences = BTreeSet::new();
     for file in entries(directory) {
-        if let Some(Ok(number)) = file_name(&file).strip_suffix("_init").map(str::parse)
-            && length(&file) == Some(0)
-        {
-            numbers.insert(number);
+        let Some(Ok(number)) = file_name(&file).strip_suffix("_init").map(str::parse) else {
+            continue;
+        };
+        if length(&file) == Some(0) {
+            tables.insert(number);
+        } else if is_sequence(&file) {
+            sequences.insert(number);
         }
     }
-    numbers
+    tables.into_iter().chain(sequences).collect()
+}
+
+/// The only page of a sequence ends with a magic number, which is padded to eight bytes.
+fn is_sequence(fork: &Path) -> bool {
+    const PAGE_BYTES: u64 = 8192;
+    const MAGIC: u32 = 0x1717;
+
+    let mut magic = [0; 4];
+    let read = fs::File::open(fork).and_then(|file| file.read_exact_at(&mut magic, PAGE_BYTES - 8));
+    read.is_ok() && u32::from_ne_bytes(magic) == MAGIC
 }
 
 fn name_tables(config: &Config, directory: &Path, numbers: Vec<u32>) -> Names {
@@ -145,7 +162,8 @@ fn name_tables(config: &Config, directory: &Path, numbers: Vec<u32>) -> Names {
     Names { at: Instant::now(), numbers, tables }
 }
 
-/// The tables with these file numbers. The file for the long values of a table has `None`. No table is locked.
+/// The tables with these file numbers. A file that is only a part of an unlogged table, for its long values or its
+/// sequence, has `None`. No table is locked.
 fn look_up(
     config: &Config,
     database_oid: &str,
@@ -158,8 +176,11 @@ fn look_up(
 
     let list = Vec::from_iter(numbers.iter().map(u32::to_string)).join(", ");
     let query = format!(
-        "select relfilenode, relkind, quote_ident(current_database()), oid::regclass from pg_class
-         where relpersistence = 'u' and relfilenode in ({list})"
+        "select relfilenode, relkind, quote_ident(current_database()), oid::regclass,
+                exists (select from pg_depend join pg_class owner on owner.oid = refobjid
+                        where classid = 'pg_class'::regclass and refclassid = classid and objid = pg_class.oid
+                          and deptype in ('a', 'i') and owner.relpersistence = 'u')
+         from pg_class where relpersistence = 'u' and relfilenode in ({list})"
     );
     let sql = Connection::to_database(config, &database, QUERY_TIME)?;
     let rows = sql.query(&query, QUERY_TIME)?;
@@ -167,10 +188,18 @@ fn look_up(
 
     let mut found = BTreeMap::new();
     for row in rows {
-        let [number, kind, database, name] = &row[..] else { continue };
+        let [number, kind, database, name, is_owned] = &row[..] else { continue };
         let Ok(number) = number.parse() else { continue };
-        let table = Table::Named { database: database.clone(), name: name.clone() };
-        found.insert(number, if kind == "t" { None } else { Some(table) });
+
+        let database = database.clone();
+        let name = name.clone();
+        let table = match kind.as_str() {
+            "t" => None,
+            "S" if is_owned == "t" => None,
+            "S" => Some(Table::Sequence { database, sequence: name }),
+            _ => Some(Table::Named { database, name }),
+        };
+        found.insert(number, table);
     }
     Ok(found)
 }
