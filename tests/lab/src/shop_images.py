@@ -16,7 +16,7 @@ import urllib.request
 
 TYPE = "application/vnd.docker."
 DATA = "var/lib/postgresql/data"
-PROGRAMS = ["sh", "httpd", "sleep", "cat", "wget", "mkdir", "ls", "true"]
+PROGRAMS = ["sh", "httpd", "sleep", "cat", "wget", "mkdir", "ls", "true", "rm", "tar"]
 LAST_VERSION = 40
 ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
 

@@ -360,7 +360,7 @@ fn a_remote_node_has_the_image_and_the_network_before_a_failover() {
     );
     shop.must("node1", "node unstandby far");
     shop.wait("the remote node is prepared", || {
-        shop.sh("far", "podman network exists shop && podman images | grep shop").is_ok()
+        shop.sh("far", "podman network exists shop_default && podman images | grep shop").is_ok()
     });
 
     shop.follow(CLIENT, "echo other:x >/run/htpasswd");

@@ -1,5 +1,6 @@
 //! Layouts of projects, each with what Compose makes of it. An ignored test confirms that with Compose itself.
 
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -95,7 +96,10 @@ fn check_layouts(read: impl Fn(&Shell, &[&str]) -> serde_json::Value) {
                 }
             };
             std::fs::create_dir_all(top.join(path).parent().unwrap()).unwrap();
-            std::fs::write(top.join(path), text).unwrap();
+            common_fs::volatile::create(top.join(path))
+                .unwrap()
+                .write_all(text.as_bytes())
+                .unwrap();
         }
 
         let (words, named) = command.split_once(" -f ").unwrap_or((command, ""));

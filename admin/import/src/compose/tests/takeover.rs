@@ -199,13 +199,25 @@ fn the_default_network_is_that_of_compose_unless_the_application_has_another() {
 }
 
 #[test]
-fn a_service_with_data_has_time_for_a_migration() {
-    let timeout = |settings: &str| {
+fn a_service_has_time_to_migrate_the_data_of_another() {
+    let file = |web: &str, db: &str| {
         let check = "healthcheck: {test: 'true', interval: 1s, timeout: 1s}";
-        let shop = deployed(&format!("services: {{a: {{image: x, {check}, {settings}}}}}"));
-        shop.service("a").parameter(cib_model::container::START_TIMEOUT).unwrap()
+        format!("services: {{web: {{{check}, {web}}}, db: {{image: db, {db}}}}}")
     };
-    assert_eq!(timeout(""), "66s");
-    assert_eq!(timeout("volumes: [/data]"), "600s");
-    assert_eq!(timeout("volumes: [/data], x-systole: {start_timeout: 30s}"), "30s");
+    let limits = |before: &Doc, web: &str, db: &str| {
+        let shop = Directory::with(&[]).deploy_onto(before, &file(web, db)).unwrap();
+        let names = [cib_model::container::START_TIMEOUT, "health_start_period"];
+        names.map(|name| shop.service("web").parameter(name).unwrap_or_default())
+    };
+    const DATA: &str = "volumes: [/data]";
+
+    let empty = Doc::parse(CLUSTER).unwrap();
+    assert_eq!(limits(&empty, "image: x", ""), ["66s", "0s"]);
+    assert_eq!(limits(&empty, "image: x", DATA), ["600s", ""]);
+    assert_eq!(limits(&empty, "image: x, x-systole: {start_timeout: 30s}", DATA), ["30s", ""]);
+
+    // A service that runs is not restarted for this alone.
+    let running = deployed(&file("image: x", "")).cib;
+    assert_eq!(limits(&running, "image: x", DATA), ["66s", "0s"]);
+    assert_eq!(limits(&running, "image: y", DATA), ["600s", ""]);
 }

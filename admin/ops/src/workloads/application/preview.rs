@@ -214,16 +214,20 @@ fn copy_effects(order: &Order, relocation: &Relocation) -> Vec<String> {
     lines
 }
 
-/// Names the services with data that get another image, and the time that each has for a migration.
+/// If the application has data: names the services that get another image, and the time that each has for a migration.
 pub(super) fn migrations(order: &Order) -> Vec<String> {
     let mut warnings = Vec::new();
-    for service in order.wanted.services.iter().filter(|one| !one.data_sources().is_empty()) {
+    if order.wanted.services.iter().all(|service| service.data_sources().is_empty()) {
+        return warnings;
+    }
+
+    for service in order.wanted.services.iter().filter(|service| !service.is_job()) {
         let Some(earlier) = order.previous.get(&service.id) else { continue };
         if earlier.image() != service.image()
             && let Some(timeout) = service.parameter(START_TIMEOUT)
         {
             warnings.push(format!(
-                "{} gets another image for its data, and is stopped unless it is healthy within {timeout}; for a \
+                "{} gets another image, and is stopped unless it is healthy within {timeout}; for a \
                  longer migration, set x-systole.start_timeout",
                 service.id
             ));

@@ -28,7 +28,7 @@ use crate::output::Source;
 /// Outweighs any usual stickiness. A mandatory colocation would stop a service along with the other one.
 const TOGETHER: &str = "100000";
 const JOB_TIMEOUT_S: u64 = 3600;
-/// The least start timeout of a service with data. A broken update is down for so long, unless it exits.
+/// The least start timeout in an application with data. A broken update is down for so long, unless it exits.
 const MIGRATION_S: u64 = 600;
 /// Long enough for a load balancer that checks twice a second.
 const DRAIN_PERIOD_S: u64 = 3;
@@ -50,6 +50,7 @@ pub(crate) fn define(
     notes: &mut Vec<String>,
 ) -> anyhow::Result<Definition> {
     let mut writer = Writer { project, cib: cib_store::empty_cib() };
+    let has_data = services.iter().any(|service| !service.volumes.is_empty());
     for service in services {
         let image = image(project, service);
         if service.image.contains('@') {
@@ -58,7 +59,7 @@ pub(crate) fn define(
             source.refreshed.insert(service.id.clone());
         }
 
-        let mut parameters = parameters(project, service)?;
+        let mut parameters = parameters(project, service, has_data)?;
         parameters.extend(login(project, service, &image, source, notes)?);
         parameters.extend(payload::parameters(project, service, source)?);
         ensure_storable(service, &parameters)
@@ -115,26 +116,32 @@ fn image(project: &Project<'_>, service: &Service) -> String {
 }
 
 /// Compose does not kill a container that fails its check, so a migration can outlast that. A service that is deployed
-/// with a shorter time keeps that until it gets another image, because a changed parameter may restart it.
-fn allow_for_migration(project: &Project<'_>, service: &Service, all: &mut [(&str, String)]) {
-    if project.purpose != Purpose::Deploy || service.volumes.is_empty() {
-        return;
-    }
-    let Some((_, timeout)) = all.iter_mut().find(|(name, _)| *name == START_TIMEOUT) else {
-        return;
-    };
-
+/// with less time keeps that until it gets another image, because a changed parameter may restart it.
+fn allow_for_migration(project: &Project<'_>, service: &Service, all: &mut Vec<(&str, String)>) {
     let is_unchanged = project.previous.get(&service.id).is_some_and(|earlier| {
-        earlier.parameter(START_TIMEOUT).as_ref() == Some(timeout)
+        let mut limits =
+            all.iter().filter(|(name, _)| [START_TIMEOUT, START_PERIOD].contains(name));
+        limits.all(|(name, value)| earlier.parameter(name).as_ref() == Some(value))
             && earlier.image() == image(project, service)
     });
-    let is_short = timeout.trim_end_matches('s').parse().is_ok_and(|s: u64| s < MIGRATION_S);
-    if is_short && !is_unchanged {
+    if project.purpose != Purpose::Deploy || is_unchanged {
+        return;
+    }
+
+    all.retain(|(name, _)| *name != START_PERIOD);
+    if let Some((_, timeout)) = all.iter_mut().find(|(name, _)| *name == START_TIMEOUT)
+        && timeout.trim_end_matches('s').parse().is_ok_and(|seconds: u64| seconds < MIGRATION_S)
+    {
         *timeout = format!("{MIGRATION_S}s");
     }
 }
 
-fn parameters(project: &Project<'_>, service: &Service) -> anyhow::Result<Parameters> {
+/// `has_data` if any service of the application has: one service often migrates the database of another.
+fn parameters(
+    project: &Project<'_>,
+    service: &Service,
+    has_data: bool,
+) -> anyhow::Result<Parameters> {
     let extension = &service.extension;
     let mut all = vec![(APPLICATION, project.name.clone())];
     if !service.networks.is_empty() {
@@ -172,7 +179,9 @@ fn parameters(project: &Project<'_>, service: &Service) -> anyhow::Result<Parame
         }
         Ending::Job => all.push((COMPLETION, JOB.to_owned())),
     }
-    allow_for_migration(project, service, &mut all);
+    if has_data {
+        allow_for_migration(project, service, &mut all);
+    }
     if let Some(seconds) =
         extension.start_timeout_s.or((service.ending == Ending::Job).then_some(JOB_TIMEOUT_S))
     {
