@@ -348,7 +348,7 @@ pub enum Response {
     /// Answer to [`Request::SharedDisks`], by node name; `None` for a node that is not a member.
     SharedDisks(Vec<(String, Option<common_disks::SharedDisks>)>),
     /// Answer to [`Request::Prospects`].
-    Prospects(Option<Box<prospects::Voting>>, prospects::Prospects),
+    Prospects(Option<Box<prospects::Voting>>, Box<prospects::Prospects>),
     /// Answer to [`Request::Objections`]. Each text is a clause that a tool can put in a sentence.
     Objections(Vec<String>),
     /// Answer to [`Request::DetailedProspects`].

@@ -107,6 +107,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs the package fence-agents, which 'cargo xtask setup' unpacks"]
+    #[allow(clippy::disallowed_methods, reason = "the test lists the installed agents")]
     fn every_packaged_agent_has_a_kind() {
         let mut agents = Vec::new();
         for directory in ["/usr/sbin", "/var/cache/systole-tests/fence-agents/usr/sbin"] {

@@ -194,7 +194,7 @@ pub trait Driver {
     fn read_log(&mut self, span: (u64, u64)) -> NodeLog;
 
     /// Answers a question that takes time, then sends [`Input::Examined`]. The default stays silent.
-    fn examine(&mut self, _inquiry: Box<Inquiry>) {}
+    fn examine(&mut self, _inquiry: Inquiry) {}
 
     /// Stores the records of starts, in the background. The default stores nothing, so they end with the daemon.
     fn save_starts(&mut self, _starts: crm_readiness::Starts) {}
@@ -290,7 +290,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
         Effect::LogAbout(level, text, subject) => driver.log_about(level, text, subject),
         Effect::Examine(inquiry) => {
             let Question::Log { span } = inquiry.question else {
-                driver.examine(inquiry);
+                driver.examine(*inquiry);
                 return None;
             };
             return Some(Input::Examined(inquiry, Answer::Logs(vec![driver.read_log(span)])));

@@ -42,7 +42,7 @@ pub(crate) fn add_prospects(cluster: &mut Cluster, facts: &mut Facts) -> anyhow:
     let has_details = cluster.supports(crm_api::prospects::DETAILS_SINCE)?;
     let request = if has_details { Request::DetailedProspects } else { Request::Prospects };
     let (voting, prospects) = match if_available(cluster.request_if_allowed(request))?.flatten() {
-        Some(Response::Prospects(voting, prospects)) => (voting, prospects),
+        Some(Response::Prospects(voting, prospects)) => (voting, *prospects),
         Some(Response::DetailedProspects(voting, parts)) => {
             let (mut prospects, details) = *parts;
             prospects.set_details(details);

@@ -36,12 +36,12 @@ impl Hosts {
     }
 }
 
+/// A node's name, and what it has answered.
+type NodeAnswer = (String, Result<Answer, Silence>);
+
 /// Each node's answer. `None` if no question can be put: to a file, through a daemon of an earlier release, or by a
 /// user who lacks the right.
-fn ask(
-    cluster: &mut Cluster,
-    question: &Question,
-) -> anyhow::Result<Option<Vec<(String, Result<Answer, Silence>)>>> {
+fn ask(cluster: &mut Cluster, question: &Question) -> anyhow::Result<Option<Vec<NodeAnswer>>> {
     if !cluster.supports(inquiry::SINCE)? {
         return Ok(None);
     }

@@ -353,8 +353,8 @@ impl Driver for Daemon {
         self.log.between(span)
     }
 
-    fn examine(&mut self, inquiry: Box<crm_node::Inquiry>) {
-        self.examine_host(inquiry);
+    fn examine(&mut self, inquiry: crm_node::Inquiry) {
+        self.examine_host(Box::new(inquiry));
     }
 
     fn save_starts(&mut self, starts: crm_readiness::Starts) {

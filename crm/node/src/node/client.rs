@@ -201,7 +201,7 @@ impl Node {
             }
             Request::Prospects => {
                 let voting = self.voting.clone().map(Box::new);
-                self.reply(id, Response::Prospects(voting, self.prospects(now)));
+                self.reply(id, Response::Prospects(voting, Box::new(self.prospects(now))));
             }
             Request::FailoverChecks => {
                 self.reply(id, Response::FailoverChecks(self.readiness_results()))

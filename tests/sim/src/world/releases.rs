@@ -173,7 +173,8 @@ pub fn incompatible_release(scenario: &Scenario) -> Report {
     world.run_for(10_000);
     let home = world.checker.active("vip").first().copied().unwrap_or_default();
     world.checker.stopped("vip", home);
-    world.run_for(10_000);
+    // The clients choose their nodes at random, so it takes a while until enough changes reach a member.
+    world.run_for(30_000);
     let calm = world.regrouped < since;
     world.checker.require(calm, || "the membership has changed".to_owned());
     let changes = world.counts[3] - changes;
