@@ -222,7 +222,7 @@ fn is_tried(user: u32) {
     }
     let status = place.shell(&advice("cluster status"));
     assert!(status.contains("has quorum (3 of 3 votes"), "{status}");
-    assert!(place.shell(&advice("stonith history")).contains("done"));
+    assert!(place.shell(&advice("systole history")).contains("fence"));
     assert!(place.shell(&advice("crm_mon -1")).contains("Online: [ alpha beta gamma ]"));
     let power = place.shell(&advice("chassis power status"));
     assert_eq!(power, "Chassis Power is on\n");

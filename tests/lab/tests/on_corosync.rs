@@ -77,11 +77,9 @@ fn health_follows_the_links_and_the_hosts_of_corosync() {
     let since = Instant::now();
     let is_healthy = || cluster.ok("node1", "health").is_ok();
     cluster.wait("it is healthy", is_healthy);
-    let check = cluster.sh("node1", "systole check; true").unwrap();
-    assert!(
-        check.contains("a node is switched off") && !check.contains("corosync is running"),
-        "{check}"
-    );
+    let check = || cluster.sh("node1", "systole check; true").unwrap();
+    cluster.wait("the nodes have been checked", || check().contains("a node is switched off"));
+    assert!(!check().contains("corosync is running"), "{}", check());
 
     drop_on_second_link(&cluster, "node3", "ip saddr 10.77.1.102");
     wait_problems(&cluster, "node1", "link-down", &["Link 1 between node2 and node3 is down"]);

@@ -57,8 +57,9 @@ pub fn with_file(live: &Doc, file: &Doc) -> anyhow::Result<Doc> {
 /// which would make second nodes of them.
 fn keep_members(doc: &mut Doc, live: &Doc, nodes: NodeId) {
     let mut members = crm_health::preview::members(live);
-    // In their present order, or the preview would report that they move.
     let present = Vec::from_iter(cib_model::node_names(live.root()).map(|(id, _)| id));
+    members.retain(|(id, _)| present.iter().any(|known| known == id));
+    // In their present order, or the preview would report that they move.
     members.sort_by_key(|(id, _)| present.iter().position(|known| known == id));
 
     for (id, name) in members {

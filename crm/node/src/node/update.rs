@@ -135,7 +135,7 @@ impl Node {
     }
 
     fn advance_update(&mut self, now: Instant) {
-        let Some(seen) = self.update_observation() else { return };
+        let Some(seen) = self.update_observation(now) else { return };
         let Some(Active { machine, .. }) = &mut self.updates.active else { return };
         machine.handle(now, &seen);
         for effect in std::iter::from_fn(|| machine.poll_effect()).collect::<Vec<_>>() {
@@ -164,7 +164,7 @@ impl Node {
     }
 
     /// The machine's input, unless the latest report is outdated or a step is being written.
-    fn update_observation(&self) -> Option<Observation> {
+    fn update_observation(&self, now: Instant) -> Option<Observation> {
         if !self.drives_procedures() {
             return None;
         }
@@ -176,6 +176,12 @@ impl Node {
         if is_writing || basis.record != active.record || basis.view != self.view.id {
             return None;
         }
+        // A node that returns within its grace period keeps its fail counts, which the rollback has to clear.
+        let is_rolling_back = basis.record.state == crm_procedures::update::State::RollingBack;
+        if is_rolling_back && !self.controller.awaited(now).is_empty() {
+            return None;
+        }
+
         // A missing node is online in the CIB until its grace period has expired.
         let absent = self.setup.nodes.keys().filter(|id| !self.view.members.contains(id));
         let absent = self.names_of(absent);

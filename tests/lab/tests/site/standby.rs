@@ -60,7 +60,11 @@ const DEFECTS: [(&str, &str, Option<&str>); 17] = [
     ("process", "ocf:systole:process command='/opt/shop/serve /etc/shop/process.conf'", None),
     ("job", "ocf:systole:process command='/bin/sh /opt/shop/job.sh'", Some("/opt/shop/job.sh")),
     ("daemon", "ocf:heartbeat:anything binfile=/opt/shop/daemon", Some("/opt/shop/daemon")),
-    ("nginx", "ocf:heartbeat:nginx configfile=/etc/shop/nginx.conf", Some("nginx")),
+    (
+        "nginx",
+        "ocf:heartbeat:nginx configfile=/etc/shop/nginx.conf status10url=http://localhost:8102/status",
+        Some("nginx"),
+    ),
     ("image", "ocf:systole:container image=localhost/rare:1", Some("localhost/rare:1")),
     ("address", "ocf:systole:container image=web:1 port=10.77.0.1:8103:80", Some("10.77.0.1")),
     (
