@@ -161,8 +161,17 @@ fn remedy_for_power(forecast: &Forecast<'_>) -> Remedy {
 
 /// What the readiness checks have left open about the node that would take over. A file has no checks.
 pub(super) fn doubt_about_node(forecast: &Forecast<'_>, at: usize, node: &str) -> Option<Cause> {
-    let (_, state) = forecast.survey.states(at).iter().find(|(name, _)| name == node)?;
-    let Candidate::Unknown(why) = state else { return None };
+    let survey = &forecast.survey;
+    let why = match survey.states(at).iter().find(|(name, _)| name == node) {
+        Some((_, Candidate::Unknown(why))) => why.clone(),
+        Some(_) => return None,
+        // No node checks a service whose node is in maintenance, but it is recovered once that node is fenced.
+        None => {
+            let index = survey.view.nodes.iter().position(|known| *known.name == *node)?;
+            format!("its last start there failed ({})", survey.uncleared_failure(at, index)?)
+        }
+    };
+
     let remedy = run("For the checks of each node, run", &["readiness"]);
     let cause = Cause::new(Need::Node, format!("on {node}: {why}"), remedy);
     forecast.cluster.is_live.then(|| cause.about(forecast.survey.services[at].name))

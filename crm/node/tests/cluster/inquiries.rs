@@ -28,7 +28,11 @@ fn call(node: &str, resource: &str, action: &str) -> Question {
         interval_ms: 0,
         timeout_ms: 1000,
         start_delay_ms: 0,
-        agent: crm_executor::Agent { class: "lsb".into(), provider: None, name: "web".into() },
+        agent: crm_executor::Agent {
+            class: "ocf".into(),
+            provider: Some("test".into()),
+            name: "Dummy".into(),
+        },
         params: Vec::new(),
         tag: String::new(),
     };

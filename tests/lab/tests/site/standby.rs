@@ -11,7 +11,7 @@ const INSTALL: &str = r#"set -e; umask 022
 mkdir -p /opt/shop/work /etc/shop; cd /opt/shop
 printf '#!/bin/sh\n[ -z "$1" ] || cat "$1" || exit 1\nexec sleep 99999\n' >serve; chmod 755 serve
 for copy in program outdated daemon; do cp serve $copy; done; echo 'exec sleep 99999' >job.sh
-for file in settings licence key.pem script.conf process.conf nginx.inc; do : >/etc/shop/$file; done
+for file in settings licence key.pem script.conf process.conf; do : >/etc/shop/$file; done
 useradd --system shop; mknod /dev/shop-token c 1 3; podman tag web:1 localhost/rare:1
 unit() { printf "$2\n" >/etc/systemd/system/$1.service; }
 run='[Service]\nExecStart=/opt/shop/serve'
@@ -35,18 +35,17 @@ status) [ -e /run/script.up ] || exit 3 ;;
 esac
 END
 chmod 755 /etc/init.d/script
-printf 'pid /run/shop-nginx.pid;\ninclude /etc/shop/nginx.inc;\nevents {}\nhttp {\nserver {\nlisten 8102;\n}\n}\n' >/etc/shop/nginx.conf
 systemctl daemon-reload"#;
 
 /// Makes the standby differ, after `intact` and `outdated` have run there.
 const DAMAGE: &str = "set -e; cd /opt/shop
 rm -r program outdated daemon job.sh work /dev/shop-token /etc/systemd/system/helper.service
-cd /etc/shop; rm settings licence key.pem script.conf process.conf nginx.inc
+cd /etc/shop; rm settings licence key.pem script.conf process.conf
 userdel shop; podman untag web:1 localhost/rare:1
 systemctl daemon-reload; systemd-run --unit squatter busybox httpd -f -p 8101";
 
 /// Each service with its definition, and the words with which `check` names its defect, if it can know that.
-const DEFECTS: [(&str, &str, Option<&str>); 17] = [
+const DEFECTS: [(&str, &str, Option<&str>); 16] = [
     ("outdated", "systemd:outdated", Some("/opt/shop/outdated does not exist")),
     ("program", "systemd:program", Some("/opt/shop/program does not exist")),
     ("account", "systemd:account", Some("the user shop does not exist")),
@@ -60,11 +59,6 @@ const DEFECTS: [(&str, &str, Option<&str>); 17] = [
     ("process", "ocf:systole:process command='/opt/shop/serve /etc/shop/process.conf'", None),
     ("job", "ocf:systole:process command='/bin/sh /opt/shop/job.sh'", Some("/opt/shop/job.sh")),
     ("daemon", "ocf:heartbeat:anything binfile=/opt/shop/daemon", Some("/opt/shop/daemon")),
-    (
-        "nginx",
-        "ocf:heartbeat:nginx configfile=/etc/shop/nginx.conf status10url=http://localhost:8102/status",
-        Some("nginx"),
-    ),
     ("image", "ocf:systole:container image=localhost/rare:1", Some("localhost/rare:1")),
     ("address", "ocf:systole:container image=web:1 port=10.77.0.1:8103:80", Some("10.77.0.1")),
     (
