@@ -229,4 +229,21 @@ mod tests {
             assert!(missing.metadata().is_err(), "{missing}");
         }
     }
+
+    #[test]
+    #[ignore = "needs the package fence-agents, which 'cargo xtask setup' unpacks"]
+    fn every_packaged_agent_has_a_kind() {
+        use crm_fencer::DeviceKind;
+
+        let mut agents = Vec::new();
+        for directory in ["/usr/sbin", "/var/cache/systole-tests/fence-agents/usr/sbin"] {
+            let files = std::fs::read_dir(directory).into_iter().flatten();
+            agents.extend(files.map(|file| file.unwrap().file_name().into_string().unwrap()));
+        }
+        agents.retain(|name| name.starts_with("fence_"));
+        assert!(agents.len() > 50, "{agents:?}");
+
+        agents.retain(|name| DeviceKind::of_agent(name) == DeviceKind::Unknown);
+        assert_eq!(agents, Vec::<String>::new());
+    }
 }
