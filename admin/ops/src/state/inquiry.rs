@@ -106,6 +106,7 @@ pub fn calls(
 
 /// The call with which a built-in agent examines a node for a service that is yet to be created.
 pub(crate) fn survey(node: &str, agent: &str, id: &str, mut params: Vec<(String, String)>) -> Call {
+    /// The default timeout of an operation, which ends before the node gives up all of its calls.
     const TIMEOUT_MS: u64 = 20_000;
 
     params.push(("CRM_meta_timeout".to_owned(), TIMEOUT_MS.to_string()));

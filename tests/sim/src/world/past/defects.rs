@@ -41,14 +41,11 @@ impl Past {
         let defect = self.pick(&[Defect::Detectable, Defect::Hidden, Defect::Hit]);
         let key = (service.to_owned(), node);
 
-        // Nothing can show that an earlier success has become worthless. The check of web is inconclusive, because
-        // db may provide what it lacks.
-        let is_invisible =
-            defect == Defect::Hidden || (defect == Defect::Detectable && service == "web");
+        // Nothing can show that an earlier success has become worthless.
         let has_started_there = self.world.checker.start_counts.contains_key(&key);
         if self.world.checker.is_active(service, node)
             || self.world.faults.defects.contains_key(&key)
-            || (is_invisible && has_started_there)
+            || (defect == Defect::Hidden && has_started_there)
         {
             return;
         }
