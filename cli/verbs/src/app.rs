@@ -179,7 +179,7 @@ impl Options {
             deadline: self.deadline.clone(),
             pause_after_first: false,
         };
-        Settings { rolling, pull: false, force: session.force }
+        Settings { rolling, force: session.force }
     }
 }
 
@@ -192,8 +192,13 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
 
     match verb {
         Verb::Deploy { file, files, compose, replicated, pull, options } => {
-            let settings = Settings { pull, ..options.settings(session) };
-            let reading = ComposeOptions { replicated, ..compose.options(Purpose::Deploy) };
+            let settings = options.settings(session);
+            let reading = ComposeOptions {
+                replicated,
+                pull,
+                has_tag_moved: Some(application_compose::has_tag_moved),
+                ..compose.options(Purpose::Deploy)
+            };
             deploy(session, file, files, reading, &settings, &options)
         }
         Verb::Config { name } => status::config(session, &name),

@@ -65,6 +65,8 @@ impl Compose {
             one_off: None,
             replicated: None,
             survey: Some(application_compose::Engines::of_this_host),
+            pull: false,
+            has_tag_moved: None,
         }
     }
 }

@@ -38,6 +38,7 @@ struct Directory {
     overrides: Vec<&'static str>,
     replicated: Option<Replication>,
     survey: Option<fn() -> Engines>,
+    pull: bool,
 }
 
 struct Deployed {
@@ -59,6 +60,7 @@ impl Directory {
             overrides: Vec::new(),
             replicated: None,
             survey: None,
+            pull: false,
             variables: [("COMPOSE_PROJECT_NAME".to_owned(), "shop".to_owned())].into(),
         }
     }
@@ -73,6 +75,13 @@ impl Directory {
             engine: self.survey.is_none().then_some(Engine::Podman),
             replicated: self.replicated.clone(),
             survey: self.survey,
+            pull: self.pull,
+            // Nothing is known about the other images.
+            has_tag_moved: Some(|_, pinned| match pinned.rsplit_once(':')?.1 {
+                "outdated" => Some(true),
+                "newest" => Some(false),
+                _ => None,
+            }),
             ..Options::default()
         };
         let variables = Variables::new(self.variables.clone());

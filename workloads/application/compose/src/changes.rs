@@ -1,13 +1,15 @@
-//! Notices changes of a project's files that the cluster has not got.
+//! Notices what has happened to a project without the cluster: changes of its files, and starts of Compose.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use application_workload::application::history::History;
+use cib_model::container::copy::PlainContainer;
 use cib_xml::digest::md5_hex;
 use common_text::command;
 use resource_agents_agents::container_spec::FILES_MAX;
 
+use crate::host::engines::{Container, Engines};
 use crate::read::files::read_tree;
 
 /// Larger than any file that a deployment stores.
@@ -45,6 +47,19 @@ pub fn ineffective_changes(history: &History, local_node: &str) -> Vec<String> {
         warnings.extend(changed_original(original, &copy, since_s));
     }
     warnings
+}
+
+/// One warning for each container that Compose runs beside the cluster, as after a habitual `docker compose up`.
+pub fn started_by_compose(engines: &Engines, application: &str) -> Vec<String> {
+    let describe = |container: &Container| {
+        let PlainContainer { engine, name, .. } = &container.plain;
+        format!(
+            "Compose runs the container {name} beside the cluster's, and it may serve outdated data; run {}, and \
+             disable whatever starts Compose",
+            command!("{} stop {}", engine, name)
+        )
+    };
+    engines.running_in(application).map(describe).collect()
 }
 
 /// People edit a mounted file of settings, or drop a file into a mounted directory, and expect an effect.

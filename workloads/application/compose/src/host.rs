@@ -2,6 +2,7 @@
 
 pub(crate) mod engines;
 mod logins;
+pub(crate) mod registry;
 
 use std::io;
 

@@ -27,6 +27,10 @@ pub struct Options {
     pub replicated: Option<Replication>,
     /// Finds the containers and volumes that Compose has left on this host.
     pub survey: Option<fn() -> Engines>,
+    /// Every image is pulled again, unless the file has its digest or forbids that.
+    pub pull: bool,
+    /// Tells a preview which of those pulls would change an image; see [`has_tag_moved`](crate::has_tag_moved).
+    pub has_tag_moved: Option<fn(Engine, &str) -> Option<bool>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -9,6 +9,9 @@ use crate::document::discovery::Shell;
 use crate::input::Options;
 use crate::read::services::is_enabled;
 
+/// Where `cargo xtask setup --full` installs it.
+const COMPOSE: &str = "/var/cache/systole-tests/docker-compose/bin/docker-compose";
+
 /// A layout has three parts:
 /// - files. `PATH=TEXT` has that text, with a comma for each line break. `PATH>SERVICE` is a Compose file with that
 ///   service, whose image is the value of `V`, or else `none`. `SERVICE@PROFILE` has a profile, and `SERVICE#NAME`
@@ -145,7 +148,7 @@ fn a_project_is_found_and_named_as_by_compose() {
 #[ignore = "needs docker-compose"]
 fn compose_agrees_with_the_layouts() {
     check_layouts(|shell, named| {
-        let mut compose = Command::new("docker-compose");
+        let mut compose = Command::new(COMPOSE);
         compose.current_dir(&shell.directory).envs(&shell.environment);
         for file in named {
             compose.args(["-f", file]);

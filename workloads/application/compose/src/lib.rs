@@ -38,7 +38,7 @@ use application_workload::application::history::History;
 pub use application_workload::engine::Engine;
 use crm_procedures::edit::xml_id;
 
-pub use self::changes::ineffective_changes;
+pub use self::changes::{ineffective_changes, started_by_compose};
 use self::document::Document;
 pub use self::document::Files;
 pub use self::document::discovery::compose_files;
@@ -46,6 +46,7 @@ pub use self::document::variables::{Values, Variables};
 pub use self::host::Host;
 pub use self::host::engines::Engines;
 use self::host::engines::Survey;
+pub use self::host::registry::has_tag_moved;
 pub use self::input::{Cluster, OneOff, Options, Purpose, Replication};
 pub use self::masked::print_file;
 use self::model::project::Project;
@@ -82,6 +83,7 @@ pub fn translate(
     let survey = Survey::new(if cluster.local_node.is_some() { options.survey } else { None });
     let mut project = Project {
         purpose: options.purpose,
+        pulls_all: options.pull,
         root: &root,
         directory,
         volumes: volumes.transpose()?,
@@ -108,6 +110,9 @@ pub fn translate(
     }
     source.services = definition.ids();
     plan::images::keep(&project, &services, &definition, &mut source, notes);
+    if let Some(has_tag_moved) = options.has_tag_moved.filter(|_| cluster.local_node.is_some()) {
+        plan::images::preview_pulls(&project, &definition, has_tag_moved, &mut source);
+    }
 
     source.file = masked::file(&project, &services);
     for input in project.variables.inputs() {

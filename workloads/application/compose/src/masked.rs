@@ -4,12 +4,14 @@
 //! file can be deployed again: a masked variable or config keeps the value that the cluster has.
 
 use std::fmt::Write;
+use std::path::Path;
 
 use anyhow::ensure;
 use cib_model::{HIDDEN, redaction};
 use resource_agents_agents::container_spec::Payload;
 use serde_json::{Map, Value};
 
+use crate::document::paths::absolute;
 use crate::document::values::MASK;
 use crate::document::yaml::YamlNode;
 use crate::model::project::Project;
@@ -55,6 +57,10 @@ pub(crate) fn file(project: &Project<'_>, services: &[Service]) -> Value {
         });
 
         let mut settings = Value::Object(settings);
+        for mount in settings.get_mut("volumes").and_then(Value::as_array_mut).into_iter().flatten()
+        {
+            make_portable(project, service, mount);
+        }
         mask("", &mut settings, &secrets);
         if !service.payload.environment.is_empty() {
             let names = service.payload.environment.keys();
@@ -65,6 +71,32 @@ pub(crate) fn file(project: &Project<'_>, services: &[Service]) -> Value {
     root["name"] = project.name.as_str().into();
 
     if root.to_string().len() > SIZE_MAX { Value::Null } else { root }
+}
+
+/// Rewrites the source of a mount so that it means the same data wherever the printed file is saved.
+fn make_portable(project: &Project<'_>, service: &Service, mount: &mut Value) {
+    let is_long = mount.is_object();
+    let Some(Value::String(text)) = (if is_long { mount.get_mut("source") } else { Some(mount) })
+    else {
+        return;
+    };
+    let end = if is_long { text.len() } else { text.find(':').unwrap_or(0) };
+    if !text[..end].starts_with(['/', '.', '~']) {
+        return;
+    }
+
+    let path = absolute(&project.directory, &text[..end]);
+    let stays_on_host = service.binds.iter().any(|bind| bind.source == path);
+    // Outside the project's directory, an absolute path is moved only if it is written to.
+    let is_moved = service.uses.iter().any(|one| one.writes && one.source.ends_with(&path));
+
+    let portable = match Path::new(&path).strip_prefix(&project.directory) {
+        _ if stays_on_host => path,
+        Ok(inner) if project.is_beside_file(&path) => format!("./{}", inner.display()),
+        _ if is_moved => path,
+        _ => return,
+    };
+    text.replace_range(..end, &portable);
 }
 
 /// Masks the secrets in the value of a key. The depth is limited by the YAML reader.

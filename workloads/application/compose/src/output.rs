@@ -32,10 +32,14 @@ pub struct Source {
     pub described: BTreeSet<String>,
     /// The services for whose images the registry is asked even if the name is unchanged.
     pub refreshed: BTreeSet<String>,
-    /// The services whose images the file names with a digest.
-    pub pinned: BTreeSet<String>,
+    /// For each of those, whether the registry has another image than the one in use, if that is known.
+    pub has_new_image: BTreeMap<String, bool>,
     /// The images that services take over from Compose, each as `ID NAME@DIGEST…`.
     pub kept: BTreeMap<String, String>,
+    /// The builds that services without a digest had when they were removed, each as the image's id.
+    pub removed_builds: BTreeMap<String, String>,
+    /// Describes the containers of Compose that go on writing to data which a service would write to as well.
+    pub second_writers: Vec<String>,
     /// The merged Compose file, as a revision keeps it.
     pub file: serde_json::Value,
     /// The files of the project, and the node that has them.

@@ -45,6 +45,8 @@ pub(crate) fn decide<'a>(
     let mut relocator = replicated.map(|storage| Relocator::new(project, storage, services));
     storage::place(project, services, relocator.as_mut(), source, notes)?;
 
+    origins::note_remaining_containers(project, services, source, notes);
+
     for service in services.iter_mut() {
         names::publish_exposed(service);
     }

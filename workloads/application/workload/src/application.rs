@@ -12,6 +12,7 @@ mod port;
 pub mod relocation;
 mod service;
 mod settings;
+pub mod ties;
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -565,6 +565,8 @@ impl Deployment {
         let mut obsolete = Vec::new();
 
         let change = edit(&seen.facts.cib, |cib| {
+            let removed = previous.services.iter().filter(|one| wanted.get(&one.id).is_none());
+            application::ties::hand_over(cib, application, &Vec::from_iter(removed));
             delete_surplus(cib, previous, wanted);
 
             let mut history = History::read(cib, application);

@@ -23,6 +23,8 @@ pub struct Quirks {
     pub rotates_addresses: bool,
     /// Published ports depend on firewall rules alone, so a reload of the firewall closes them.
     pub loses_ports_on_firewall_reload: bool,
+    /// Only its daemon knows which registries lack TLS, so a command that asks one by itself needs `--insecure`.
+    pub has_insecure_registries_in_daemon: bool,
     /// Where it keeps its volumes by default.
     pub volume_directory: &'static str,
     /// One of these exists on a host that has had its daemon. Empty for an engine without a daemon.
@@ -37,6 +39,7 @@ const PODMAN: Quirks = Quirks {
     has_separate_dns_server: true,
     rotates_addresses: true,
     loses_ports_on_firewall_reload: true,
+    has_insecure_registries_in_daemon: false,
     volume_directory: "/var/lib/containers/storage/volumes",
     daemon_paths: &[],
 };
@@ -49,6 +52,7 @@ const DOCKER: Quirks = Quirks {
     has_separate_dns_server: false,
     rotates_addresses: false,
     loses_ports_on_firewall_reload: false,
+    has_insecure_registries_in_daemon: true,
     volume_directory: "/var/lib/docker/volumes",
     daemon_paths: &["/etc/docker/daemon.json", "/var/lib/docker", "/var/snap/docker"],
 };

@@ -80,25 +80,52 @@ fn applications_that_share_a_network_run_together_without_a_cycle() {
     assert_eq!(revision.fitting(&cluster()).services[0].colocations(), []);
 }
 
-#[test]
-fn the_storage_of_applications_that_share_a_network_is_tied_without_a_cycle() {
+fn with_three_disks() -> Doc {
     let disk = &CLUSTER[CLUSTER.find("<primitive").unwrap()..CLUSTER.find("</resources>").unwrap()];
     let disks = ["disk", "two", "three"].map(|id| disk.replace("disk", id)).concat();
-    let mut cib = Doc::parse(&CLUSTER.replace(disk, &disks)).unwrap();
+    Doc::parse(&CLUSTER.replace(disk, &disks)).unwrap()
+}
 
-    let file = |storage: &str, networks: &str| {
-        format!(
-            "services: {{web: {{image: x, networks: [{networks}], volumes: ['v:/v']}}}}
+fn site_with_data(storage: &str, networks: &str) -> String {
+    format!(
+        "services: {{web: {{image: x, networks: [{networks}], volumes: ['v:/v']}}}}
 volumes: {{v: {{x-systole: {{storage: {storage}}}}}}}
 networks: {{a: {{external: true}}, b: {{external: true}}}}"
-        )
-    };
-    let ties = |cib: &Doc| {
-        let sides = |tie: cib_xml::Node<'_>| {
-            ["rsc", "with-rsc"].map(|side| tie.attr(side).unwrap()).join(" ")
-        };
-        Vec::from_iter(application::storage_ties(cib).map(|(_, tie)| sides(tie)))
-    };
+    )
+}
+
+fn ties(cib: &Doc) -> Vec<String> {
+    let sides =
+        |tie: cib_xml::Node<'_>| ["rsc", "with-rsc"].map(|side| tie.attr(side).unwrap()).join(" ");
+    Vec::from_iter(application::storage_ties(cib).map(|(_, tie)| sides(tie)))
+}
+
+#[test]
+fn applications_stay_together_when_the_one_that_they_follow_is_removed() {
+    use admin_ops::workloads::application::{Plan, Settings};
+
+    let mut cib = with_three_disks();
+    for (name, storage) in [("first", "disk"), ("blog", "two"), ("shop", "three")] {
+        cib = deploy_as(name, &cib, &site_with_data(storage, "a")).cib;
+    }
+    assert_eq!(ties(&cib), ["two disk", "three disk"]);
+
+    let after = Plan::removal(&cib, "first", &Settings::default()).unwrap().after;
+    assert_eq!(ties(&after), ["three two"]);
+    let shop = Definition::of(&after, "shop", &[]);
+    assert!(shop.services[0].colocations().iter().any(|(id, _)| id == "blog-web"), "{shop:?}");
+
+    // A deployment would have chosen the same.
+    for (name, storage) in [("blog", "two"), ("shop", "three")] {
+        let again = deploy_as(name, &after, &site_with_data(storage, "a")).cib;
+        assert_eq!(Definition::of(&again, name, &[]), Definition::of(&after, name, &[]));
+    }
+}
+
+#[test]
+fn the_storage_of_applications_that_share_a_network_is_tied_without_a_cycle() {
+    let mut cib = with_three_disks();
+    let file = site_with_data;
 
     // Only the proxy connects the sites.
     let all =

@@ -57,9 +57,16 @@ fn take_over(file: &str) -> Deployed {
     Directory { survey: Some(survey), ..on_disk(&[]) }.deploy(file).unwrap()
 }
 
-fn effects(before: &Doc, shop: &Deployed, pull: bool) -> String {
-    let settings = Settings { pull, ..Settings::default() };
-    Plan::deployment(before, &shop.cib, shop.source.clone(), &settings).unwrap().effects.join("\n")
+fn plan(before: &Doc, shop: &Deployed) -> anyhow::Result<Plan> {
+    Plan::deployment(before, &shop.cib, shop.source.clone(), &Settings::default())
+}
+
+fn effects(before: &Doc, shop: &Deployed) -> String {
+    plan(before, shop).unwrap().effects.join("\n")
+}
+
+fn pulling() -> Directory {
+    Directory { pull: true, ..Directory::with(&[]) }
 }
 
 #[test]
@@ -74,10 +81,11 @@ fn a_takeover_keeps_the_images_unless_an_upgrade_is_asked_for() {
 
     let before = Doc::parse(CLUSTER).unwrap();
     let upgrade = "Pull postgres, which may be another version than shop-db has run";
-    assert!(!effects(&before, &shop, false).contains(upgrade));
-    assert!(effects(&before, &shop, true).contains(upgrade));
+    assert!(!effects(&before, &shop).contains(upgrade));
+    let pulled = Directory { survey: Some(survey), pull: true, ..on_disk(&[]) }.deploy(FILE);
+    assert!(effects(&before, &pulled.unwrap()).contains(upgrade));
     let always = take_over(&FILE.replace("db: {image", "db: {pull_policy: always, image"));
-    assert!(effects(&before, &always, false).contains(upgrade));
+    assert!(effects(&before, &always).contains(upgrade));
 }
 
 #[test]
@@ -90,8 +98,118 @@ fn an_update_keeps_the_pin_of_latest_and_shares_it_with_a_new_service() {
     let file = "services: {db: {image: postgres}, dump: {image: postgres}}";
     let second = Directory::with(&[]).deploy_onto(&cib, file).unwrap();
     assert_eq!(["db", "dump"].map(|name| second.service(name).image()), [PINNED; 2]);
-    assert!(!effects(&cib, &second, false).contains("again"));
-    assert!(effects(&cib, &second, true).contains("again, and update shop-db"));
+    assert!(!effects(&cib, &second).contains("again"));
+    let pulled = pulling().deploy_onto(&cib, file).unwrap();
+    assert!(effects(&cib, &pulled).contains("again, and update shop-db"));
+}
+
+#[test]
+fn the_preview_of_a_pull_names_the_images_that_would_change() {
+    let file = "services:
+  db: {image: example.org/db, volumes: [/data], healthcheck: {test: 'true'}}
+  web: {image: example.org/web, healthcheck: {test: 'true'}}
+  other: {image: example.org/other, healthcheck: {test: 'true'}}";
+    let first = deployed(file);
+    let mut cib = first.cib.clone();
+    for (name, digest) in [("db", "outdated"), ("web", "newest"), ("other", "unknown")] {
+        let image = format!("example.org/{name}@sha256:{digest}");
+        first.service(name).enabled(true).with_image(&image).put(&mut cib, &[]);
+    }
+
+    let Plan { changes, effects, warnings, .. } =
+        plan(&cib, &pulling().deploy_onto(&cib, file).unwrap()).unwrap();
+    assert_eq!(changes, ["~ shop-db: the registry's new image for example.org/db"]);
+    assert_eq!(
+        effects,
+        [
+            "Pull the new image of example.org/db, and update shop-db",
+            "Pull example.org/other again, and update shop-other if that is a new image",
+            "Pull example.org/web again, which is still the image of shop-web",
+        ]
+    );
+    let beginnings = Vec::from_iter(warnings.iter().map(|text| text.split(',').next().unwrap()));
+    assert_eq!(beginnings, ["shop-db gets another image", "shop-other may get another image"]);
+}
+
+/// A cluster from which `shop` was removed. It ran with Podman, and `db` had this image.
+fn after_removal(image: &str) -> Doc {
+    let history = json!({"removed_images": {"shop-db": image}, "engine": "podman"});
+    let block = format!(
+        "<crm_config><cluster_property_set id='systole-application-shop'><nvpair id='h' name='h' \
+         value='{history}'/></cluster_property_set></crm_config>"
+    );
+    Doc::parse(&CLUSTER.replace("<crm_config/>", &block)).unwrap()
+}
+
+#[test]
+fn a_removed_service_keeps_its_image_and_engine_unless_compose_runs_it_again() {
+    let redeploy = |before: &Doc, survey: fn() -> Engines| {
+        let file = "services: {db: {image: docker.io/library/postgres}}";
+        Directory { survey: Some(survey), ..on_disk(&[]) }.deploy_onto(before, file).unwrap()
+    };
+
+    let pinned = after_removal("docker.io/library/postgres@sha256:d15");
+    let db = redeploy(&pinned, Engines::default).service("db");
+    assert_eq!([db.runtime(), db.image()], ["podman", "docker.io/library/postgres@sha256:d15"]);
+
+    let built = after_removal("docker.io/library/postgres=15");
+    assert_eq!(redeploy(&built, Engines::default).source.removed_builds["shop-db"], "15");
+
+    // Compose has upgraded the data meanwhile.
+    for before in [pinned, built] {
+        let shop = redeploy(&before, survey);
+        assert_eq!(shop.service("db").runtime(), "docker");
+        assert_eq!(shop.source.kept["shop-db"], "16 postgres@sha256:d16");
+    }
+}
+
+#[test]
+fn no_service_is_started_on_data_that_compose_still_uses() {
+    let file = "services: {db: {image: postgres, volumes: ['db:/d']}}\nvolumes: {db: {name: shop_db, external: true}}";
+    let shop = Directory { survey: Some(survey), ..Directory::with(&[]) }.deploy(file).unwrap();
+    assert!(shop.notes.contains("shop-web-1 keeps running"), "{}", shop.notes);
+
+    let refusal = plan(&Doc::parse(CLUSTER).unwrap(), &shop).err().unwrap().to_string();
+    assert!(refusal.contains("shop-db-1 still uses shop_db"), "{refusal}");
+}
+
+#[test]
+fn a_container_of_compose_beside_the_cluster_is_reported() {
+    let mut engines = survey();
+    let mut own = container("shop", "built", ("built", "b1"), &[]);
+    own["Name"] = "shop-built-docker-0".into();
+    engines.add("docker", &[own], &[]);
+
+    let warnings = application_compose::started_by_compose(&engines, "shop");
+    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    assert!(warnings[0].contains("'docker stop shop-db-1'"), "{warnings:?}");
+}
+
+#[test]
+fn a_printed_file_finds_the_same_data_from_another_directory() {
+    for replicated in [None, "disk".parse().ok()] {
+        let directory = || Directory {
+            replicated: replicated.clone(),
+            ..Directory::with(&[("site.conf", "1")])
+        };
+        let original = directory();
+        let own = original.path.path().display();
+        let file = format!(
+            "services: {{a: {{image: x, volumes: ['./data:/a', '{own}/more:/b', '{own}/site.conf:/c:ro', \
+             {{type: bind, source: ./long, target: /d}}, '../../srv/outside:/e', /anonymous]}}}}"
+        );
+        let mut first = original.deploy(&file).unwrap();
+        admin_ops::workloads::application::put_into_cib(&mut first.cib, &first.source);
+
+        let printed = application_compose::print_file(&first.source.file, &|_| None);
+        let second = directory().deploy_onto(&first.cib, &printed).unwrap();
+        assert_eq!(second.service("a").mounts(), first.service("a").mounts(), "{printed}");
+        assert_eq!(
+            second.service("a").parameter("payload"),
+            first.service("a").parameter("payload"),
+            "{printed}"
+        );
+    }
 }
 
 #[test]
@@ -220,4 +338,5 @@ fn a_service_has_time_to_migrate_the_data_of_another() {
     let running = deployed(&file("image: x", "")).cib;
     assert_eq!(limits(&running, "image: x", DATA), ["66s", "0s"]);
     assert_eq!(limits(&running, "image: y", DATA), ["600s", ""]);
+    assert_eq!(limits(&running, "image: x, pull_policy: always", DATA), ["600s", ""]);
 }

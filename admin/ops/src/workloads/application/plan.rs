@@ -29,8 +29,6 @@ use crate::{Cluster, ErrorKind};
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     pub rolling: update::Settings,
-    /// Ask the registry for all images, not only for those with new names.
-    pub pull: bool,
     /// Ignore holds and limits, and accept that a service leaves its data behind.
     pub force: bool,
 }
@@ -135,7 +133,7 @@ impl Plan {
             return Err(ErrorKind::Denied.error("users with ACLs cannot change applications"));
         }
         let wanted = running(&wanted);
-        let after = with_definition(before, &previous, &wanted);
+        let after = with_definition(before, &source.name, &previous, &wanted);
 
         let mut warnings = preview::data_left_behind(before, &source, &previous, &wanted);
         if !warnings.is_empty() && !settings.force {
@@ -145,6 +143,13 @@ impl Plan {
             )));
         }
 
+        if !source.second_writers.is_empty() && !settings.force {
+            return Err(ErrorKind::Refused.error(format!(
+                "nothing was changed: {}. Or let --replicated take the containers over",
+                source.second_writers.join("; ")
+            )));
+        }
+        warnings.extend_from_slice(&source.second_writers);
         ensure_data_can_be_copied(before, &source)?;
 
         let tasks = deployment::plan(&previous, &wanted, purpose);
@@ -157,7 +162,7 @@ impl Plan {
         let order = Order {
             application: source.name.clone(),
             purpose,
-            images: images(&after, &previous, &wanted, purpose, &source, settings),
+            images: images(&after, &previous, &wanted, purpose, &source),
             policy: policy(&wanted, settings)?,
             relocation: source.relocation.clone(),
             file: source.file.clone(),
@@ -166,13 +171,13 @@ impl Plan {
             wanted,
         };
 
-        warnings.extend(preview::migrations(&order));
+        warnings.extend(preview::migrations(&order, &source));
 
         let mut changes = preview::changes(&order.previous, &order.wanted, &source);
         changes.extend_from_slice(&source.changes);
         Ok(Plan {
             has_new_files: has_new_files(before, &order),
-            effects: preview::effects(&order, &tasks),
+            effects: preview::effects(&order, &source, &tasks),
             changes,
             warnings,
             after,
@@ -268,9 +273,12 @@ fn running(definition: &Definition) -> Definition {
     Definition { services: services.collect() }
 }
 
-fn with_definition(before: &Doc, previous: &Definition, wanted: &Definition) -> Doc {
+fn with_definition(before: &Doc, name: &str, previous: &Definition, wanted: &Definition) -> Doc {
     let mut after = before.clone();
-    for service in previous.services.iter().filter(|service| wanted.get(&service.id).is_none()) {
+    let removed = previous.services.iter().filter(|service| wanted.get(&service.id).is_none());
+    let removed = Vec::from_iter(removed);
+    application::ties::hand_over(&mut after, name, &removed);
+    for service in removed {
         if service.address().is_some() {
             application::delete(&mut after, &address_id(&service.id));
         }
@@ -307,7 +315,6 @@ fn images(
     wanted: &Definition,
     purpose: Purpose,
     source: &Source,
-    settings: &Settings,
 ) -> Vec<Image> {
     let view = status::view_of(after.clone());
     let addresses = serde_json::json!(floating_addresses(after)).to_string();
@@ -318,9 +325,7 @@ fn images(
         let earlier = previous.get(&service.id);
         let name = service.image();
         let is_local = service.parameter("allow_pull").as_deref() == Some("false");
-        let is_refreshed = !is_local
-            && (source.refreshed.contains(&service.id)
-                || (settings.pull && !source.pinned.contains(&service.id)));
+        let is_refreshed = !is_local && source.refreshed.contains(&service.id);
         let has_new_secret =
             source.secrets.iter().any(|secret| secret.place.resource() == service.id);
         // A name without a digest may stand for a new build. A rollback returns to the build of its revision.
@@ -368,7 +373,8 @@ fn image_in_use(
     let prefix = format!("{}=", service.image());
     let earlier = previous.get(&service.id).into_iter().chain(&previous.services);
     let mut builds = earlier.filter_map(|earlier| earlier.parameter(LOCAL_IMAGE));
-    let id = builds.find_map(|build| build.strip_prefix(&prefix).map(str::to_owned))?;
+    let deployed = builds.find_map(|build| build.strip_prefix(&prefix).map(str::to_owned));
+    let id = source.removed_builds.get(&service.id).cloned().or(deployed)?;
     Some((DEPLOYED_BUILD.to_owned(), id))
 }
 

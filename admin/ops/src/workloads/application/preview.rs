@@ -124,7 +124,7 @@ fn differences(old: &Service, new: &Service, has_payload_details: bool) -> Vec<S
     found
 }
 
-pub(super) fn effects(order: &Order, tasks: &[Task]) -> Vec<String> {
+pub(super) fn effects(order: &Order, source: &Source, tasks: &[Task]) -> Vec<String> {
     let mut lines = Vec::new();
     for image in &order.images {
         let name = without_digest(&image.name);
@@ -138,6 +138,15 @@ pub(super) fn effects(order: &Order, tasks: &[Task]) -> Vec<String> {
                 "Give {} the build of {name} that Compose has on this node ({id:.12})",
                 image.target
             ));
+            continue;
+        }
+
+        if let Some(is_new) = source.has_new_image.get(&image.target) {
+            lines.push(if *is_new {
+                format!("Pull the new image of {name}, and update {}", image.target)
+            } else {
+                format!("Pull {name} again, which is still the image of {}", image.target)
+            });
             continue;
         }
 
@@ -215,7 +224,7 @@ fn copy_effects(order: &Order, relocation: &Relocation) -> Vec<String> {
 }
 
 /// If the application has data: names the services that get another image, and the time that each has for a migration.
-pub(super) fn migrations(order: &Order) -> Vec<String> {
+pub(super) fn migrations(order: &Order, source: &Source) -> Vec<String> {
     let mut warnings = Vec::new();
     if order.wanted.services.iter().all(|service| service.data_sources().is_empty()) {
         return warnings;
@@ -223,15 +232,21 @@ pub(super) fn migrations(order: &Order) -> Vec<String> {
 
     for service in order.wanted.services.iter().filter(|service| !service.is_job()) {
         let Some(earlier) = order.previous.get(&service.id) else { continue };
-        if earlier.image() != service.image()
-            && let Some(timeout) = service.parameter(START_TIMEOUT)
-        {
-            warnings.push(format!(
-                "{} gets another image, and is stopped unless it is healthy within {timeout}; for a \
-                 longer migration, set x-systole.start_timeout",
-                service.id
-            ));
-        }
+        let Some(timeout) = service.parameter(START_TIMEOUT) else { continue };
+
+        let has_new_image = source.has_new_image.get(&service.id);
+        let change = if earlier.image() != service.image() || has_new_image == Some(&true) {
+            "gets"
+        } else if source.refreshed.contains(&service.id) && has_new_image.is_none() {
+            "may get"
+        } else {
+            continue;
+        };
+        warnings.push(format!(
+            "{} {change} another image, and is stopped unless it is healthy within {timeout}; for a longer \
+             migration, set x-systole.start_timeout",
+            service.id
+        ));
     }
     warnings
 }

@@ -53,10 +53,12 @@ pub(crate) fn define(
     let has_data = services.iter().any(|service| !service.volumes.is_empty());
     for service in services {
         let image = image(project, service);
-        if service.image.contains('@') {
-            source.pinned.insert(service.id.clone());
-        } else if service.pull == Pull::Always {
+        if project.is_refreshed(service) {
             source.refreshed.insert(service.id.clone());
+        }
+        let removed = project.removed_image(&service.id);
+        if let Some(id) = removed.and_then(|build| build.strip_prefix(&format!("{image}="))) {
+            source.removed_builds.insert(service.id.clone(), id.to_owned());
         }
 
         let mut parameters = parameters(project, service, has_data)?;
@@ -109,20 +111,21 @@ fn image(project: &Project<'_>, service: &Service) -> String {
     };
 
     let own = project.previous.get(&service.id).map(|earlier| earlier.image());
-    let removed = project.history.removed_images.get(&service.id).cloned();
+    let removed = project.removed_image(&service.id).cloned();
     let of_others = project.previous.services.iter().map(|other| other.image());
     let mut earlier = own.into_iter().chain(removed).chain(of_others);
     earlier.find(|earlier| without_digest(earlier) == name).unwrap_or(name)
 }
 
 /// Compose does not kill a container that fails its check, so a migration can outlast that. A service that is deployed
-/// with less time keeps that until it gets another image, because a changed parameter may restart it.
+/// with less time keeps that until it may get another image, because a changed parameter may restart it.
 fn allow_for_migration(project: &Project<'_>, service: &Service, all: &mut Vec<(&str, String)>) {
     let is_unchanged = project.previous.get(&service.id).is_some_and(|earlier| {
         let mut limits =
             all.iter().filter(|(name, _)| [START_TIMEOUT, START_PERIOD].contains(name));
         limits.all(|(name, value)| earlier.parameter(name).as_ref() == Some(value))
             && earlier.image() == image(project, service)
+            && !project.is_refreshed(service)
     });
     if project.purpose != Purpose::Deploy || is_unchanged {
         return;

@@ -7,13 +7,20 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 use application_workload::engine::{Engine, Quirks};
+use cib_model::container::bundle_of;
 use cib_model::container::copy::PlainContainer;
 use serde_json::Value;
 
+use crate::document::naming::plain;
+
 /// The time limit for each question.
-const TIMEOUT_S: &str = "120";
+const TIMEOUT_S: u32 = 120;
+/// The limit for a command that only warns, and must work while an engine hangs.
+const BRIEF_TIMEOUT_S: u32 = 10;
 /// The exit status of `timeout` for a program that does not exist.
 const NOT_INSTALLED: i32 = 127;
+/// How many objects one call inspects, because its output is limited.
+const NAMES_MAX: usize = 50;
 /// Selects the containers that Compose has created.
 const OF_COMPOSE: &str = "--filter=label=com.docker.compose.project";
 
@@ -117,6 +124,34 @@ impl Engines {
         engines
     }
 
+    /// Only the running containers that Compose has created with this engine. There are none if it does not answer.
+    pub fn running_under_compose(engine: Engine) -> Engines {
+        let ask = |arguments: &[&str]| ask_within(BRIEF_TIMEOUT_S, engine.name(), arguments);
+        let ids = ask(&["container", "ls", "--quiet", OF_COMPOSE]).unwrap_or_default();
+        let ids = Vec::from_iter(ids.split_whitespace());
+
+        let mut engines = Engines::default();
+        for ids in ids.chunks(NAMES_MAX) {
+            let json = ask(&[&["container", "inspect"], ids].concat()).unwrap_or_default();
+            let containers: Vec<Value> = serde_json::from_str(&json).unwrap_or_default();
+            engines.add(engine.name(), &containers, &[]);
+        }
+        engines
+    }
+
+    /// The containers of a Compose project that run. Those of the cluster inherit the labels of an image that Compose
+    /// has built.
+    pub(crate) fn running_in<'a>(
+        &'a self,
+        project: &'a str,
+    ) -> impl Iterator<Item = &'a Container> {
+        self.containers.iter().filter(move |one| {
+            one.plain.is_running
+                && plain(&one.project) == project
+                && bundle_of(&one.plain.name).is_none()
+        })
+    }
+
     /// Takes the output of `image inspect`.
     pub fn add_images(&mut self, engine: &str, images: &[Value]) {
         let texts = |json: &Value| json.as_array().into_iter().flatten().map(text).collect();
@@ -203,8 +238,7 @@ fn describe(engine: &str, noun: &str, options: &[&str]) -> anyhow::Result<Vec<Va
     let names = Vec::from_iter(names.split_whitespace());
 
     let mut all = Vec::new();
-    // The output of one call is limited.
-    for names in names.chunks(50) {
+    for names in names.chunks(NAMES_MAX) {
         if let Ok(described) = inspect(engine, noun, names) {
             all.extend(described);
             continue;
@@ -230,11 +264,19 @@ fn inspect(engine: &str, noun: &str, names: &[&str]) -> anyhow::Result<Vec<Value
     serde_json::from_str(&json).with_context(|| format!("the answer of {engine} cannot be read"))
 }
 
-/// An engine that is not installed has nothing.
 fn ask(engine: &str, arguments: &[&str]) -> anyhow::Result<String> {
+    ask_within(TIMEOUT_S, engine, arguments)
+}
+
+/// An engine that is not installed has nothing.
+pub(super) fn ask_within(
+    timeout_s: u32,
+    engine: &str,
+    arguments: &[&str],
+) -> anyhow::Result<String> {
     let mut command = Command::new("timeout");
-    let output = match common_fs::bounded::output(command.args([TIMEOUT_S, engine]).args(arguments))
-    {
+    command.arg(timeout_s.to_string()).arg(engine).args(arguments);
+    let output = match common_fs::bounded::output(&mut command) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             anyhow::bail!("timeout is not installed")
         }

@@ -14,7 +14,7 @@ use crm_procedures::edit::xml_id;
 use resource_agents_agents::container_spec::Payload;
 
 use super::placement::{Condition, NAME};
-use super::service::Service;
+use super::service::{Pull, Service};
 use crate::document::variables::Variables;
 use crate::document::yaml::YamlNode;
 use crate::host::Host;
@@ -25,6 +25,8 @@ use crate::input::{Cluster, Purpose};
 pub(crate) struct Project<'a> {
     pub(crate) name: String,
     pub(crate) purpose: Purpose,
+    /// See [`Options::pull`](crate::Options::pull).
+    pub(crate) pulls_all: bool,
     pub(crate) root: &'a YamlNode,
     /// Directory of the Compose file; the base for relative paths.
     pub(crate) directory: PathBuf,
@@ -47,6 +49,29 @@ pub(crate) struct Project<'a> {
 impl<'a> Project<'a> {
     pub(crate) fn id(&self, service: &str) -> String {
         xml_id(&format!("{}-{service}", self.name))
+    }
+
+    /// Whether the registry is asked for a service's image even if its name is unchanged.
+    pub(crate) fn is_refreshed(&self, service: &Service) -> bool {
+        let is_asked = match service.pull {
+            Pull::Always => true,
+            Pull::Missing => self.pulls_all,
+            Pull::Never => false,
+        };
+        is_asked && !service.image.contains('@')
+    }
+
+    /// Whether Compose runs the project while the cluster does not. What the cluster remembers of a removed
+    /// application is outdated then.
+    pub(crate) fn runs_under_compose(&self) -> bool {
+        self.purpose == Purpose::Deploy
+            && self.previous.services.is_empty()
+            && self.survey.engines().running_in(&self.name).next().is_some()
+    }
+
+    /// What a service has run before it was removed.
+    pub(crate) fn removed_image(&self, id: &str) -> Option<&String> {
+        self.history.removed_images.get(id).filter(|_| !self.runs_under_compose())
     }
 
     /// Whether a path is in the directory of the Compose file. `docker compose config` makes such paths absolute.

@@ -1,6 +1,11 @@
-//! Finds the images that Compose runs, so that a takeover does not upgrade a service whose tag has moved.
+//! Finds the images that Compose runs, so that a takeover does not upgrade a service whose tag has moved, and those that
+//! a pull would upgrade.
+
+use std::collections::BTreeMap;
 
 use application_workload::application::Definition;
+use application_workload::engine::Engine;
+use crm_procedures::update::image::without_digest;
 
 use crate::document::naming::plain;
 use crate::host::engines::Container;
@@ -20,13 +25,15 @@ pub(crate) fn keep(
     let is_copying = source.relocation.as_ref().is_some_and(|one| !one.transfers.is_empty());
     // What Compose has left is older than the data that the cluster has run on since.
     let is_outdated = project.history.replicated.as_ref().is_some_and(|one| !one.paths.is_empty());
-    if project.purpose != Purpose::Deploy || (is_outdated && !is_copying) {
+    let is_current = !is_outdated || is_copying || project.runs_under_compose();
+    if project.purpose != Purpose::Deploy || !is_current {
         return;
     }
 
     for service in services {
         let has_digest = definition.get(&service.id).is_some_and(|one| one.image().contains('@'));
-        if has_digest || project.previous.get(&service.id).is_some() {
+        let has_build = source.removed_builds.contains_key(&service.id);
+        if has_digest || has_build || project.previous.get(&service.id).is_some() {
             continue;
         }
 
@@ -60,6 +67,33 @@ pub(crate) fn keep(
         let known = engines.images.iter().filter(|image| image.id == *id);
         let words = [id].into_iter().chain(known.flat_map(|image| &image.digests));
         source.kept.insert(service.id.clone(), Vec::from_iter(words.cloned()).join(" "));
+    }
+}
+
+/// Adds to `source` which of the images that are pulled again would change. Call after [`keep`].
+pub(crate) fn preview_pulls(
+    project: &Project<'_>,
+    definition: &Definition,
+    has_tag_moved: fn(Engine, &str) -> Option<bool>,
+    source: &mut Source,
+) {
+    // Services often share an image.
+    let mut answers = BTreeMap::new();
+    for service in definition.services.iter().filter(|one| source.refreshed.contains(&one.id)) {
+        let image = service.image();
+        let in_use = source.kept.get(&service.id).unwrap_or(&image);
+        let Some((_, digest)) = in_use.rsplit_once('@') else { continue };
+
+        let name = without_digest(&image);
+        let answer = answers
+            .entry(format!("{name}@{digest}"))
+            .or_insert_with_key(|pinned| has_tag_moved(project.engine, pinned));
+        let Some(has_moved) = *answer else { continue };
+
+        source.has_new_image.insert(service.id.clone(), has_moved);
+        if has_moved {
+            source.changes.push(format!("~ {}: the registry's new image for {name}", service.id));
+        }
     }
 }
 

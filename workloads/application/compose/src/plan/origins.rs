@@ -15,8 +15,10 @@ use common_text::command;
 use super::locations::runtime_directory;
 use crate::document::naming::plain;
 use crate::host::engines::{Container, Engines};
+use crate::model::extension::Home;
 use crate::model::project::Project;
 use crate::model::service::Service;
+use crate::output::Source;
 
 /// Existing data, and the node that has it.
 pub(crate) struct Found {
@@ -43,14 +45,6 @@ impl<'a> Origins<'a> {
         failures
             .map(|reason| format!("{reason}, so none of its containers is taken over"))
             .collect()
-    }
-
-    /// Whether the application has been removed, and Compose runs it again. What the storage has is outdated then.
-    pub(crate) fn has_returned_to_compose(&self) -> bool {
-        let is_running =
-            |one: &Container| one.plain.is_running && plain(&one.project) == self.project.name;
-        self.project.previous.services.is_empty()
-            && self.engines().containers.iter().any(is_running)
     }
 
     fn here(&self, origin: Origin) -> Option<Found> {
@@ -297,6 +291,35 @@ impl<'a> Origins<'a> {
             found.push(container.plain.clone());
         }
         Ok(found)
+    }
+}
+
+/// Only `--replicated` stops the containers of Compose, so a first deployment without it would run beside them.
+pub(crate) fn note_remaining_containers(
+    project: &Project<'_>,
+    services: &[Service],
+    source: &mut Source,
+    notes: &mut Vec<String>,
+) {
+    if project.replicated.is_some() || !project.runs_under_compose() {
+        return;
+    }
+
+    let uses = services.iter().flat_map(|service| &service.uses);
+    let written = Vec::from_iter(uses.filter(|one| one.writes && one.home != Some(Home::Shared)));
+    for container in project.survey.engines().running_in(&project.name) {
+        let PlainContainer { engine, name, .. } = &container.plain;
+        let stop = command!("{} stop {}", engine, name);
+        let is_mounted = |source: &str| container.mounts.iter().any(|one| one.source == source);
+
+        match written.iter().find(|one| is_mounted(&one.source)) {
+            Some(data) => source
+                .second_writers
+                .push(format!("Compose's container {name} still uses {} (run {stop})", data.source)),
+            None => notes.push(format!(
+                "Compose's container {name} keeps running, because only --replicated takes containers over; run {stop}"
+            )),
+        }
     }
 }
 

@@ -199,7 +199,7 @@ impl<'a> Relocator<'a> {
         let earlier = earlier.filter(|earlier| exists && earlier.storage.id == storage.id);
         let origins = Origins::new(project);
         let in_use = match earlier {
-            Some(earlier) if !origins.has_returned_to_compose() => earlier.paths.clone(),
+            Some(earlier) if !project.runs_under_compose() => earlier.paths.clone(),
             _ => BTreeMap::new(),
         };
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use application_workload::application::{storage_tie_prefix, storage_ties};
+use application_workload::application::{storage_ties, ties};
 
 use super::locations::enclosing_clone;
 use crate::model::project::Project;
@@ -56,7 +56,7 @@ fn existing_ties(project: &Project<'_>) -> (Ties, Ties) {
     let mut own = Ties::new();
     let mut others = Ties::new();
     for (owner, tie) in storage_ties(project.cluster.cib) {
-        let follower = tie.attr("id").and_then(|id| id.strip_prefix(&storage_tie_prefix(owner)));
+        let follower = ties::follower_of(owner, tie);
         let Some((follower, leader)) = follower.zip(tie.attr("with-rsc")) else { continue };
 
         let ties = if project.previous.get(owner).is_some() { &mut own } else { &mut others };

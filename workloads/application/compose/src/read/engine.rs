@@ -28,6 +28,11 @@ pub(crate) fn choose(
         return Engine::Podman;
     }
 
+    // The project may have returned to Compose since, with another engine.
+    let running = survey.engines().running_in(project).next();
+    if let Some(engine) = running.and_then(|container| Engine::named(&container.plain.engine)) {
+        return engine;
+    }
     if let Some(engine) = history.engine.as_deref().and_then(Engine::named) {
         return engine;
     }

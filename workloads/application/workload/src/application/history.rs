@@ -6,7 +6,7 @@ use cib_model::container::copy::Storage;
 use cib_xml::{Doc, Node};
 use serde::{Deserialize, Serialize};
 
-use super::{Definition, Service};
+use super::{Definition, LOCAL_IMAGE, Service};
 
 /// The beginning of a block's id; the application's name follows.
 pub const PREFIX: &str = "systole-application-";
@@ -32,7 +32,8 @@ pub struct History {
     /// The files of the latest deployment from each node.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub project_files: BTreeMap<String, ProjectFiles>,
-    /// The pinned image of each removed service, and the engine. A service that returns to its data keeps them.
+    /// The image of each removed service, as `NAME@DIGEST` or `NAME=ID`, and the engine. A service that returns to its
+    /// data keeps them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub removed_images: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -175,8 +176,11 @@ impl History {
             return;
         }
         for service in previous.services.iter().filter(|one| wanted.get(&one.id).is_none()) {
-            if service.image().contains('@') && self.removed_images.len() < PATHS_MAX {
-                self.removed_images.insert(service.id.clone(), service.image());
+            let with_digest = Some(service.image()).filter(|image| image.contains('@'));
+            if let Some(pin) = with_digest.or(service.parameter(LOCAL_IMAGE))
+                && self.removed_images.len() < PATHS_MAX
+            {
+                self.removed_images.insert(service.id.clone(), pin);
             }
         }
     }
