@@ -5,6 +5,8 @@ use std::process::Command;
 
 use admin_ops::shared::corosync_conf::CONF;
 use anyhow::{Context, ensure};
+use cib_model::at_boot::CHOICE_FILE;
+use common_fs::durable::{self, Access};
 
 /// The unit of a remote node's daemon.
 pub const REMOTE_UNIT: &str = "systole-remote";
@@ -60,7 +62,21 @@ pub fn control(action: Action, quiet: bool) -> anyhow::Result<()> {
         "systemd did not start {UNIT}: 'systemctl status {UNIT}' shows which condition was not met, such \
          as a missing {CONF} or the kernel parameter 'nocluster'"
     );
-    Ok(())
+    record_choice(action).with_context(|| format!("cannot update {CHOICE_FILE}"))
+}
+
+/// Health reports a disabled unit, unless it was disabled with this command.
+fn record_choice(action: Action) -> std::io::Result<()> {
+    let file = Path::new(CHOICE_FILE);
+    match action {
+        // Without a configuration, there is no node to choose for.
+        Action::Disable if Path::new(CONF).exists() => {
+            let text = "'systole cluster disable' was run, so health accepts that the daemon does not start at boot.\n";
+            durable::replace(file, text, Access::Mode(0o644))
+        }
+        Action::Enable if file.exists() => durable::remove(file),
+        _ => Ok(()),
+    }
 }
 
 /// Returns once the daemon has left. It is not started again at boot.

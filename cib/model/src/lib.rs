@@ -17,6 +17,7 @@
 mod agent;
 pub mod agent_log;
 mod alerts;
+pub mod at_boot;
 mod attrs;
 mod bans;
 mod cache;

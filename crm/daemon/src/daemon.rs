@@ -7,6 +7,7 @@
 //!
 //! The loop must not block, because each iteration also renews the feeding of the watchdog.
 
+mod at_boot;
 mod cluster_disks;
 mod effects;
 mod examinations;

@@ -13,6 +13,7 @@ mod clock;
 mod daemon;
 mod environment;
 mod event_queue;
+mod expiries;
 mod heartbeat;
 mod host_query;
 mod ipc;

@@ -30,6 +30,7 @@ use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
 use crate::clock::Clock;
+use crate::expiries::RemoteCertificates;
 use crate::ipc::{self, ClientRequest};
 use crate::runtime::{self, Signalled, Signals};
 use crate::storage::lock;
@@ -75,6 +76,7 @@ struct Daemon {
     socket: PathBuf,
     /// Whether the watcher of virtual IP addresses has been started.
     watches_links: bool,
+    certificates: RemoteCertificates,
     /// The listener; `None` during shutdown.
     acceptor: Option<Acceptor>,
     from_clusters: mpsc::Receiver<FromCluster>,
@@ -149,6 +151,7 @@ impl Daemon {
             requests,
             socket,
             watches_links: false,
+            certificates: RemoteCertificates::new(&environment),
             acceptor: Some(acceptor),
             from_clusters,
             outboxes: BTreeMap::new(),
@@ -312,7 +315,9 @@ impl Daemon {
         let Some(node) = self.service.node() else { return };
 
         self.watches_links = true;
-        if let Err(error) = vip_watcher::start(self.socket.clone(), node.to_owned()) {
+        if let Err(error) =
+            vip_watcher::start(self.socket.clone(), node.to_owned(), self.certificates.clone())
+        {
             addresses::warn_unwatched(&error);
         }
     }

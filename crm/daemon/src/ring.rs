@@ -7,6 +7,7 @@
 mod addresses;
 mod events;
 mod faults;
+mod own_name;
 mod send_queue;
 pub(crate) mod startup;
 mod status;
@@ -79,6 +80,14 @@ impl Ring {
     /// The number of failed connections to the witness; `None` unless this daemon connects to one.
     pub(crate) fn witness_failures(&self) -> Option<u32> {
         self.device.lock().failures()
+    }
+
+    /// A function that another thread can call for the certificates of the connection to the witness.
+    pub(crate) fn witness_certificates(
+        &self,
+    ) -> impl Fn() -> Vec<membership_witness::SeenCertificate> + Send + use<> {
+        let device = self.device.clone();
+        move || device.lock().certificates()
     }
 
     /// Tells the witness whether its vote should go to the nodes that this ring has lost.

@@ -70,6 +70,7 @@ codes! {
         FencingFailed = "fencing-failed",
         FencingUnsafe = "fencing-unsafe",
         HostUnfit = "host-unfit",
+        Expired = "expired",
     }
     Unknown {
         DaemonUnreachable = "daemon-unreachable",
@@ -124,6 +125,8 @@ codes! {
         LinkDown = "link-down",
         LinkLossy = "link-lossy",
         ClockWrong = "clock-wrong",
+        ExpiresSoon = "expires-soon",
+        NotStartedAtBoot = "not-started-at-boot",
         PlanBlocked = "plan-blocked",
         ConfigurationError = "configuration-error",
         EditReplaced = "edit-replaced",

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod code;
+pub mod expiry;
 mod finding;
 mod problem;
 mod remedy;

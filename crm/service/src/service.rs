@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::code::Code;
+use crate::expiry::Expiry;
 use crate::problem::Problem;
 use crate::remedy::Remedy;
 
@@ -89,6 +90,8 @@ pub struct Member {
     pub writes: Writes,
     /// The kinds of the problem that its agent reports, if they are more serious than an ordinary one.
     pub alarms: Vec<Code>,
+    /// The certificate that it shows to clients.
+    pub certificate: Option<Expiry>,
 }
 
 /// The age of what is known about a member.

@@ -46,6 +46,18 @@ impl AddressError {
         }
     }
 
+    /// Whether the error may be due to a name service that is not up yet.
+    pub fn may_pass(&self, config: &Config) -> bool {
+        match self {
+            AddressError::Unresolved { address, .. } => address.parse::<IpAddr>().is_err(),
+            AddressError::NotFound { .. } => {
+                let mut addresses = config.nodes.iter().flat_map(|node| node.addresses.values());
+                addresses.any(|address| resolve_all(address).is_empty())
+            }
+            AddressError::NoSuchNode(_) | AddressError::Ambiguous(_) => false,
+        }
+    }
+
     pub fn remedy(&self) -> Option<String> {
         match self {
             AddressError::NotFound { hostname } => {
@@ -99,6 +111,24 @@ pub fn find_local(config: &Config, name: Option<&str>) -> Result<NodeId, Address
             Err(AddressError::Ambiguous(list.join(", ")))
         }
     }
+}
+
+/// As [`find_local`], for a node that is about to start.
+///
+/// # Errors
+/// Also if none of the node's addresses resolves.
+pub fn find_resolved_local(config: &Config, name: Option<&str>) -> Result<NodeId, AddressError> {
+    let local = find_local(config, name)?;
+
+    let mut first_error = None;
+    for (link, address) in config.node(local).into_iter().flat_map(|node| &node.addresses) {
+        let Err(problem) = resolve(address, 0, config.totem.ip_version.as_deref()) else {
+            return Ok(local);
+        };
+        let address = address.clone();
+        first_error.get_or_insert(AddressError::Unresolved { link: *link, address, problem });
+    }
+    first_error.map_or(Ok(local), Err)
 }
 
 pub(crate) fn local_addresses() -> BTreeSet<IpAddr> {
@@ -261,6 +291,18 @@ mod tests {
         let name = nix::unistd::gethostname().unwrap().to_string_lossy().into_owned();
         let named = config(&[(&name, "203.0.113.251"), ("b", "127.0.0.1")]);
         assert_eq!(find_local(&named, None).unwrap(), NodeId(1));
+    }
+
+    #[test]
+    fn only_errors_of_name_resolution_may_pass() {
+        let may_pass = |nodes: &[(&str, &str)], name| {
+            let config = config(nodes);
+            find_resolved_local(&config, name).unwrap_err().may_pass(&config)
+        };
+        assert!(may_pass(&[("a", "a.invalid")], Some("a")));
+        assert!(may_pass(&[("a", "a.invalid")], None));
+        assert!(!may_pass(&[("a", "a.invalid")], Some("b")));
+        assert!(!may_pass(&[("a", "203.0.113.251")], None));
     }
 
     #[test]

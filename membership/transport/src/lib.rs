@@ -21,7 +21,7 @@ mod shared;
 mod socket;
 mod state;
 
-pub use address::{AddressError, find_local};
+pub use address::{AddressError, find_local, find_resolved_local};
 pub use address_faults::{AddressFault, address_faults};
 pub use conf_files::saved_edits;
 pub use driver::{detection, rules};

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, anyhow, ensure};
 use common_fs::durable::{self, Access};
+use common_tls::validity::{self, Validity, element};
 use common_tls::{Certificates, provider};
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
@@ -67,6 +68,46 @@ pub(crate) const SERVER: CertLocation = CertLocation {
     name: "QNetd Cert",
     remedy: "systole witness --join` or `corosync-qnetd-certutil -i",
 };
+
+/// Whose certificate a connection to the witness depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Holder {
+    Node,
+    Authority,
+    Witness,
+}
+
+/// A certificate of the latest TLS handshake with the witness.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SeenCertificate {
+    pub holder: Holder,
+    /// Its file, or the witness's host.
+    pub name: String,
+    pub validity: Validity,
+}
+
+/// The latest certificate of each [`Holder`].
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Seen(Arc<Mutex<Vec<SeenCertificate>>>);
+
+impl Seen {
+    pub(crate) fn all(&self) -> Vec<SeenCertificate> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Call for another witness, which may not use TLS.
+    pub(crate) fn forget(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
+    fn note(&self, holder: Holder, name: impl ToString, validity: Option<Validity>) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|known| known.holder != holder);
+        if let Some(validity) = validity {
+            all.push(SeenCertificate { holder, name: name.to_string(), validity });
+        }
+    }
+}
 
 /// Exports the certificates if necessary, and builds a configuration from them.
 fn load<T>(
@@ -138,9 +179,19 @@ fn run(command: &mut Command) -> anyhow::Result<Vec<u8>> {
 ///
 /// `credentials` has the node's certificate, the CA's, and the key. Certificates that another tool has installed later
 /// belong to a later witness.
-pub(crate) fn of_node(host: String, credentials: PathBuf) -> anyhow::Result<Arc<ClientConfig>> {
+pub(crate) fn of_node(
+    host: String,
+    credentials: PathBuf,
+    seen: Seen,
+) -> anyhow::Result<Arc<ClientConfig>> {
     let build = |files: &Certificates| {
-        let verifier = WitnessVerifier { roots: files.roots()?, host, provider: provider() };
+        seen.note(Holder::Node, files.own.display(), validity::of_chain(&files.own));
+        // In a single file, the CA's certificate is part of the chain.
+        let authority =
+            validity::of_roots(&files.authority).filter(|_| files.authority != files.own);
+        seen.note(Holder::Authority, files.authority.display(), authority);
+
+        let verifier = WitnessVerifier { roots: files.roots()?, host, provider: provider(), seen };
         files.for_client_with(Arc::new(verifier))
     };
 
@@ -170,6 +221,7 @@ struct WitnessVerifier {
     roots: Arc<RootCertStore>,
     host: String,
     provider: Arc<CryptoProvider>,
+    seen: Seen,
 }
 
 impl ServerCertVerifier for WitnessVerifier {
@@ -182,6 +234,9 @@ impl ServerCertVerifier for WitnessVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(certificate)?;
+        // An expired certificate fails below, and is the one that the operator has to hear of.
+        self.seen.note(Holder::Witness, &self.host, validity::of(certificate));
+
         let algorithms = self.provider.signature_verification_algorithms.all;
         let roots = &self.roots;
         verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)?;
@@ -242,23 +297,6 @@ fn common_name_in(mut subject: &[u8]) -> Option<String> {
         subject = rest;
     }
     (names.len() == 1).then(|| names.pop())?
-}
-
-/// The contents of the first DER element, and what follows it.
-fn element(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (_, rest) = bytes.split_first()?;
-    let (first, rest) = rest.split_first()?;
-    match first {
-        0..=127 => rest.split_at_checked(usize::from(*first)),
-        0x81 => {
-            rest.split_first().and_then(|(length, rest)| rest.split_at_checked((*length).into()))
-        }
-        0x82 => {
-            let (length, rest) = rest.split_first_chunk()?;
-            rest.split_at_checked(u16::from_be_bytes(*length).into())
-        }
-        _ => None,
-    }
 }
 
 #[cfg(test)]

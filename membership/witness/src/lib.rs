@@ -16,6 +16,7 @@ mod tools;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+pub use certificates::{Holder, SeenCertificate};
 pub use membership_qdevice::server::Settings;
 pub use membership_qdevice::wire::Tls;
 pub use node::{Device, Verdict, Vote};

@@ -63,6 +63,7 @@ pub struct Device {
 struct Connection {
     is_up: AtomicBool,
     failures: AtomicU32,
+    certificates: certificates::Seen,
 }
 
 impl Device {
@@ -138,6 +139,11 @@ impl Device {
     /// See [`Client::failures`]. `None` unless the daemon itself connects to a witness.
     pub fn failures(&self) -> Option<u32> {
         self.running.as_ref().map(|_| self.connection.failures.load(Ordering::Relaxed))
+    }
+
+    /// The certificates of the latest TLS handshake with the witness, while one is configured.
+    pub fn certificates(&self) -> Vec<certificates::SeenCertificate> {
+        if self.running.is_some() { self.connection.certificates.all() } else { Vec::new() }
     }
 
     fn input(&self, input: Input) {
@@ -247,6 +253,7 @@ impl Driver {
                     Some(DeviceEvent::Replace(new)) => {
                         let (settings, device) = *new;
                         self.device = device;
+                        self.connection.certificates.forget();
                         // Abort a run of heuristics that are no longer configured.
                         if let Some(checks) = self.checking.take() {
                             checks.abort();
@@ -319,8 +326,10 @@ impl Driver {
                 Effect::StartTls => {
                     let host = self.device.host.clone();
                     let stream = self.stream.take();
-                    self.opening = stream
-                        .map(|stream| tokio::spawn(secure(stream, host, self.credentials.clone())));
+                    let credentials = self.credentials.clone();
+                    let seen = self.connection.certificates.clone();
+                    self.opening =
+                        stream.map(|stream| tokio::spawn(secure(stream, host, credentials, seen)));
                 }
                 Effect::Send(bytes) => self.send(&bytes).await,
                 Effect::Close => {
@@ -416,9 +425,15 @@ async fn open(address: SocketAddr) -> io::Result<TcpStream> {
 }
 
 /// Starts TLS. The certificates are reread each time because they may have been renewed.
-async fn secure(stream: Stream, host: String, credentials: PathBuf) -> anyhow::Result<Stream> {
+async fn secure(
+    stream: Stream,
+    host: String,
+    credentials: PathBuf,
+    seen: certificates::Seen,
+) -> anyhow::Result<Stream> {
     let Stream::Plain(stream) = stream else { bail!("TLS has already started") };
-    let config = tokio::task::spawn_blocking(|| certificates::of_node(host, credentials)).await??;
+    let config =
+        tokio::task::spawn_blocking(|| certificates::of_node(host, credentials, seen)).await??;
     // The verifier checks the witness's name, regardless of this address.
     let name = ServerName::IpAddress(stream.peer_addr()?.ip().into());
     let secured = TlsConnector::from(config).connect(name, stream).await?;

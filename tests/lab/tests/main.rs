@@ -17,6 +17,7 @@ mod demo;
 mod dry_runs;
 mod ending;
 mod evidence;
+mod expiries;
 mod failover_readiness;
 mod failures;
 mod fence_margins;

@@ -33,7 +33,7 @@ const CHECKS_MAX: usize = 8;
 
 /// Sessions and login throttling state.
 pub(crate) struct Access {
-    tokens: Tokens,
+    pub(crate) tokens: Tokens,
     sessions: Mutex<Sessions>,
     throttle: Mutex<Throttle>,
     checks: Semaphore,

@@ -38,6 +38,7 @@ mod clusters;
 mod connections;
 mod daemon;
 mod drills;
+mod expiries;
 mod feed;
 mod files;
 mod health;
@@ -180,6 +181,8 @@ fn serve(settings: settings::Settings) -> anyhow::Result<()> {
         // Start the background tasks.
         let app = App::new(&settings, clusters);
         app.clusters.follow()?;
+        let certificate = tls.as_ref().map(|files| files.certificate.clone());
+        expiries::publish(certificate, app.access.clone()).context("cannot start a thread")?;
         if let Some(collector) = collector {
             app.traces.send_to(collector)?;
         }

@@ -17,7 +17,7 @@ use crate::settings::{Settings, Tls};
 /// The TLS files. They are reread for each connection, so a renewed certificate takes effect immediately.
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
-    certificate: PathBuf,
+    pub(crate) certificate: PathBuf,
     key: PathBuf,
 }
 
@@ -62,7 +62,12 @@ fn own(directory: &Path) -> anyhow::Result<Files> {
     write().with_context(|| {
         format!("cannot store the server's certificate in {}; see --state-dir", directory.display())
     })?;
-    info!("generated a certificate for this host: {}", files.certificate.display());
+    let ends_s = common_tls::validity::of(&made.certificate).map_or(0, |(_, ends_s)| ends_s);
+    info!(
+        "generated a certificate for this host, which expires at {}: {}",
+        Date::local(ends_s).text(true),
+        files.certificate.display()
+    );
     Ok(files)
 }
 

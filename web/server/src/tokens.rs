@@ -12,6 +12,7 @@ use std::sync::{Mutex, PoisonError};
 
 use admin_base::dates::Date;
 use anyhow::{Context, anyhow, bail, ensure};
+use crm_service::expiry::{Expiry, Kind};
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,9 @@ pub(crate) struct Token {
     pub(crate) note: String,
     /// Expiry time, in seconds since the epoch.
     pub(crate) expires_s: i64,
+    /// Release 0.5.0 does not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    created_s: Option<i64>,
     hash: String,
 }
 
@@ -141,7 +145,7 @@ impl Tokens {
                 "the limit of {TOKENS_MAX} tokens has been reached: revoke \
                 some of them"
             );
-            all.push(Token { id, user, note, expires_s, hash });
+            all.push(Token { id, user, note, expires_s, created_s: Some(now), hash });
             Ok(text)
         })
     }
@@ -182,6 +186,26 @@ impl Tokens {
         Some((token.user.clone(), token.reach()))
     }
 
+    /// The end dates, the earliest first. An expired token matters only if a client still tries it.
+    pub(crate) fn expiries(&self, now_s: i64) -> Vec<Expiry> {
+        // The next request logs why the file is unusable.
+        let mut tokens = self.all().unwrap_or_default();
+        let refused = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        tokens.retain(|token| token.expires_s > now_s || refused.contains(&token.id));
+
+        let mut found = Vec::new();
+        for Token { id, expires_s, created_s, .. } in tokens {
+            found.push(Expiry {
+                ends_s: expires_s,
+                begins_s: created_s,
+                kind: Kind::Token,
+                name: id,
+            });
+        }
+        found.sort();
+        found
+    }
+
     /// Logs each token only once, because a scraper tries it every few seconds.
     fn report_expired(&self, token: &Token) {
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
@@ -199,6 +223,22 @@ impl Tokens {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_expired_token_is_announced_only_once_a_client_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let tokens = Tokens::of(dir.path());
+        tokens.create("ann", "", 1, Reach::User).unwrap();
+        let expired = tokens.create("bob", "", 0, Reach::User).unwrap();
+        let lifetimes = || {
+            let all = tokens.expiries(Date::now().epoch());
+            Vec::from_iter(all.iter().map(|one| one.ends_s - one.begins_s.unwrap()))
+        };
+
+        assert_eq!(lifetimes(), [86_400]);
+        assert_eq!(tokens.user(&expired), None);
+        assert_eq!(lifetimes(), [0, 86_400]);
+    }
 
     #[test]
     fn a_token_acts_for_its_user_until_it_is_revoked_or_expires() {

@@ -41,7 +41,7 @@ use crate::storage::incidents::{self, Incidents};
 use crate::storage::last_run;
 use crate::storage::last_standing::LastStandingFile;
 use crate::storage::starts::StartsFile;
-use crate::{Options, environment, ipc};
+use crate::{Options, environment, expiries, ipc};
 
 impl Daemon {
     pub(super) fn start(options: Options, storage: Storage, log: Log) -> anyhow::Result<Daemon> {
@@ -108,6 +108,7 @@ impl Daemon {
         super::saved_edits::watch(options.config.clone(), sender.inputs())
             .context("cannot start a thread")?;
         super::own_bmc::watch(sender.inputs()).context("cannot start a thread")?;
+        super::at_boot::watch(sender.inputs()).context("cannot start a thread")?;
         let vips = Vips::start(sender.inputs(), started.values());
 
         let has_tie_breaker =
@@ -172,6 +173,9 @@ impl Daemon {
             on_event,
         )?;
         ring.watch_addresses(sender.inputs()).context("cannot start a thread")?;
+        let certificates = expiries::RemoteCertificates::new(&environment);
+        expiries::watch(certificates, ring.witness_certificates(), sender.inputs())
+            .context("cannot start a thread")?;
 
         // Prepare to run agents, here and on remote nodes.
         let mut agents = Agents::new(sender.inputs(), &options.state_dir, log.clone())

@@ -1,4 +1,5 @@
-//! Reports the link faults and stray copies of virtual IP addresses on a remote node.
+//! Reports the link faults and stray copies of virtual IP addresses on a remote node, and the end dates of its
+//! certificates.
 //!
 //! A remote node has no CIB, so a thread acts as a local tool: it polls the configuration's version, and reconciles
 //! this node's attributes with the watcher's findings.
@@ -20,16 +21,21 @@ use crm_node::Observed;
 use resource_agents_agents::{Findings, Watcher};
 
 use crate::addresses::{attributes, configured, warn_unwatched, watch};
+use crate::expiries::{self, RemoteCertificates};
 
 const POLL: Duration = Duration::from_secs(2);
 /// The watcher blocks while so many findings are waiting.
 const WAITING_MAX: usize = 64;
 
 /// Starts the threads. `socket` is this daemon's, and `node` its name in the cluster.
-pub(super) fn start(socket: PathBuf, node: String) -> std::io::Result<()> {
+pub(super) fn start(
+    socket: PathBuf,
+    node: String,
+    certificates: RemoteCertificates,
+) -> std::io::Result<()> {
     let (sender, findings) = sync_channel(WAITING_MAX);
     let watcher = watch(move |found| drop(sender.send(found)))?;
-    let reporter = Reporter { node, watcher, version: None, observed: Vec::new() };
+    let reporter = Reporter { node, watcher, certificates, version: None, observed: Vec::new() };
     let work = move || {
         if let Err(panic) = panics::contain(|| reporter.run(&socket, &findings)) {
             warn_unwatched(&panic);
@@ -41,6 +47,7 @@ pub(super) fn start(socket: PathBuf, node: String) -> std::io::Result<()> {
 struct Reporter {
     node: String,
     watcher: Watcher,
+    certificates: RemoteCertificates,
     /// The `admin_epoch` and `epoch` of the watcher's configuration.
     version: Option<[Option<String>; 2]>,
     /// Empty until the watcher has looked.
@@ -75,7 +82,8 @@ impl Reporter {
     }
 
     fn publish(&self, client: &mut Client) -> anyhow::Result<()> {
-        if self.observed.is_empty() {
+        let dates = expiries::observed(&self.certificates.read());
+        if self.observed.is_empty() && dates.values.is_empty() {
             return Ok(());
         }
         let query = Request::QueryAttributes { name: None, node: Some(self.node.clone()) };
@@ -83,8 +91,8 @@ impl Reporter {
 
         let own: BTreeMap<&str, &str> =
             all.iter().map(|(name, _, value)| (&**name, &**value)).collect();
-        let updates =
-            Vec::from_iter(self.observed.iter().flat_map(|one| one.updates(&self.node, &own)));
+        let observed = self.observed.iter().chain([&dates]);
+        let updates = Vec::from_iter(observed.flat_map(|one| one.updates(&self.node, &own)));
         if !updates.is_empty() {
             client.ask(&Request::UpdateAttributes(updates))?;
         }

@@ -47,7 +47,7 @@ impl Prepared {
             // Corosync feeds this watchdog itself.
             config.watchdog = Watchdog::default();
         }
-        let local = transport::find_local(&config, options.node.as_deref())?;
+        let local = super::own_name::identify(&config, options.node.as_deref())?;
         if options.on_corosync && config.totem.encrypted && !config.totem.is_encrypted_by_corosync {
             tracing::warn!(
                 "Corosync does not encrypt its messages, so the configuration and secrets travel in the clear: \

@@ -4,12 +4,14 @@
 //! Front ends display this list, and decide by its codes, severities and subjects, never by its text.
 
 mod abandon;
+mod boot;
 pub mod causes;
 mod clocks;
 mod cluster;
 mod configuration;
 pub mod crash_loops;
 mod engines;
+pub mod expiries;
 mod failures;
 mod links;
 mod needs;
@@ -85,6 +87,8 @@ impl Health {
             problems.extend(nodes::problems(cluster, status));
             problems.extend(engines::problems(cluster));
             problems.extend(clocks::problems(&cluster.view));
+            problems.extend(boot::problems(&cluster.view));
+            problems.extend(expiries::problems(cluster));
 
             // Otherwise the services may be running in another partition, or under Pacemaker.
             if status.quorate && status.dc.is_some() && !cluster.is_in_takeover() {

@@ -1,7 +1,7 @@
 //! The cluster's problems, the lag of standbys, and the copies of volumes.
 
 use admin_ops::state::status::ClusterState;
-use admin_ops::state::status::health::{Health, Problem};
+use admin_ops::state::status::health::{Health, Problem, expiries};
 use prometheus_client::registry::Registry;
 
 use super::{Labels, many, one};
@@ -23,6 +23,22 @@ pub(super) fn register(to: &mut Registry, cluster: &ClusterState, health: &Healt
     let help = "The WAL that each connected standby has yet to replay";
     many(to, "systole_database_lag_bytes", help, lags);
     register_volumes(to, cluster);
+    register_expiries(to, cluster);
+}
+
+fn register_expiries(to: &mut Registry, cluster: &ClusterState) {
+    let mut dates = Vec::new();
+    for expiries::Reported { node, service, expiry } in expiries::all(cluster) {
+        let labels = vec![
+            ("kind", expiry.kind.name().to_owned()),
+            ("name", expiry.name),
+            ("node", node.to_owned()),
+            ("resource", service.unwrap_or_default().to_owned()),
+        ];
+        dates.push((labels, expiry.ends_s as f64));
+    }
+    let help = "The end of each certificate and API credential, in seconds since the epoch";
+    many(to, "systole_expiry_timestamp_seconds", help, dates);
 }
 
 fn register_volumes(to: &mut Registry, cluster: &ClusterState) {

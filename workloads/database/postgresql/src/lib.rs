@@ -11,6 +11,7 @@ mod activity;
 mod archive;
 mod aside;
 mod census;
+mod certificate;
 mod checksummed;
 mod cluster;
 mod config;

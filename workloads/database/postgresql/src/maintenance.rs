@@ -89,6 +89,7 @@ pub(super) struct Checked {
     pub(super) log_directory: Option<PathBuf>,
     /// For a primary.
     pub(super) vacuum_problems: Vec<String>,
+    pub(super) certificate: Option<crm_service::expiry::Expiry>,
 }
 
 impl Checked {

@@ -277,6 +277,9 @@ pub struct Details {
     pub ends_in_shutdown: bool,
     /// Whether that primary runs. It is only asked while the log ends that way, and silence leaves this unknown.
     pub is_outside_running: Option<bool>,
+    /// The certificate that the server has loaded. Release 0.5.0 does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<crm_service::expiry::Expiry>,
 }
 
 impl Report {

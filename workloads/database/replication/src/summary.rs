@@ -100,6 +100,7 @@ impl Database {
             is_primary: self.primary().is_some_and(|(primary, _)| primary == node),
             writes,
             alarms: alarms(report, writes),
+            certificate: report.details.certificate.clone(),
             ..configured
         }
     }

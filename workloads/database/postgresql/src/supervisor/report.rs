@@ -67,6 +67,7 @@ impl Supervisor {
             resigned_timeline: self.config.policy.resigned_timeline,
             ends_in_shutdown: self.outside.ends_in_shutdown,
             is_outside_running: self.outside.is_running,
+            certificate: self.checked.certificate.clone(),
             ..Details::default()
         };
         let stakes = self.stakes(state);

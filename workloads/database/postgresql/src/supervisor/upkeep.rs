@@ -131,7 +131,10 @@ impl Supervisor {
 
     fn check_server(&mut self, state: State) -> anyhow::Result<()> {
         let Some(sql) = &self.sql else { return Ok(()) };
+        let known = self.checked.certificate.as_ref();
+        let certificate = crate::certificate::loaded(sql, &self.config, known)?;
         self.checked = maintenance::check_settings(sql, &self.config)?;
+        self.checked.certificate = certificate;
         self.checked_at = Some(Instant::now());
         self.replication.is_logical = self.checked.is_logical;
         if state == State::Primary {

@@ -1,0 +1,86 @@
+//! Publishes the end dates of the server's certificate and of its tokens as node attributes, for the health.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use admin_base::dates::Date;
+use anyhow::bail;
+use crm_api::{Request, Response};
+use crm_attributes::{Change, Update};
+use crm_ipc::Client;
+use crm_service::expiry::{Expiry, Kind, OF_WEB_SERVER};
+
+use crate::access::Access;
+
+/// A renewal or a revocation ends its problem within this time.
+const POLL: Duration = Duration::from_secs(5);
+/// A restarted daemon has lost the attributes. Unchanged dates are weeks away, so they need not return at once.
+const RESEND: Duration = Duration::from_secs(30);
+/// Only the tokens that end first are published, because each one takes room in the CIB.
+const TOKENS_MAX: usize = 20;
+
+/// Uses a thread, because the daemon and the disk may hang.
+pub(crate) fn publish(certificate: Option<PathBuf>, access: Arc<Access>) -> std::io::Result<()> {
+    let poll = move || {
+        let mut published = None;
+        let mut published_at = Instant::now();
+        loop {
+            let mut all = access.tokens.expiries(Date::now().epoch());
+            all.truncate(TOKENS_MAX);
+            if let Some(file) = &certificate
+                && let Some(validity) = common_tls::validity::of_chain(file)
+            {
+                all.push(Expiry::of_certificate(Kind::WebCertificate, file.display(), validity));
+            }
+
+            if published.as_ref() != Some(&all) || published_at.elapsed() >= RESEND {
+                match reconcile(&all) {
+                    Ok(()) => {
+                        published = Some(all);
+                        published_at = Instant::now();
+                    }
+                    Err(error) => tracing::debug!("cannot publish the end dates: {error:#}"),
+                }
+            }
+            std::thread::sleep(POLL);
+        }
+    };
+    std::thread::Builder::new().name("expiries".to_owned()).spawn(poll).map(drop)
+}
+
+fn reconcile(all: &[Expiry]) -> anyhow::Result<()> {
+    let mut cluster = admin_ops::Cluster::over(Client::connect()?);
+    let node = cluster.info()?.name;
+    let query = Request::QueryAttributes { name: None, node: Some(node.clone()) };
+    let Response::Attributes(present) = cluster.ask(query)? else {
+        bail!("unexpected response from the daemon");
+    };
+
+    let present = present.into_iter().map(|(name, _, value)| (name, value)).collect();
+    let updates = updates(&node, all, &present);
+    if !updates.is_empty() {
+        cluster.ask(Request::UpdateAttributes(updates))?;
+    }
+    Ok(())
+}
+
+/// The updates after which `node`, whose attributes are `present`, reports exactly these dates.
+fn updates(node: &str, all: &[Expiry], present: &BTreeMap<String, String>) -> Vec<Update> {
+    let wanted = Expiry::attributes(all);
+
+    let mut updates = Vec::new();
+    for name in present.keys() {
+        if name.strip_prefix(OF_WEB_SERVER).is_some_and(|id| !wanted.contains_key(id)) {
+            updates.push(Update::new(node, name, Change::Delete));
+        }
+    }
+    for (id, value) in &wanted {
+        let name = format!("{OF_WEB_SERVER}{id}");
+        if present.get(&name) != Some(value) {
+            updates.push(Update::set(node, &name, value));
+        }
+    }
+    updates
+}
