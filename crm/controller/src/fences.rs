@@ -10,7 +10,7 @@ use membership_base::{Incarnation, Instant};
 
 use crate::cluster::Cluster;
 use crate::fence_limit::{FenceLimiter, PRESENT, Verdict};
-use crate::milestone::Milestone;
+use crate::milestone::{self, Milestone};
 use crate::{Effect, Fenced, MemberFence, Message, NEVER, Rival, Subject};
 
 /// Minimum grace period for a node to rejoin after fencing that may have hit a later incarnation than
@@ -275,10 +275,9 @@ impl Fences {
             let unfenced_by = fence.unfenced_by.clone();
             fence.request =
                 Some(Request { ticket, at: now, withdrawn: false, missing, unfenced_by });
-            // `crm history node` matches on this line, and on the one about lost nodes.
             let text = match on {
                 true => format!("node {target} will be unfenced"),
-                false => format!("crmd: Node {target} will be fenced ({})", fence.action),
+                false => milestone::fence_scheduled(target, fence.action),
             };
             let subject = Subject::fence(target, fence.action);
             let milestone = if *on { Milestone::Unfencing } else { Milestone::FenceScheduled };

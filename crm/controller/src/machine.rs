@@ -32,7 +32,7 @@ use crate::fence_limit::FenceLimiter;
 use crate::history::{History, Tag, finding, is_probe, succeeded};
 use crate::joining::Joining;
 use crate::migrations::Migrations;
-use crate::milestone::Milestone;
+use crate::milestone::{self, Milestone};
 use crate::outages;
 use crate::remote_migrations::RemoteMigrations;
 use crate::remotes::Connected;
@@ -459,6 +459,7 @@ impl Controller {
         }
         for node in &lost {
             let name = self.cluster.name(*node);
+            // `crm history node` matches this line.
             self.log(Milestone::NodeLeft.level(), format!("lost: {name} left the membership"));
         }
 
@@ -889,10 +890,9 @@ impl Controller {
         let is_expected = succeeded(&report);
         if !is_expected && !is_probe(operation) && outcome.status != Status::Cancelled {
             let why = if outcome.reason.is_empty() { "no reason given" } else { &outcome.reason };
-            let text = format!(
-                "{} of {} on {node} failed with code {}: {why}",
-                operation.action, operation.resource, outcome.code
-            );
+            let failure = format!("failed with code {}: {why}", outcome.code);
+            let text =
+                milestone::operation_result(&operation.action, &operation.resource, node, &failure);
             let subject = Subject::operation(node, operation);
             self.effects.push_back(Effect::LogAbout(
                 Milestone::OperationFailed.level(),

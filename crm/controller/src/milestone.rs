@@ -1,4 +1,9 @@
 //! The events on which people set alerts in their logs, and the level of each.
+//!
+//! Log parsers for Pacemaker match some of these lines, so the functions here keep their wording. `logs.md` lists them.
+//! Such parsers take the first word for the name of a daemon.
+
+use std::fmt::Display;
 
 use crate::Level;
 
@@ -30,6 +35,36 @@ impl Milestone {
             | Milestone::NodeFenced
             | Milestone::OperationFailed => Level::Warning,
             Milestone::QuorumGained | Milestone::NodeLeft | Milestone::Unfencing => Level::Notice,
+        }
+    }
+}
+
+/// `crm history node` matches the first part, and Google's parser the second.
+pub(crate) fn fence_scheduled(target: &str, action: impl Display) -> String {
+    format!("crmd: Node {target} will be fenced: * Fence ({action}) {target}")
+}
+
+pub(crate) fn fence_result(outcome: &str) -> String {
+    format!("crmd: Result of fencing operation: {outcome}")
+}
+
+pub(crate) fn operation_result(action: &str, resource: &str, node: &str, outcome: &str) -> String {
+    format!("crmd: Result of {action} operation for {resource} on {node}: {outcome}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_lists_the_lines_that_parsers_match() {
+        let page = include_str!("../../../manual/src/logs.md");
+        for line in [
+            fence_scheduled("NODE", "reboot"),
+            fence_result("…"),
+            operation_result("ACTION", "RESOURCE", "NODE", "…"),
+        ] {
+            assert!(page.contains(&format!("`{line}`")), "{line}");
         }
     }
 }

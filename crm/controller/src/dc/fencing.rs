@@ -9,7 +9,7 @@ use super::Dc;
 use crate::cluster::Cluster;
 use crate::fence_limit::FenceLimiter;
 use crate::fences::Request;
-use crate::milestone::Milestone;
+use crate::milestone::{self, Milestone};
 use crate::{Effect, Fenced, Level, Message, Options, Proof, Subject, fate};
 
 impl Dc {
@@ -162,7 +162,10 @@ impl Dc {
         }
         let text = match action {
             FenceAction::On => format!("node {target} is unfenced, confirmed by its devices"),
-            _ => format!("node {target} is fenced ({action}), {}", fenced.proof.phrase()),
+            _ => milestone::fence_result(&format!(
+                "node {target} is fenced ({action}), {}",
+                fenced.proof.phrase()
+            )),
         };
         let milestone =
             if action.cuts_off() { Milestone::NodeFenced } else { Milestone::Unfencing };
@@ -205,7 +208,7 @@ impl Dc {
             execution.fail(id, &reason);
         }
         self.abort_and_replan(&reason);
-        let text = format!("{reason}; {consequence}");
+        let text = milestone::fence_result(&format!("{reason}; {consequence}"));
         let subject = Subject::fence(target, action);
         self.effects.push_back(Effect::LogAbout(Milestone::FenceFailed.level(), text, subject));
         let Options { fencing_attempts, recheck_ms, .. } = cluster.options;
