@@ -96,9 +96,7 @@ fn perform(given: &ParsedArgs, out: &mut Out) -> Result<i32, ToolError> {
     if let Some(word) = given.rest.first() {
         return Err(usage(format!("unexpected argument '{word}'")));
     }
-    let Some(command) = given.last_of(&COMMANDS) else {
-        return Err(usage("Must specify a command option"));
-    };
+    let command = given.last_of(&COMMANDS).unwrap_or("query");
     match command {
         "empty" => return Ok(print_empty(given, out)),
         "md5-sum" | "md5-sum-versioned" => return print_digest(given, out, command),

@@ -70,7 +70,8 @@ pub(crate) fn parameters(given: &ParsedArgs) -> Result<Options, ToolError> {
 pub(crate) fn validate(given: &ParsedArgs, out: &mut Out) -> Result<(), ToolError> {
     let agent = agent_option(given)?;
     let mut options = vec![("action".to_string(), "validate-all".to_string())];
-    options.extend(parameters(given)?);
+    // These are for the fencer, which never passes them to an agent.
+    options.extend(parameters(given)?.into_iter().filter(|(name, _)| !name.starts_with("pcmk_")));
     let device = given.get("device").unwrap_or_default();
     let output = call(agent, &secrets::fill_in(device, options)?)?;
 

@@ -528,6 +528,11 @@ impl Totem {
         }
     }
 
+    /// The settings in force.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
     /// Handles one input. `now` is the driver's clock.
     pub fn handle(&mut self, now: Instant, input: Input) {
         let was_paused = self.advance_clock(now);

@@ -111,6 +111,8 @@ fn three_nodes_agree_on_order_and_survive_one_loss() {
     assert!(status.links[0].peers.iter().all(|(_, _, up)| *up), "{:?}", status.links);
     for key in [
         "runtime.config.totem.consensus",
+        "runtime.config.totem.max_messages",
+        "runtime.config.totem.token_retransmits_before_loss_const",
         "runtime.members.3.ip",
         "runtime.members.3.status",
         "runtime.votequorum.wait_for_all_status",

@@ -48,8 +48,12 @@ pub struct Settings {
 
 fn duration_ms(what: &str, text: Option<&str>, default: u32) -> anyhow::Result<u32> {
     let Some(text) = text else { return Ok(default) };
-    let ms = cib_model::parse_ms(text).and_then(|ms| u32::try_from(ms).ok());
-    let ms = ms.filter(|ms| *ms <= TIME_MAX_MS && cib_model::misread_duration(text).is_none());
+    let ms = match cib_model::parse_ms(text) {
+        Some(ms) => u32::try_from(ms).ok().filter(|_| cib_model::misread_duration(text).is_none()),
+        // Pacemaker's syntax has no days.
+        None => crate::configure::resource::words::sum_of_parts(text),
+    };
+    let ms = ms.filter(|ms| *ms <= TIME_MAX_MS);
     ms.ok_or_else(|| {
         ErrorKind::Usage.error(format!(
             "the {what} '{text}' is not valid: use a whole number with one unit, such as 30s or 5min, up \

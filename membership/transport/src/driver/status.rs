@@ -88,6 +88,18 @@ impl Driver {
             let ms = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
             add(format!("runtime.config.totem.{name}"), CmapValue::U32(ms));
         }
+
+        let settings = self.machine.settings();
+        add("runtime.config.totem.window_size".to_owned(), CmapValue::U32(settings.window));
+        add("runtime.config.totem.max_messages".to_owned(), CmapValue::U32(settings.visit));
+
+        // It has no effect here, but checks of a vendor's recommendations read it. Corosync's default is 4.
+        let key = "totem.token_retransmits_before_loss_const";
+        let configured = self.config.cmap.iter().find(|entry| entry.key == key);
+        add(
+            format!("runtime.config.{key}"),
+            configured.map_or(CmapValue::U32(4), |entry| entry.value.clone()),
+        );
         all
     }
 }

@@ -133,7 +133,7 @@ fn exact_duration(name: &str, text: &str) -> Option<String> {
 }
 
 /// The milliseconds in a sequence of numbers with units. `None` unless that is a whole, positive number.
-fn sum_of_parts(text: &str) -> Option<u32> {
+pub fn sum_of_parts(text: &str) -> Option<u32> {
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
     let mut rest = text.trim();
     let mut total_ms = 0.0;
