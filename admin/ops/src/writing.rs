@@ -3,6 +3,7 @@
 //!
 //! What to change is decided by the groups above. It may use `shared`, `syntax` and `state`.
 
+pub(crate) mod accounts;
 pub mod deletion;
 pub mod disruption;
 pub mod effects;

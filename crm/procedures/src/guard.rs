@@ -16,6 +16,8 @@ pub trait Guard {
 pub enum Disruption {
     /// The actions that follow from a change of the CIB.
     Change(Operation),
+    /// A change that stops a resource, which is then started again.
+    Restart(Operation),
     /// All resources leave a node, which then goes down.
     Drain { node: String },
     /// A drained node goes down.

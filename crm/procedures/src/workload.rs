@@ -75,6 +75,11 @@ pub trait Replication {
         None
     }
 
+    /// How a tool has the primary report anew what a change of the primary would destroy.
+    fn account_survey(&self) -> Option<AccountSurvey> {
+        None
+    }
+
     /// `now_s` is in seconds since the epoch.
     fn summarize(&self, cib: &Doc, service: &Replicated, now_s: i64) -> Service;
 
@@ -83,6 +88,13 @@ pub trait Replication {
 
     /// The id of the service whose server a node attribute interrupts on purpose.
     fn interrupted_by<'a>(&self, attribute: &'a str, value: &str) -> Option<&'a str>;
+}
+
+/// The action `survey` of a built-in agent, which returns once the primary on its node has published a new report.
+pub struct AccountSurvey {
+    pub agent: &'static str,
+    /// The name and the value of the parameter that asks for this.
+    pub parameter: (&'static str, &'static str),
 }
 
 /// The rights of a user whom ACLs restrict, with regard to one workload.

@@ -81,7 +81,8 @@ pub struct Member {
     pub backlog: Option<String>,
     /// How long that takes, if its pace is known.
     pub replay_s: Option<u64>,
-    /// Describes what its promotion would destroy, which is at least [`Service::lost_with_primary`].
+    /// Describes what its promotion would destroy. For a standby, that is at least [`Service::lost_with_primary`]. The
+    /// primary is promoted again after a restart of its instance.
     pub would_lose: Option<String>,
     /// It is the leader, and runs as the primary.
     pub is_primary: bool,
@@ -162,6 +163,15 @@ impl Service {
     /// The node on which the primary runs.
     pub fn primary(&self) -> Option<&str> {
         self.leader.as_deref().filter(|leader| self.has(leader, |member| member.is_primary))
+    }
+
+    /// Describes what may be destroyed if the primary stops, and any member may be promoted afterwards.
+    pub fn lost_with_any_successor(&self) -> Option<&String> {
+        let mut successors =
+            Vec::from_iter(self.members.values().filter(|one| one.barred.is_none()));
+        // A standby loses all that the primary itself would.
+        successors.sort_by_key(|member| member.is_primary);
+        successors.into_iter().find_map(|member| member.would_lose.as_ref())
     }
 
     /// The bytes by which a standby is behind, if the primary that measures them has a current report.

@@ -20,6 +20,7 @@ use utoipa::ToSchema;
 
 use crate::shared::edit::{self, no_such};
 use crate::state::{facts, node};
+use crate::writing::accounts::{self, Accounts};
 use crate::writing::{disruption, preview};
 use crate::{Cluster, ErrorKind, now_ms};
 
@@ -95,8 +96,16 @@ pub fn plan(cluster: &mut Cluster, new: &New, force: bool) -> anyhow::Result<Pla
         return Err(ErrorKind::Usage.error("the timeout must be at least 1 second"));
     }
 
-    let seen = crm_health::guard::observe(workloads_list::ALL, &facts);
+    let renewed;
+    let mut seen = crm_health::guard::observe(workloads_list::ALL, &facts);
     let (nodes, mut warnings) = select(cluster, &seen, new)?;
+    let claims = Claims::to_drain(&nodes);
+    let claimed = seen.services.iter().filter(|one| accounts::is_claimed(&facts.cib, &claims, one));
+    if Accounts::default().renew(cluster, &facts.cib, claimed) {
+        renewed = facts::read(cluster)?;
+        seen = crm_health::guard::observe(workloads_list::ALL, &renewed);
+    }
+
     let mut effects = Vec::new();
     for name in &nodes {
         let objections = seen.guard.objections(&Disruption::Drain { node: name.clone() });

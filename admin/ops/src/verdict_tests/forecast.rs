@@ -5,9 +5,10 @@ mod times;
 
 use crm_api::Membership;
 use crm_fencer::{Readiness, Ready};
-use crm_health::forecast::table::Table;
+use crm_health::forecast::table::{Table, Verdict};
 use crm_health::forecast::{Effort, Failure, Forecast, Kind, Need, Outcome};
 use database_replication::names;
+use database_replication::stakes::{Exemption, Listed};
 use membership_base::NodeId;
 
 use super::{ClusterState, WEB, changed, database, facts, replaced, reported, verified};
@@ -91,6 +92,24 @@ fn an_asynchronous_database_may_lose_commits() {
     let state =
         with_record(verified(database(""), Ready::Yes, 2), "copies=1", "copies=0 async=true");
     assert_eq!(after(&state, Kind::SwitchedOff, &["n1"], "pg"), ("loss", Some(Need::Data)));
+}
+
+#[test]
+fn commits_that_wait_for_no_standby_are_lost_only_with_the_primary() {
+    let elsewhere = format!("{WEB}location there web node=n2 score=100");
+    let state = reported(verified(database(&elsewhere), Ready::Yes, 2), "n1", |primary| {
+        let exemption = Exemption::Sessions { role: None, database: None };
+        primary.details.stakes.as_mut().unwrap().exemptions = Listed::first(1, [exemption]);
+    });
+
+    let table = Table::of(&Forecast::new(&state, Effort::QUICK));
+    let risky = table
+        .rows
+        .iter()
+        .filter(|row| row.cells.iter().any(|cell| cell.outcome == Verdict::RecoveredWithLoss));
+    assert_eq!(Vec::from_iter(risky.map(|row| row.nodes.join(" "))).first().unwrap(), "n1");
+    let text = table.to_string();
+    assert!(text.contains("wait for no standby") && !text.contains("asynchronously"), "{text}");
 }
 
 #[test]

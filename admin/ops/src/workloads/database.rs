@@ -17,7 +17,9 @@ mod reload;
 mod request;
 mod restore;
 mod settings;
+mod shadows;
 mod status;
+mod trial;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,6 +6,7 @@
 //! - `check_restricted`, for a user whom ACLs restrict, and for whom the daemon checks the change;
 //! - [`ensure_may_leave`] and [`begin_to_leave`], for the shutdown of a node.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cib_model::RecordedNode;
@@ -21,6 +22,7 @@ use crm_scheduler::disruption;
 
 use crate::shared::edit::after;
 use crate::state::{facts, node};
+use crate::writing::accounts::Accounts;
 use crate::{Cluster, ErrorKind};
 
 /// Interval between checks while a change waits for a hold or limit.
@@ -64,11 +66,18 @@ pub(crate) struct Waiter {
     began: Instant,
     /// The reasons that were last passed to `on_wait`, which is not called twice with the same ones.
     reported: String,
+    /// Those asked for since the last wait.
+    pub(crate) accounts: Accounts,
 }
 
 impl Waiter {
     pub(crate) fn new(policy: DisruptionPolicy) -> Waiter {
-        Waiter { policy, began: Instant::now(), reported: String::new() }
+        Waiter {
+            policy,
+            began: Instant::now(),
+            reported: String::new(),
+            accounts: Accounts::default(),
+        }
     }
 
     /// Sleeps until the next attempt is due.
@@ -97,6 +106,7 @@ impl Waiter {
             self.reported = reasons;
         }
         std::thread::sleep(POLL_INTERVAL);
+        self.accounts = Accounts::default();
         Ok(())
     }
 }
@@ -131,14 +141,36 @@ pub fn objections(
     before: &Doc,
     after: &Doc,
 ) -> anyhow::Result<Vec<Objection>> {
-    Ok(check(cluster, before, after)?.objections)
+    Ok(check(cluster, before, after, &mut Accounts::default())?.objections)
 }
 
-pub(crate) fn check(cluster: &mut Cluster, before: &Doc, after: &Doc) -> anyhow::Result<Verdict> {
+pub(crate) fn check(
+    cluster: &mut Cluster,
+    before: &Doc,
+    after: &Doc,
+    accounts: &mut Accounts,
+) -> anyhow::Result<Verdict> {
     if !needs_check(before) {
         return Ok(Verdict::default());
     }
     let facts = facts::with_cib(cluster, before.clone())?;
+    check_with_facts(cluster, facts, after, accounts)
+}
+
+/// A change that replaces a primary is judged by an account that it gives now.
+fn check_with_facts(
+    cluster: &mut Cluster,
+    facts: Facts,
+    after: &Doc,
+    accounts: &mut Accounts,
+) -> anyhow::Result<Verdict> {
+    let before = Arc::clone(&facts.cib);
+    let verdict = crm_health::guard::check_change(workloads_list::ALL, facts, after);
+    if !accounts.renew(cluster, &before, &verdict.replaced_primaries) {
+        return Ok(verdict);
+    }
+
+    let facts = facts::with_cib(cluster, Doc::clone(&before))?;
     Ok(crm_health::guard::check_change(workloads_list::ALL, facts, after))
 }
 
@@ -362,7 +394,7 @@ fn wait_for_leave(
 ) -> anyhow::Result<Option<Shutdown>> {
     loop {
         // A node may always leave if the cluster state cannot be read.
-        let leaving = read_leaving(cluster, node).unwrap_or_default();
+        let leaving = read_leaving(cluster, node, &mut waiter.accounts).unwrap_or_default();
         if leaving.objections.is_empty() {
             return Ok(leaving.shutdown);
         }
@@ -387,20 +419,31 @@ enum Shutdown {
     Record(Operation),
 }
 
-fn read_leaving(cluster: &mut Cluster, node: Option<&str>) -> anyhow::Result<Leaving> {
+fn read_leaving(
+    cluster: &mut Cluster,
+    node: Option<&str>,
+    accounts: &mut Accounts,
+) -> anyhow::Result<Leaving> {
     let cib = cluster.cib()?;
     if !needs_check(&cib) {
         return Ok(Leaving::default());
     }
-    check_leaving(&facts::with_cib(cluster, cib)?, node)
+    let facts = facts::with_cib(cluster, cib)?;
+    check_leaving(&facts, node, |stopped| {
+        check_with_facts(cluster, facts.clone(), stopped, accounts)
+    })
 }
 
-fn check_leaving(facts: &Facts, node: Option<&str>) -> anyhow::Result<Leaving> {
+/// `check` judges the CIB in which the node shuts down.
+fn check_leaving(
+    facts: &Facts,
+    node: Option<&str>,
+    check: impl FnOnce(&Doc) -> anyhow::Result<Verdict>,
+) -> anyhow::Result<Leaving> {
     let node = node.unwrap_or(&facts.info.name);
     let stop = node::recorded(&facts.cib, &facts.info, node, &[node::shutdown(node)])?;
     let stopped = after(&facts.cib, &stop).map_err(crate::shared::edit::refused)?;
-    let verdict = crm_health::guard::check_change(workloads_list::ALL, facts.clone(), &stopped);
-    let mut objections = verdict.objections;
+    let mut objections = check(&stopped)?.objections;
 
     let remote = RecordedNode::all(facts.cib.root())
         .find(|state| state.is_remote() && state.id() == Some(node));
@@ -494,7 +537,10 @@ mod tests {
         let (text, info) = limited(true);
         let check = |cib: &Doc, node: &str| {
             let facts = Facts::new(info.clone(), cib.clone().into(), Date::now().time());
-            check_leaving(&facts, Some(node)).unwrap()
+            let judge = |stopped: &Doc| {
+                Ok(crm_health::guard::check_change(workloads_list::ALL, facts.clone(), stopped))
+            };
+            check_leaving(&facts, Some(node), judge).unwrap()
         };
         let cib = Doc::parse(&text).unwrap();
         let first = check(&cib, "a");

@@ -14,6 +14,7 @@ use crm_procedures::{Intent, Progress, State, engine, orders, registry};
 
 pub use crate::state::procedure_list::{Procedure, ProcedureState, list};
 use crate::state::{facts, procedure_list};
+use crate::writing::accounts::{self, Accounts};
 use crate::writing::disruption::{self, DisruptionPolicy, Waiter, back_off};
 use crate::{Cluster, ErrorKind};
 
@@ -98,13 +99,21 @@ pub(crate) fn objections(
     policy: DisruptionPolicy,
 ) -> anyhow::Result<Vec<Objection>> {
     let facts = facts::read(cluster)?;
+    let claims = work.claims();
     if let Some(conflict) =
-        registry::conflict(workloads_list::ALL, &facts.cib, facts.now, &work.claims(), None)
+        registry::conflict(workloads_list::ALL, &facts.cib, facts.now, &claims, None)
     {
         return Ok(vec![conflict]);
     }
 
-    let seen = crm_health::guard::observe(workloads_list::ALL, &facts);
+    let renewed;
+    let mut seen = crm_health::guard::observe(workloads_list::ALL, &facts);
+    let claimed = seen.services.iter().filter(|one| accounts::is_claimed(&facts.cib, &claims, one));
+    if !policy.is_forced() && Accounts::default().renew(cluster, &facts.cib, claimed) {
+        renewed = facts::read(cluster)?;
+        seen = crm_health::guard::observe(workloads_list::ALL, &renewed);
+    }
+
     let mut found =
         engine::first_objections(&intent(work.clone(), policy), &seen).map_err(error)?;
     found.retain(|objection| !objection.is_brief());

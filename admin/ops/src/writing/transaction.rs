@@ -150,7 +150,7 @@ impl Transaction {
             } else if is_checked && let Ok(next) = &next {
                 ensure_update_survives(&cib, next)?;
 
-                let verdict = disruption::check(cluster, &cib, next)?;
+                let verdict = disruption::check(cluster, &cib, next, &mut waiter.accounts)?;
                 is_conditional |= verdict.reduces_copies;
                 if !verdict.objections.is_empty() {
                     waiter.wait_or_refuse(&verdict.objections)?;

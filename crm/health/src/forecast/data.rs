@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crm_service::{Freshness, Mode, Service, Survival};
+use crm_service::{Code, Freshness, Mode, Service, Survival};
 
 use super::outcome::{Cause, Need};
 use crate::failover::promotion::{self, Occasion};
@@ -113,10 +113,14 @@ fn succession(
     }
 
     let loss = may_lose_commits.then(|| {
-        let reason = format!(
-            "{} replicates asynchronously, so the latest commits may be lost",
-            service.title()
-        );
+        let title = service.title();
+        let reason = if service.risks.iter().any(|risk| risk.code == Code::CommitsUnreplicated) {
+            format!(
+                "some commits of {title} wait for no standby, so the latest of those may be lost"
+            )
+        } else {
+            format!("{title} replicates asynchronously, so the latest commits may be lost")
+        };
         Cause::new(Need::Data, reason, see_also)
     });
     let mut survivors = service.reporting();

@@ -2,7 +2,8 @@
 //!
 //! Nodes share a row if their failure does the same to each service that it affects at all. So "a node is cut off: back
 //! after 11 s" holds for the node that runs the service, and the service stays up if another one is cut off. A node whose
-//! failure affects no service has a row of its own, unless all nodes can share one that has no bad news.
+//! failure affects no service has a row of its own, unless all nodes can share one that has no bad news. Bad news about
+//! replicated data is not shared either: it matters whether the primary's node is lost, or a standby's.
 //!
 //! The text may leave out columns, but every service that is not recovered is named: in a column's title, or in a note.
 
@@ -147,6 +148,10 @@ fn likeness(outcome: &Outcome) -> Likeness<'_> {
     )
 }
 
+fn concerns_replication(outcome: &Outcome) -> bool {
+    outcome.cause().is_some_and(|cause| matches!(cause.root().need, Need::Data | Need::Standby))
+}
+
 fn whole_seconds(time: std::time::Duration) -> u64 {
     time.as_secs() + u64::from(time.subsec_millis() > 0)
 }
@@ -181,7 +186,9 @@ impl Line {
         // There are few sites, and the operator wants to know which of them may be lost.
         let agree = |(one, two): (&Outcome, &Outcome)| {
             let is_unaffected = matches!(one, Outcome::StaysUp) || matches!(two, Outcome::StaysUp);
-            likeness(one) == likeness(two) || (is_unaffected && self.sites.is_empty())
+            let is_about_role = concerns_replication(one) || concerns_replication(two);
+            likeness(one) == likeness(two)
+                || (is_unaffected && self.sites.is_empty() && !is_about_role)
         };
         self.kind == other.kind
             && self.sites.is_empty() == other.sites.is_empty()

@@ -32,6 +32,15 @@ pub struct Verdict {
     pub objections: Vec<Objection>,
     /// The change stops a server of a replicated service. Two such changes could be safe alone, and unsafe together.
     pub reduces_copies: bool,
+    /// The services whose primaries the change replaces. It was judged by their latest reports.
+    pub replaced_primaries: Vec<Service>,
+}
+
+/// Whether what a change stops is started again by a later one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sequel {
+    None,
+    Start,
 }
 
 /// Whether a change of this CIB can meet an objection. If not, the facts need not be collected.
@@ -47,7 +56,7 @@ pub fn check_change(workloads: Workloads, mut facts: Facts, after: &Doc) -> Verd
         facts.reports.clear();
     }
     let after = crate::preview::model(after, facts.now);
-    Checker::new(workloads, facts).check_model(&after)
+    Checker::new(workloads, facts).check_model(&after, Sequel::None)
 }
 
 /// Checks that the resources that `is_meant` accepts may be probed again. That erases their history, which is all that
@@ -78,7 +87,7 @@ pub fn check_without_reasons(workloads: Workloads, facts: Facts, after: &Doc) ->
 
     let version = Version::of(&facts.cib);
     let is_guarded = disruption::is_guarded(&facts.cib);
-    let Verdict { objections, reduces_copies } = check_change(workloads, facts, after);
+    let Verdict { objections, reduces_copies, .. } = check_change(workloads, facts, after);
     ChangeVerdict {
         has_objections: !objections.is_empty(),
         may_pass: objections.iter().all(Objection::may_pass),
@@ -105,7 +114,12 @@ impl Guard for Checker {
         }
 
         match disruption {
-            Disruption::Change(change) => self.check_model(&self.model_after(change)).objections,
+            Disruption::Change(change) => {
+                self.check_model(&self.model_after(change), Sequel::None).objections
+            }
+            Disruption::Restart(stop) => {
+                self.check_model(&self.model_after(stop), Sequel::Start).objections
+            }
             Disruption::Drain { node } => self.check_drain(node),
             Disruption::TakeDown { node } => Vec::from_iter(self.check_node(node)),
             Disruption::Server { service, node, interruption } => {
@@ -139,9 +153,9 @@ impl Checker {
             .to_vec()
     }
 
-    fn check_model(&self, after: &Arc<Model>) -> Verdict {
+    fn check_model(&self, after: &Arc<Model>, sequel: Sequel) -> Verdict {
         let mut verdict =
-            Verdict { objections: self.check_protections(after), reduces_copies: false };
+            Verdict { objections: self.check_protections(after), ..Verdict::default() };
         if self.services.is_empty() && !migrations::are_possible(&self.facts.cib) {
             return verdict;
         }
@@ -157,18 +171,32 @@ impl Checker {
         for service in &self.services {
             let stopped = stopped_servers(&planned, &service.id);
             let is_affected = !stopped.is_subset(&stopped_servers(&anyway, &service.id));
-            // Whoever stops all servers means to stop the service.
+            let replaces_primary = ends_term(&planned, service) && !ends_term(&anyway, service);
+
+            // Whoever stops all servers means to stop the service, but a restart is not meant to destroy anything.
             if self.servers(service).is_subset(&stopped) {
+                let is_restart = sequel == Sequel::Start || restarts_server(&planned, &service.id);
+                if replaces_primary && is_restart {
+                    verdict.replaced_primaries.push(service.clone());
+                    verdict.objections.extend(loss_with_restart(service));
+                }
                 continue;
             }
+
             if is_affected {
                 verdict.reduces_copies = true;
                 verdict.objections.extend(self.check_copies(service, &stopped));
             }
-            if ends_term(&planned, service) && !ends_term(&anyway, service) {
+            if replaces_primary {
+                verdict.replaced_primaries.push(service.clone());
                 let successor = promoted_node(&planned, &service.id);
-                verdict.objections.extend(loss_with_primary(service, successor));
-                verdict.objections.extend(self.check_backlog(service, successor, &stopped));
+                // A plan that promotes the primary again is overtaken as soon as that loses its score.
+                if successor.is_some() && successor == service.primary() {
+                    verdict.objections.extend(loss_with_restart(service));
+                } else {
+                    verdict.objections.extend(loss_with_primary(service, successor));
+                    verdict.objections.extend(self.check_backlog(service, successor, &stopped));
+                }
             }
         }
         verdict
@@ -331,7 +359,7 @@ impl Checker {
         }
 
         let drained = self.model_after(&edit::standby(&self.facts.cib, node, true));
-        let mut objections = self.check_model(&drained).objections;
+        let mut objections = self.check_model(&drained, Sequel::None).objections;
         let outage = self.stranded_on(node).or_else(|| self.outage(&drained, node));
         objections.extend(outage.map(|reason| Objection::new(Rule::Outage, reason)));
         objections.extend(self.rebooting_node());
@@ -428,6 +456,24 @@ fn loss_with_primary(service: &Service, successor: Option<&str>) -> Option<Objec
     Some(Objection::new(Rule::Outage, reason))
 }
 
+fn loss_with_restart(service: &Service) -> Option<Objection> {
+    let loss = service.lost_with_any_successor()?;
+    let reason = format!(
+        "a restart of its instances is followed by a new promotion, with which {} can lose {loss} ('systole check' \
+         has the remedies)",
+        service.title()
+    );
+    Some(Objection::new(Rule::Outage, reason))
+}
+
+fn restarts_server(plan: &[Change], id: &str) -> bool {
+    plan.iter().any(|change| {
+        change.resource.as_deref().map(base_name) == Some(id)
+            && !change.blocked
+            && change.what == "Restart"
+    })
+}
+
 /// The node on which a plan promotes an instance of a service.
 fn promoted_node<'a>(plan: &'a [Change], id: &str) -> Option<&'a str> {
     let promotion = plan.iter().find(|change| {
@@ -438,12 +484,12 @@ fn promoted_node<'a>(plan: &'a [Change], id: &str) -> Option<&'a str> {
     promotion.to.as_deref().or(promotion.from.as_deref())
 }
 
-/// Whether a plan demotes or stops a service's primary.
+/// Whether a plan demotes or stops a service's primary, even briefly.
 fn ends_term(plan: &[Change], service: &Service) -> bool {
     plan.iter().any(|change| {
         change.resource.as_deref().map(base_name) == Some(&service.id)
             && !change.blocked
-            && matches!(&*change.what, "Demote" | "Stop" | "Move")
+            && matches!(&*change.what, "Demote" | "Stop" | "Move" | "Restart" | "Re-promote")
             && change.roles.0 == Role::Promoted
     })
 }

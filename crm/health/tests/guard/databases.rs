@@ -13,7 +13,8 @@ use crm_health::forecast::{Effort, Forecast};
 use crm_health::readiness::assess;
 use crm_procedures::guard::{Disruption, Interruption, Rule};
 use crm_procedures::job::{Job, Timers};
-use crm_procedures::kinds::Work;
+use crm_procedures::kinds::{NEVER, Restart, Work};
+use crm_procedures::pause::Pause;
 use crm_procedures::step::Cause;
 use crm_procedures::{Facts, Progress, edit, registry};
 use database_replication::stakes::{ConsumerSlot, Listed, Stakes, Table};
@@ -451,6 +452,52 @@ fn no_planned_move_destroys_what_only_the_primary_has() {
 }
 
 #[test]
+fn a_restart_of_all_instances_respects_the_account_but_a_stop_does_not() {
+    for (facts, expected) in [(with(&[]), &[][..]), (with_slot(), &[Rule::Outage])] {
+        let stop = Pause::of(facts.cib.root().find_id("pg-clone").unwrap(), NEVER).begin;
+        assert_eq!(rules(&facts, &Disruption::Change(stop)), []);
+
+        let primitive = facts.cib.root().find_id("pg").unwrap();
+        let update = edit::set_in_resource(primitive, "instance_attributes", "port", "5433");
+        assert_eq!(rules(&facts, &Disruption::Change(update)), expected);
+
+        let result = Dc::begin(facts, Work::new(Restart::new("pg-clone", false, 60))).run(1);
+        assert_eq!(result.cause == Some(Cause::Refused), !expected.is_empty(), "{result:?}");
+    }
+}
+
+#[test]
+fn a_restart_in_place_fails_if_the_primary_has_gone_back_to_its_former_settings() {
+    let mut dc = Dc::begin(with_slot(), restart(None, true));
+    report(&mut dc.facts, "a").details.started_ms = 1;
+    report(&mut dc.facts, "a").details.settings_error = Some("no huge pages".to_owned());
+
+    let result = dc.run(2);
+    assert_eq!(result.cause, Some(Cause::Invalid));
+    assert!(result.summary.contains("no huge pages"), "{result:?}");
+}
+
+#[test]
+fn a_failover_during_a_restart_in_place_is_reported_with_its_cost() {
+    let mut dc = Dc::begin(with_slot(), restart(None, true));
+    assert_eq!(dc.asked(), ["a restart"]);
+
+    replace(&mut dc.facts, "timeline=1 primary=a", "timeline=2 primary=b");
+    replace(&mut dc.facts, "voters=b,c", "voters=a,c");
+    for (node, state) in [("a", State::Streaming), ("b", State::Primary)] {
+        let mut own = report(&mut dc.facts, node);
+        own.state = state;
+        own.details.started_ms = 1;
+        own.position.as_mut().unwrap().timeline = 2;
+    }
+
+    let result = dc.run(2);
+    assert_eq!(result.state, crm_procedures::State::Failed);
+    let cost = "a failover has promoted b, and pg has lost the logical slot capture";
+    assert!(result.summary.contains(cost), "{result:?}");
+}
+
+#[test]
 fn the_standby_with_a_copy_of_the_slot_takes_over() {
     let mut facts = with_slot();
     let failover_slots = ["capture".to_owned()].into();
@@ -503,7 +550,24 @@ fn a_switchover_waits_while_the_backlog_shrinks() {
     }
 
     set_backlog(&mut dc.facts, "b", 1);
+    dc.run(3);
+    assert_eq!(dc.asked(), [""; 0], "the rest would be replayed while writes pause");
+
+    report(&mut dc.facts, "b").pace = None;
     dc.run(1);
+    assert_eq!(dc.asked(), ["b switchover"]);
+}
+
+#[test]
+fn a_small_backlog_that_never_ends_delays_a_switchover_only_briefly() {
+    let mut facts = with(&[]);
+    set_backlog(&mut facts, "b", 1);
+    assert_eq!(Dc::begin(facts.clone(), switchover("b")).asked(), ["b switchover"]);
+
+    set_backlog(&mut facts, "b", 400);
+    let mut dc = Dc::begin(facts, switchover("b"));
+    set_backlog(&mut dc.facts, "b", 1);
+    dc.run(12);
     assert_eq!(dc.asked(), ["b switchover"]);
 }
 

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{NEVER, Stored, expiry, find_resource, write};
 use crate::claims::Claims;
 use crate::edit;
+use crate::guard::Disruption;
 use crate::observation::Observation;
 use crate::pause::Pause;
 use crate::step::{Action, Age, Cause, Failure, Kind, Step};
@@ -124,7 +125,8 @@ impl Restart {
         let element = find_resource(&seen.facts.cib, &self.resource)?;
         let pause = Pause::of(element, &expiry(seen, self.timeout_s));
         self.phase = Phase::Stopping { release: pause.end };
-        Ok(Action::new(format!("Stopping {}", self.resource)).disruptive_edit(pause.begin).into())
+        let action = Action::new(format!("Stopping {}", self.resource));
+        Ok(action.disrupts(Disruption::Restart(pause.begin.clone())).edit(pause.begin).into())
     }
 
     /// Promoted instances come last, so that the role moves only once.

@@ -1,5 +1,7 @@
 //! Previews, access rules, a larger disk, and changes to an idle database.
 
+use std::time::Duration;
+
 use database_replication::list::MANAGED;
 use database_replication::restarts::{self, Restart};
 use tests_lab::{CLIENT, Database};
@@ -23,6 +25,22 @@ fn a_preview_changes_nothing_and_a_new_rule_locks_nobody_out() {
     assert_mentions(&shown, &["'100MB' (needs a restart)", "'8MB'\n", &dropped, "would take over"]);
     assert!(!status().contains("work_mem"));
     assert_eq!(db.must(&primary, "database set pg --dry-run work_mem="), "Nothing would change.\n");
+
+    for wrong in
+        ["work_mem=much", "wrok_mem=8MB", "max_wal_senders=1", "'hba+=host all all all bogus'"]
+    {
+        let refused = refusal(&db, &primary, &format!("systole database set pg --dry-run {wrong}"));
+        assert_mentions(&refused, &["refuses the settings"]);
+    }
+    assert!(!shown.contains("could not be tried"), "{shown}");
+    let upgrade = db.must_fail(&primary, "resource update pg version=16");
+    assert_mentions(&upgrade, &["Major upgrade"]);
+
+    db.must(&primary, "database set pg slots=first,second");
+    let shorter = db.must_sh(&primary, "systole database set pg slots=second 2>&1");
+    assert_mentions(&shorter, &["Dropping the slot first"]);
+    let ban = "systole database set pg 'hba+=host all all 10.77.0.99/32 reject' 2>&1";
+    assert_mentions(&db.must_sh(&primary, ban), &["has no effect", Database::HBA]);
 
     db.must(&primary, "database set pg work_mem=8MB");
     db.must_sh(&primary, &block(PAGE, "Admit clients", 0));
@@ -120,6 +138,16 @@ fn an_idle_database_is_hardly_queried_and_still_notices_changes() {
     db.until("the slot is listed", || {
         db.must("node1", "database status pg").contains("slot backup")
     });
+
+    // The file keeps its name and length, so its directory shows nothing.
+    db.must_sql("node1", "create database shop");
+    let oid = db.must_sql("node1", "select oid from pg_database where datname = 'shop'");
+    let map = format!("{}/data/base/{oid}/pg_filenode.map", Database::HOME);
+    db.stays(Duration::from_secs(35), "the inspections come to rest", || true);
+    db.must_sh("node2", &format!("cp {map} /run/map; printf damage | dd of={map} conv=notrunc"));
+    db.until("the damage is found", || problem(&db, "node2").contains("shop cannot be opened"));
+    db.must_sh("node2", &format!("cat /run/map >{map}"));
+    db.until("it is repaired", || problem(&db, "node2").is_empty());
 
     dozes("node2");
     db.must_sql("node2", "alter system set primary_slot_name = 'other'");

@@ -6,7 +6,10 @@ use std::time::Duration;
 use serde_json::Value;
 use tests_lab::{CLIENT, Database, Writers};
 
-use super::{as_postgres, assert_mentions, client_sql, fail_over, programs, start};
+use super::{
+    PRIVATE_PROGRAMS, as_postgres, assert_mentions, assert_no_failures, client_sql, fail_over,
+    install_private_programs, programs, refusal, start,
+};
 
 /// The server on the client's host, which is both the publisher of `orders` and the subscriber of `done`.
 const OUTSIDE: &str = "host=127.0.0.1 port=6000";
@@ -243,4 +246,74 @@ fn settings_with_which_the_primary_could_not_start_again_are_refused() {
         &["pg_prepared_xacts"],
     );
     assert_eq!(db.wait_redundant(), primary);
+}
+
+/// Each table is filled in the same script as the command, so no periodic account can have it yet.
+#[test]
+#[ignore = "needs root and packages"]
+fn every_move_asks_for_a_new_account() {
+    let db = start("db-asks", 3, "");
+    assert_eq!(db.wait_redundant(), "node1");
+    let psql = "cd /; runuser -u postgres -- psql -qc";
+
+    for command in [
+        "node standby node1",
+        "cluster stop",
+        "node reboot --all --yes",
+        "database switchover pg",
+        "resource restart pg-clone",
+        "resource update pg socket_dir=/tmp",
+    ] {
+        let fill = "create unlogged table fresh as select 1";
+        let refused = refusal(&db, "node1", &format!("{psql} '{fill}'; systole {command}"));
+        assert_mentions(&refused, &["unlogged table", "--force"]);
+        db.must_sh("node1", &format!("{psql} 'drop table fresh' -c checkpoint"));
+        db.until("nothing is at stake", || db.status()["risks"] == serde_json::json!([]));
+    }
+
+    db.must_sql("node1", "create unlogged table U&\"it\\0027s\\000Aodd\" as select 1");
+    wait_until_named(&db, "table-unlogged", "odd");
+    let status = db.must("node1", "database status pg");
+    let line = status.lines().find(|line| line.contains("ALTER TABLE")).unwrap();
+    db.must_sql("node1", line.split('\'').nth(1).unwrap());
+    db.must("node1", "node standby node1 --wait=60");
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_primary_that_does_not_start_again_goes_back_to_its_settings_or_names_the_loss() {
+    let db = Database::without_database(Database::lab("db-fallback", 2)).unwrap();
+    install_private_programs(&db);
+    // Only the real server of node1 fails, and not its scratch server.
+    let home = Database::HOME;
+    let program = format!(
+        r#"#!/bin/sh
+if [ "$2" = {home}/data ] && cat {home}/settings.conf {home}/broken 2>/dev/null | grep -q fatal; then
+    echo 'FATAL:  this start fails' >&2
+    exit 1
+fi
+exec {}/postgres "$@""#,
+        programs(15)
+    );
+    db.must_sh("node1", &format!("cat >{PRIVATE_PROGRAMS}/postgres <<'END'\n{program}\nEND"));
+    db.must(
+        "node1",
+        &format!("database create pg postgresql bin_dir={PRIVATE_PROGRAMS} --wait=100"),
+    );
+    let wait_for_redundancy = || db.until("it is redundant", || db.redundant_primary().is_some());
+    wait_for_redundancy();
+    db.must_sql("node1", "create unlogged table cache as select 1");
+
+    let refused = db.must_fail("node1", "database set pg event_source=fatal");
+    assert_mentions(&refused, &["this start fails", "previous settings were restored"]);
+    wait_for_redundancy();
+    assert_eq!(db.must_sql("node1", "table cache"), "1");
+    assert_no_failures(&db, "node1");
+
+    db.must_sh("node1", &format!("echo fatal >{home}/broken"));
+    let failed = db.must_fail("node1", "database restart pg --node node1");
+    assert_mentions(
+        &failed,
+        &["promoted node2", "lost the rows of the unlogged table public.cache"],
+    );
 }

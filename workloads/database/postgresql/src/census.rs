@@ -10,14 +10,14 @@ mod unlogged;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use database_replication::stakes::{Exemption, ITEMS_MAX, Listed, Table};
+use database_replication::stakes::{Exemption, ITEMS_MAX, Listed, Table, printable};
 
 use self::unlogged::Finder;
 use crate::config::Config;
 use crate::observe::QUERY_TIME;
 use crate::sql::{Connection, Error};
 
-/// The guard of a planned move cannot ask the server, so it relies on an account of about this age.
+/// A command asks for a new account, but the status and the later steps of a procedure rely on one of about this age.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A census is followed by a pause of this many times its duration, because a directory can have a million files.
 const PAUSE_FACTOR: u32 = 50;
@@ -31,6 +31,8 @@ pub(super) const WAITING_VALUES: &str = "('on', 'true', 'yes', '1', 'remote_appl
 pub(super) struct Findings {
     /// The end of the WAL before the census began.
     pub(super) as_of: Option<u64>,
+    /// See [`Stakes::asked_ms`](database_replication::stakes::Stakes::asked_ms).
+    pub(super) asked_ms: Option<i64>,
     pub(super) exemptions: Vec<Exemption>,
     pub(super) unlogged: Listed<Table>,
 }
@@ -42,9 +44,16 @@ pub(super) struct Census {
     finder: Finder,
     running: Option<JoinHandle<(Findings, Finder, Duration)>>,
     due_at: Option<Instant>,
+    asked_ms: Option<i64>,
 }
 
 impl Census {
+    /// Makes a census due at once. One that is running may have missed what the asker has done.
+    pub(super) fn ask(&mut self, at_ms: i64) {
+        self.asked_ms = Some(at_ms);
+        self.due_at = None;
+    }
+
     pub(super) fn collect(&mut self) {
         if let Some(running) = self.running.take_if(|running| running.is_finished())
             && let Ok((findings, finder, duration)) = running.join()
@@ -71,11 +80,12 @@ impl Census {
         let exemptions = exemptions(sql)?;
 
         let config = config.clone();
+        let asked_ms = self.asked_ms;
         let mut finder = std::mem::take(&mut self.finder);
         self.running = Some(std::thread::spawn(move || {
             let began = Instant::now();
             let unlogged = finder.find(&config, version);
-            (Findings { as_of: Some(end), exemptions, unlogged }, finder, began.elapsed())
+            (Findings { as_of: Some(end), asked_ms, exemptions, unlogged }, finder, began.elapsed())
         }));
         Ok(())
     }
@@ -98,12 +108,12 @@ fn exemptions(sql: &Connection) -> Result<Vec<Exemption>, Error> {
         ITEMS_MAX + 1
     );
 
-    let given = |name: &String| if name.is_empty() { None } else { Some(name.clone()) };
+    let given = |name: &String| if name.is_empty() { None } else { Some(printable(name)) };
     let mut found = Vec::new();
     for row in sql.query_prepared(&[&query], QUERY_TIME)? {
         let [subscription, role, database] = &row[..] else { continue };
         found.push(match given(subscription) {
-            Some(name) => Exemption::Subscription { name, database: database.clone() },
+            Some(name) => Exemption::Subscription { name, database: printable(database) },
             None => Exemption::Sessions { role: given(role), database: given(database) },
         });
     }

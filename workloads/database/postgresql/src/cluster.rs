@@ -64,6 +64,14 @@ pub(super) fn own_node() -> Option<String> {
     }
 }
 
+pub(super) fn reports(id: &str) -> anyhow::Result<Reports> {
+    let request = Request::QueryAttributes { name: Some(names::report(id)), node: None };
+    let Response::Attributes(all) = connect()?.ask(&request)? else {
+        bail!("unexpected response to the query for reports");
+    };
+    Ok(all.into_iter().filter_map(|(_, node, text)| Some((node, Report::decode(&text)?))).collect())
+}
+
 /// The addresses of the resources that are colocated with the primary.
 pub(super) fn floating_addresses(id: &str) -> Option<Vec<IpAddr>> {
     let target = Target::XPath("/cib/configuration".to_owned());
@@ -193,14 +201,7 @@ impl Amender {
     }
 
     pub(super) fn reports(&self) -> anyhow::Result<Reports> {
-        let request = Request::QueryAttributes { name: Some(names::report(&self.id)), node: None };
-        let Response::Attributes(all) = connect()?.ask(&request)? else {
-            bail!("unexpected response to the query for reports");
-        };
-        Ok(all
-            .into_iter()
-            .filter_map(|(_, node, text)| Some((node, Report::decode(&text)?)))
-            .collect())
+        reports(&self.id)
     }
 
     pub(super) fn report_archive(&self, progress: &Progress) -> anyhow::Result<()> {

@@ -27,6 +27,8 @@ pub(super) enum Order {
     /// The environment of `start` or `reload-agent`.
     Configure(BTreeMap<String, String>),
     Stop,
+    /// Asks a primary for a new account of what is at stake, with the time of the question in milliseconds.
+    Account(i64),
 }
 
 /// A hash keeps the path within the limit for sockets.

@@ -15,13 +15,15 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Each round opens this many databases, in turn, so that a server with thousands is not kept busy.
 const DATABASES_PER_ROUND: usize = 16;
 const DEFECTS_MAX: usize = 8;
-/// How long the databases are left alone while they and the files below stay as they are. Damage within a file has no sign.
+/// How long the databases are left alone while they and the files below stay as they are. A failing disk gives no sign.
 const REST_TIME: Duration = Duration::from_secs(600);
 /// What changes if a locale is removed, or a library with collations is upgraded.
 const SYSTEM_FILES: [&str; 3] =
     ["/usr/lib/locale", "/usr/lib/locale/locale-archive", "/etc/ld.so.cache"];
-/// How many files are watched at most. With more, the rounds never rest.
-const WATCHED_MAX: usize = 4096;
+/// How many files are watched at most, which is enough for about a hundred databases. With more, the rounds never rest.
+const WATCHED_MAX: usize = 8192;
+/// The files in a database's directory that each new session reads, apart from its catalogs.
+const SESSION_FILES: [&str; 3] = ["PG_VERSION", "pg_filenode.map", "pg_internal.init"];
 
 /// A connection to a template would keep it from being copied. An invalid database has a limit of -2.
 const DATABASES: &str = "select datname, oid from pg_database
@@ -29,6 +31,11 @@ const DATABASES: &str = "select datname, oid from pg_database
 const LIBRARIES: &str = "
     select distinct probin, (select setting from pg_config where name = 'PKGLIBDIR') from pg_proc
     where prolang = (select oid from pg_language where lanname = 'c') and probin like '%/%'";
+/// The files of the catalogs that have rows. An empty index has one page.
+const CATALOGS: &str = "
+    select pg_relation_filepath(oid) from pg_class
+    where relnamespace = 'pg_catalog'::regnamespace and relkind in ('r', 'i') and not relisshared
+      and relpages > (relkind = 'i')::int";
 const HAS_OTHER_COLLATION: &str =
     "select datcollversion <> pg_database_collation_actual_version(oid)
                                    from pg_database where datname = current_database()";
@@ -39,7 +46,7 @@ struct Findings {
     defects: BTreeSet<(String, String)>,
     /// The position of the next database.
     next: usize,
-    /// The files that the findings depend on: the libraries, and the directory of each database.
+    /// The files that the findings depend on: the libraries, and the directory and the catalogs of each database.
     files: BTreeSet<PathBuf>,
 }
 
@@ -88,8 +95,13 @@ impl Inspection {
             }
             self.pass = Some((Instant::now(), stamps));
         }
+
         let config = config.clone();
-        let findings = self.findings.clone();
+        let mut findings = self.findings.clone();
+        // Each pass lists the files anew, which forgets those of dropped databases.
+        if findings.next == 0 {
+            findings.files.clear();
+        }
         self.round = Some(std::thread::spawn(move || round(&config, findings)));
     }
 
@@ -160,6 +172,13 @@ fn inspect(config: &Config, database: &str, findings: &mut Findings) -> Result<V
             Some(file) => findings.watch(file),
             None => defects.push(format!("it lacks the library {library}")),
         }
+    }
+    for path in sql.query(CATALOGS, QUERY_TIME)?.concat() {
+        let file = config.place.data.join(path);
+        for name in SESSION_FILES {
+            findings.watch(file.with_file_name(name));
+        }
+        findings.watch(file);
     }
     if sql.query(HAS_OTHER_COLLATION, QUERY_TIME)? == [["t"]] {
         defects.push(format!("its version of the collation of the database {database} differs"));

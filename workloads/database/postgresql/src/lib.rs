@@ -37,11 +37,13 @@ mod peers;
 mod poolers;
 mod processes;
 mod progress;
+mod questions;
 mod room;
 mod self_test;
 mod senders;
 mod server;
 mod server_log;
+mod sessions;
 mod settings;
 mod slots;
 mod sql;
@@ -55,6 +57,7 @@ mod wal;
 mod watchdog;
 
 use cib_model::not_ready::CHECK;
+use database_replication::names;
 use metadata::METADATA;
 use resource_agents_agents::Agent;
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
@@ -75,7 +78,11 @@ fn act(context: &Context, action: &str) -> Result<(), Failure> {
         "validate-all" => actions::validate(context),
         "supervise" => supervisor::run().map_err(|error| Failure::generic(format!("{error:#}"))),
         "survey" => {
-            survey::print(context);
+            match context.variable(&format!("OCF_RESKEY_{}", names::QUESTION)) {
+                Some(names::ACCOUNT) => questions::renew_account(context)?,
+                Some(names::TRIAL) => questions::print_trial(context),
+                _ => survey::print(context),
+            }
             Ok(())
         }
         _ => Err(Failure::answer(ExitCode::Unimplemented)),

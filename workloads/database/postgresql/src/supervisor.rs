@@ -32,6 +32,7 @@ use database_replication::shutdown::Shutdown;
 use database_replication::{Data, Decision, Job, Local, Member, Position, Report};
 use database_replication::{Request, Role, Server, Shared, State};
 
+use self::configure::Starts;
 use self::doze::Calm;
 use super::archive::Archive;
 use super::census::Census;
@@ -55,6 +56,7 @@ use super::progress::{ProgressFiles, ProgressWriter};
 use super::self_test::SelfTest;
 use super::server::{Others, Postmaster};
 use super::server_log::Refusals;
+use super::sessions::Sessions;
 use super::settings::{self, Replication};
 use super::slots::Slots;
 use super::sql::Connection;
@@ -171,6 +173,7 @@ struct Supervisor {
 
     checked: Checked,
     settings_refusal: Option<Refusal>,
+    starts: Starts,
     /// The number of requests to reload, and why the latest has failed.
     reloads: u32,
     reload_error: Option<String>,
@@ -198,6 +201,7 @@ struct Supervisor {
     /// The time of the latest event, or change of the record or the report. It determines the pause between steps.
     changed_at: Instant,
     calm: Option<Calm>,
+    sessions: Sessions,
     is_stopping: bool,
 }
 
@@ -266,6 +270,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         wal_end: None,
         checked: Checked::default(),
         settings_refusal: None,
+        starts: Starts::default(),
         reloads: 0,
         reload_error: None,
         unusable_files: None,
@@ -280,6 +285,7 @@ pub(super) fn run() -> anyhow::Result<()> {
         last_report: Report::default(),
         changed_at: Instant::now(),
         calm: None,
+        sessions: Sessions::default(),
         is_stopping: false,
     };
 
@@ -318,7 +324,7 @@ fn answer_order(
     match order {
         Order::Promote => monitor.lock().order(Role::Primary),
         Order::Demote => monitor.lock().order(Role::Standby),
-        Order::Status | Order::Configure(_) | Order::Stop => {}
+        Order::Status | Order::Configure(_) | Order::Stop | Order::Account(_) => {}
     }
     let faults = Faults { hang: watchdog.hang(), write_error: watchdog.write_error() };
     let status = monitor.lock().status(monitor.now(), faults);
@@ -467,6 +473,11 @@ impl Supervisor {
                 }
             }
             Event::Order(Order::Stop) => self.is_stopping = true,
+            Event::Order(Order::Account(asked_ms)) => {
+                self.census.ask(asked_ms);
+                // The upkeep lists the slots.
+                self.upkeep_at = None;
+            }
             Event::RecordWritten(result) => self.record_written(now, result),
             Event::JobEnded(result) => {
                 let Some((job, _)) = self.job.take() else { return };
@@ -562,6 +573,9 @@ impl Supervisor {
         }
 
         self.journal.note(&format!("the server exited: {reason}"));
+        if !was_asked {
+            self.fall_back_after_failed_start(&reason);
+        }
         if !was_asked && diagnosis::is_damage(&reason) {
             self.member.server_rejected_data();
         }
@@ -756,6 +770,7 @@ impl Supervisor {
         if let Some(postmaster) = &mut self.postmaster {
             postmaster.role = role;
         }
+        self.starts.succeeded();
         if role == Role::Primary && !self.replication.is_primary {
             self.notice(PROMOTED_BY_HAND);
         }

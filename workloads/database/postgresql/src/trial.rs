@@ -174,8 +174,16 @@ impl<'a> Trial<'a> {
         bail!("no server could start with them: {}", self.with_real_paths(&text))
     }
 
+    /// As [`Trial::run`], and fails too if the server would be of no use to its clients, or to the members that connect
+    /// to `host`.
+    pub(super) fn run_as_member(&self, host: &str) -> anyhow::Result<()> {
+        self.run()?;
+        self.check_address(host)?;
+        check_sessions(self.real)
+    }
+
     /// Fails if the other members could not reach the server at this address after its next start.
-    pub(super) fn check_address(&self, host: &str) -> anyhow::Result<()> {
+    fn check_address(&self, host: &str) -> anyhow::Result<()> {
         let Ok(own) = host.parse::<IpAddr>() else { return Ok(()) };
         let covers = |item: &str| match item.parse::<IpAddr>() {
             Ok(address) => {
@@ -308,7 +316,7 @@ impl<'a> Trial<'a> {
 }
 
 /// Fails if the running server would reject new sessions with the parameter `settings`.
-pub(super) fn check_sessions(config: &Config) -> anyhow::Result<()> {
+fn check_sessions(config: &Config) -> anyhow::Result<()> {
     let mut settings = list::settings(&config.settings).map_err(|error| anyhow!(error))?;
     settings.retain(|(name, _)| {
         name == "session_preload_libraries" || name == "local_preload_libraries"

@@ -9,6 +9,9 @@ pub struct Stakes {
     /// The log offset that the primary had reached when it was last examined. `None` before that, and for a standby.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub as_of: Option<u64>,
+    /// The latest question that preceded the examination, by its time in milliseconds on the primary's own clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub asked_ms: Option<i64>,
     /// The usable slots, except the physical ones that every member creates by itself.
     #[serde(skip_serializing_if = "Listed::is_empty")]
     pub slots: Listed<ConsumerSlot>,

@@ -58,6 +58,8 @@ pub enum Refusal {
     Trial(String),
     /// The running server admitted no standby with them, so the former ones are back.
     Undone(String),
+    /// The primary did not start with them, so it runs with the values of its previous start.
+    FailedStart(String),
 }
 
 impl Refusal {
@@ -88,6 +90,7 @@ impl Refusal {
         match self {
             Refusal::Trial(reason) => reason.clone(),
             Refusal::Undone(reason) => format!("no standby could connect with them: {reason}"),
+            Refusal::FailedStart(reason) => format!("its server did not start with them: {reason}"),
         }
     }
 }

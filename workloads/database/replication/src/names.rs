@@ -61,3 +61,10 @@ pub const SURVEY: &str = "#database-survey";
 
 /// Name prefix of the private node attribute with the answer. The question's number is appended.
 pub const SURVEYED: &str = "#database-surveyed-";
+
+/// The parameter of the action `survey` that asks something else than whether the node could run the database.
+pub const QUESTION: &str = "CRM_meta_question";
+/// That question, for the primary: it is to publish a new account of what is at stake.
+pub const ACCOUNT: &str = "account";
+/// That question, for any node with data: whether a server would start with these parameters.
+pub const TRIAL: &str = "trial";

@@ -32,7 +32,7 @@ pub struct Survey {
     pub free_bytes: u64,
     /// What an adoption would change about the server.
     pub changes: Vec<String>,
-    /// Why an adoption cannot work, each with the remedy.
+    /// Why an adoption cannot work, or the settings of a [trial](crate::names::TRIAL), each with the remedy.
     pub obstacles: Vec<String>,
     /// Describes some unlogged tables with content, which a start as a standby empties.
     pub unlogged: Vec<String>,

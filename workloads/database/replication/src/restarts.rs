@@ -1,4 +1,6 @@
-//! Which settings a server reads only at its start. This serves previews; the servers themselves decide what is restarted.
+//! Which settings a server reads only at its start. The list serves previews; the servers themselves decide what is restarted.
+
+use crate::list;
 
 /// The settings of PostgreSQL 15 to 18 with the context `postmaster` in `pg_settings`, except the managed ones.
 const READ_AT_START: [&str; 54] = [
@@ -85,3 +87,42 @@ pub const LIMITS: [&str; 5] = [
     "max_wal_senders",
     "max_worker_processes",
 ];
+
+/// The list of `settings`, in which those with a `pending` restart have the values from the server's last start. `None` if
+/// that makes no difference.
+pub fn without_pending(settings: &str, at_start: &str, pending: &[String]) -> Option<String> {
+    let is_pending =
+        |(name, _): &(String, String)| pending.iter().any(|known| known.eq_ignore_ascii_case(name));
+    let (mut untried, mut kept): (Vec<_>, Vec<_>) =
+        list::settings(settings).ok()?.into_iter().partition(is_pending);
+    let mut proven = Vec::from_iter(list::settings(at_start).ok()?.into_iter().filter(is_pending));
+
+    untried.sort();
+    proven.sort();
+    if untried == proven {
+        return None;
+    }
+    kept.extend(proven);
+    Some(list::join(&kept))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_settings_with_a_pending_restart_go_back() {
+        let pending = ["huge_pages", "shared_buffers", "wal_level"].map(str::to_owned);
+        let at_start = "work_mem=4MB; shared_buffers=1GB; wal_level=logical";
+        assert_eq!(
+            without_pending("huge_pages=on; shared_buffers=9GB; work_mem=8MB", at_start, &pending),
+            Some("work_mem=8MB; shared_buffers=1GB; wal_level=logical".to_owned())
+        );
+
+        // The pending values come from another file.
+        assert_eq!(
+            without_pending("wal_level=logical; shared_buffers=1GB", at_start, &pending),
+            None
+        );
+    }
+}

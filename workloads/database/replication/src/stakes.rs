@@ -72,25 +72,28 @@ impl Database {
         let mut lost: Vec<String> =
             slots.iter().filter(|slot| is_lost(slot)).map(ConsumerSlot::describe).collect();
 
-        let mut has_more = false;
-        match &primary.details.stakes {
-            Some(stakes) => {
-                has_more = (stakes.slots.has_more && !lost.is_empty()) || stakes.unlogged.has_more;
-                let tables = stakes.unlogged.items.iter();
-                lost.extend(tables.map(Table::describe_contents));
-            }
+        let Some(stakes) = &primary.details.stakes else {
             // Release 0.5.0 does not name a slot that a consumer has created, but shows that one is in use.
-            None if primary.details.subscribers_at.is_some() && slots.is_empty() => {
+            if primary.details.subscribers_at.is_some() && slots.is_empty() {
                 lost.push("the slot of a connected logical consumer".to_owned());
             }
-            None => {}
-        }
+            return enumerated(lost, false);
+        };
 
-        if has_more {
-            lost.push("more".to_owned());
+        let has_more = (stakes.slots.has_more && !lost.is_empty()) || stakes.unlogged.has_more;
+        lost.extend(stakes.unlogged.items.iter().map(Table::describe_contents));
+        enumerated(lost, has_more)
+    }
+
+    /// Describes what is known to be destroyed if `node` is promoted. The primary itself keeps its slots, but runs as a
+    /// standby first.
+    pub fn lost_by_promotion(&self, node: &str) -> Option<String> {
+        let (primary, report) = self.primary()?;
+        if node != primary {
+            return self.lost_with(Some(node));
         }
-        let last = lost.pop()?;
-        Some(if lost.is_empty() { last } else { format!("{} and {last}", lost.join(", ")) })
+        let unlogged = &report.details.stakes.as_ref()?.unlogged;
+        enumerated(unlogged.items.iter().map(Table::describe_contents).collect(), unlogged.has_more)
     }
 
     /// The names of the primary's slots that no promotable standby has.
@@ -204,14 +207,15 @@ impl Database {
             );
         }
 
-        let database = slot.database.replace('\\', "\\\\").replace('\'', "\\'");
-        let is_plain = database.chars().all(|c| c.is_alphanumeric() || c == '_');
-        let database = if is_plain { database } else { format!("'{database}'") };
+        // Without quotes in its words, the command can be given to `su -c` as it is printed. The name of a slot needs
+        // them only if it begins with a digit.
+        let needs_quotes = name.starts_with(|c: char| c.is_ascii_digit());
+        let name = if needs_quotes { format!("\"{name}\"") } else { name.clone() };
         let alter = CommandLine::new([
             "psql".to_owned(),
-            format!("dbname={database} replication=database"),
+            replication_connection(&slot.database),
             "-c".to_owned(),
-            format!("ALTER_REPLICATION_SLOT \"{name}\" (FAILOVER true)"),
+            format!("ALTER_REPLICATION_SLOT {name} (FAILOVER true)"),
         ]);
         Remedy::repair(format!(
             "To have PostgreSQL copy it, stop its consumer, run {alter} on the primary as the server's user, \
@@ -343,6 +347,64 @@ impl Database {
         };
         Problem::new(Code::CommitsUnreplicated, cause, remedy).of(id)
     }
+}
+
+/// The connection string for replication commands in a database. A URI has any name without quotes.
+fn replication_connection(database: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    if database.bytes().all(is_plain) {
+        return format!("dbname={database} replication=database");
+    }
+
+    let encode = |byte: u8| {
+        if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+    };
+    format!(
+        "postgresql:///{}?replication=database",
+        String::from_iter(database.bytes().map(encode))
+    )
+}
+
+fn enumerated(mut items: Vec<String>, has_more: bool) -> Option<String> {
+    if has_more {
+        items.push("more".to_owned());
+    }
+    let last = items.pop()?;
+    Some(if items.is_empty() { last } else { format!("{} and {last}", items.join(", ")) })
+}
+
+/// Respells a name that is quoted for SQL, so that it survives being printed on one line within single quotes, and pasted.
+pub fn printable(quoted_name: &str) -> String {
+    // Monitoring programs end a line at '|', so `systole health` replaces it.
+    let is_awkward = |c: char| c.is_control() || matches!(c, '\'' | '|' | '\u{2028}' | '\u{2029}');
+
+    let mut result = String::new();
+    let mut rest = quoted_name;
+    while let Some((before, opened)) = rest.split_once('"') {
+        // A doubled quote is a part of the name.
+        let mut is_inside = true;
+        let end = opened.find(|c| {
+            is_inside ^= c == '"';
+            !is_inside && c != '"'
+        });
+        let (part, after) = opened.split_at(end.unwrap_or(opened.len()));
+        result += before;
+        rest = after;
+
+        if !part.contains(is_awkward) {
+            result += &format!("\"{part}");
+            continue;
+        }
+        result += "U&\"";
+        for c in part.chars() {
+            if is_awkward(c) || c == '\\' {
+                result += &format!("\\{:04X}", u32::from(c));
+            } else {
+                result.push(c);
+            }
+        }
+    }
+    result + rest
 }
 
 /// The slots of a primary. Release 0.5.0 names only the permanent logical ones.

@@ -85,6 +85,7 @@ impl Database {
         let Some(report) = self.reports.get(node) else { return configured };
 
         let is_standby = matches!(report.state, State::Streaming | State::Detached);
+        let is_primary = self.primary().is_some_and(|(primary, _)| primary == node);
         let writes = self.writes_on(node, report);
         let backlog = self.backlog_of(node);
         Member {
@@ -96,8 +97,8 @@ impl Database {
             lag_bytes: self.lag_of(node),
             backlog: backlog.map(Backlog::roughly),
             replay_s: backlog.and_then(Backlog::replay_s),
-            would_lose: if is_standby { self.lost_with(Some(node)) } else { None },
-            is_primary: self.primary().is_some_and(|(primary, _)| primary == node),
+            would_lose: if is_standby || is_primary { self.lost_by_promotion(node) } else { None },
+            is_primary,
             writes,
             alarms: alarms(report, writes),
             certificate: report.details.certificate.clone(),

@@ -26,7 +26,7 @@ use crm_api::secret::{Change, Place};
 use crm_procedures::kinds::Reader;
 use crm_procedures::needs::Needs;
 use crm_procedures::replicated::Replicated;
-use crm_procedures::workload::{Access, Preflight, Replication, Workload};
+use crm_procedures::workload::{Access, AccountSurvey, Preflight, Replication, Workload};
 use crm_service::{Service, Survival};
 use database_replication::{Request, Survey, names};
 
@@ -94,6 +94,10 @@ impl Replication for Postgresql {
 
     fn report_prefix(&self) -> &'static str {
         names::REPORT
+    }
+
+    fn account_survey(&self) -> Option<AccountSurvey> {
+        Some(AccountSurvey { agent: "postgresql", parameter: (names::QUESTION, names::ACCOUNT) })
     }
 
     fn summarize(&self, cib: &Doc, service: &Replicated, now_s: i64) -> Service {

@@ -136,6 +136,11 @@ fn settings(id: &str, clone: &str, primitive: Node<'_>) -> Vec<Setting> {
     );
     let owned = offline("the files belong to the present user", "give them to the new one");
     let mut all = vec![setting("data_dir", &data_dir, moved), setting("user", user, owned)];
+    if let Some(version) = given("version") {
+        let how_to_change = "this upgrades no data, and a node that is added or rebuilt would get the wrong programs. \
+                             For the right way, see \"Major upgrade\" in the manual";
+        all.push(setting("version", version, how_to_change.to_owned()));
+    }
     all.push(one_primary(clone, primitive));
     all
 }

@@ -65,6 +65,35 @@ pub struct Settings {
     /// The standbys that have restarted since the beginning, or since the primary has.
     restarted: BTreeSet<String>,
     is_primary_done: bool,
+    /// Set while the primary restarts in place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    in_place: Option<InPlace>,
+}
+
+/// What a failover would cost. The account is gone with the primary, so it is noted before its restart.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct InPlace {
+    timeline: u32,
+    /// What the promotion of each node would destroy.
+    losses: BTreeMap<String, String>,
+}
+
+impl InPlace {
+    fn of(database: &Database) -> Option<InPlace> {
+        let loss = |node: &String| Some((node.clone(), database.lost_by_promotion(node)?));
+        let losses = database.reports.keys().filter_map(loss).collect();
+        Some(InPlace { timeline: database.record.as_ref()?.timeline, losses })
+    }
+
+    /// Describes the failover that has taken the place of the restart, if it has destroyed anything.
+    fn cost(&self, database: &Database) -> Option<String> {
+        let record = database.record.as_ref().filter(|record| record.timeline > self.timeline)?;
+        let loss = self.losses.get(&record.primary)?;
+        Some(format!(
+            "a failover has promoted {}, and {} has lost {loss}",
+            record.primary, database.id
+        ))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,6 +117,8 @@ struct Restarting {
     former_state: State,
     former_start_ms: u64,
     resends: u32,
+    #[serde(default)]
+    had_refused_settings: bool,
 }
 
 fn is_running(report: &Report) -> bool {
@@ -373,7 +404,7 @@ impl Settings {
                 && self.wants_restart(node, report)
                 && !self.restarted.contains(node)
             {
-                return Ok(self.restart(node, report, 0));
+                return Ok(self.restart(database, node, 0));
             }
         }
 
@@ -389,13 +420,13 @@ impl Settings {
             Ok(standby) if !needs_restart(&database.reports[standby]) => {
                 self.switch_over(Switchover::new(&self.database, standby), seen, Age::default())
             }
-            Ok(_) | Err(None) => Ok(self.restart(primary, report, 0)),
-            Err(Some(reason)) => Ok(self.restart_in_place(primary, report, &reason)),
+            Ok(_) | Err(None) => Ok(self.restart(database, primary, 0)),
+            Err(Some(reason)) => Ok(self.restart_in_place(database, primary, &reason)),
         }
     }
 
-    fn restart_in_place(&mut self, primary: &str, report: &Report, reason: &str) -> Step {
-        let mut step = self.restart(primary, report, 0);
+    fn restart_in_place(&mut self, database: &Database, primary: &str, reason: &str) -> Step {
+        let mut step = self.restart(database, primary, 0);
         if let Step::Act(action) = &mut step {
             action.note += &format!(" without a switchover, because {reason}");
         }
@@ -412,13 +443,18 @@ impl Settings {
         database::request(&self.database, node, database_replication::Request::Restart)
     }
 
-    fn restart(&mut self, node: &str, report: &Report, resends: u32) -> Step {
+    fn restart(&mut self, database: &Database, node: &str, resends: u32) -> Step {
+        let report = &database.reports[node];
         self.phase = Phase::Restarting(Restarting {
             node: node.to_owned(),
             former_state: report.state,
             former_start_ms: report.details.started_ms,
             resends,
+            had_refused_settings: report.details.settings_error.is_some(),
         });
+        if report.state == State::Primary {
+            self.in_place = InPlace::of(database);
+        }
 
         let mut note = format!("Restarting {node}");
         if needs_restart(report) {
@@ -438,7 +474,8 @@ impl Settings {
         age: Age,
         restarting: Restarting,
     ) -> Result<Step, Failure> {
-        let Restarting { node, former_state, former_start_ms, resends } = restarting;
+        let Restarting { node, former_state, former_start_ms, resends, had_refused_settings } =
+            restarting;
         let database = &database::find(seen, &self.database)?;
         let waiting = wait(database, RESTART_S, &format!("{node} did not restart"));
         let Some(report) = database.reports.get(&node) else {
@@ -453,7 +490,7 @@ impl Settings {
 
         if report.details.started_ms == former_start_ms {
             if report.state == former_state && age.calls_for_resend(resends) {
-                return Ok(self.restart(&node, report, resends + 1));
+                return Ok(self.restart(database, &node, resends + 1));
             }
             return Ok(waiting);
         }
@@ -468,6 +505,15 @@ impl Settings {
             return Ok(waiting);
         }
         if former_state == State::Primary {
+            if self.cost_of_failover(database).is_some() {
+                return Err(Cause::Failed.because(format!("{node} did not restart in place")));
+            }
+            // The supervisor has gone back to the values with which the server last started.
+            if let Some(error) = &report.details.settings_error
+                && !had_refused_settings
+            {
+                return Err(Cause::Invalid.because(format!("{node} refuses the settings: {error}")));
+            }
             return Ok(self.let_standbys_catch_up(database));
         }
         self.restarted.insert(node);
@@ -484,9 +530,9 @@ impl Settings {
         let database = &database::find(seen, &self.database)?;
         if !switchover.is_applied()
             && let Some(loss) = switchover.loss(database)
-            && let Some((primary, report)) = database.primary()
+            && let Some((primary, _)) = database.primary()
         {
-            return Ok(self.restart_in_place(primary, report, &would_lose(&loss)));
+            return Ok(self.restart_in_place(database, primary, &would_lose(&loss)));
         }
 
         let step = switchover.step(seen, age)?;
@@ -499,6 +545,7 @@ impl Settings {
 
     fn let_standbys_catch_up(&mut self, database: &Database) -> Step {
         self.is_primary_done = true;
+        self.in_place = None;
         self.restarted.clear();
         self.phase =
             Phase::CatchingUp { to: database.primary().and_then(|(_, report)| report.position) };
@@ -518,6 +565,10 @@ impl Settings {
             }
         }
         self.restart_next(seen, database)
+    }
+
+    fn cost_of_failover(&self, database: &Database) -> Option<String> {
+        self.in_place.as_ref()?.cost(database)
     }
 
     /// Waits until the servers are in service as at the beginning. `result` says what the undo has done.
@@ -600,18 +651,20 @@ impl Kind for Settings {
     }
 
     fn undo(&mut self, seen: &Observation<'_>, _: Age, _: &Failure) -> Result<Step, Failure> {
-        const RESTORED: &str = "the previous settings were restored";
         let database = &database::find(seen, &self.database)?;
+        let cost = self.cost_of_failover(database).map(|cost| cost + "; ").unwrap_or_default();
         if self.selection.is_some() {
-            return Ok(self.await_recovery(seen, database, "no further server was restarted"));
+            let result = format!("{cost}no further server was restarted");
+            return Ok(self.await_recovery(seen, database, &result));
         }
         if self.phase != Phase::Restoring {
             return self.restore(seen);
         }
 
+        let result = format!("{cost}the previous settings were restored");
         if !self.is_reloaded(seen, database) {
-            return Ok(wait(database, APPLY_S, &format!("{RESTORED}, but were not applied")));
+            return Ok(wait(database, APPLY_S, &format!("{result}, but were not applied")));
         }
-        Ok(self.await_recovery(seen, database, RESTORED))
+        Ok(self.await_recovery(seen, database, &result))
     }
 }

@@ -28,6 +28,9 @@ const BACKLOG_STALL_S: u64 = 60;
 const PROGRESS_NOTES_MAX: u32 = 720;
 /// A backlog counts as shrinking if its present rate would end it in this time. A lower rate may be noise.
 const ENDS_WITHIN_S: u64 = 3600;
+/// How long to wait for the end of a backlog that has become small. Its last part can take far longer than its size
+/// suggests, but under a heavy load the replay never rests.
+const REST_OF_BACKLOG_S: u64 = 10;
 /// How long to wait for a new account. A primary that gives none is ailing, and its last account then has to do.
 const ACCOUNT_S: u64 = 10;
 
@@ -58,6 +61,9 @@ pub struct Switchover {
 struct Shown {
     bytes: u64,
     count: u32,
+    /// The backlog had become small.
+    #[serde(default)]
+    is_ending: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -172,6 +178,9 @@ impl Switchover {
         if let Some(backlog) = database.backlog_of(&self.to) {
             return Ok(Some(self.await_replay(backlog, age)));
         }
+        if let Some(step) = self.await_end_of_replay(database, age) {
+            return Ok(Some(step));
+        }
 
         let report = &database.reports[primary];
         Ok(self.await_consumers(primary, report).or_else(|| self.await_account(report, age)))
@@ -195,7 +204,7 @@ impl Switchover {
         });
         if is_progress_due {
             let count = self.shown.map_or(0, |shown| shown.count).saturating_add(1);
-            self.shown = Some(Shown { bytes: backlog.bytes, count });
+            self.shown = Some(Shown { bytes: backlog.bytes, count, is_ending: false });
             return Action::new(format!("Waiting while writes go on: {to} has {backlog}")).into();
         }
 
@@ -205,6 +214,27 @@ impl Switchover {
             self.forced()
         ));
         Step::Wait { limit_s: BACKLOG_STALL_S, failure }
+    }
+
+    /// A standby that has had a backlog is slow. So whatever it still has to replay would lengthen the pause of the writes.
+    fn await_end_of_replay(&mut self, database: &Database, age: Age) -> Option<Step> {
+        let to = &self.to;
+        let shown = self.shown.as_mut()?;
+        let has_moved_on = self.owed.is_some() || self.asked_at.is_some();
+        // Only a replay that is behind has a pace.
+        if has_moved_on || database.reports[to].pace.is_none() {
+            return None;
+        }
+
+        if !shown.is_ending {
+            shown.is_ending = true;
+            let note = format!("Waiting while writes go on: {to} has nearly caught up");
+            return Some(Action::new(note).into());
+        }
+        if age.elapsed.as_secs() >= REST_OF_BACKLOG_S {
+            return None;
+        }
+        Some(Step::wait(2 * REST_OF_BACKLOG_S, &format!("{to} did not catch up")))
     }
 
     fn await_consumers(&mut self, primary: &str, report: &Report) -> Option<Step> {

@@ -2,6 +2,7 @@
 
 use database_replication::list;
 
+use super::shadows::may_shadow;
 use crate::ErrorKind;
 
 /// The rules of the parameter, in their order.
@@ -39,6 +40,16 @@ impl AccessRules {
             }
         }
         Ok(())
+    }
+
+    /// The first of the earlier rules that may keep this one from its effect, and the list in which it no longer does.
+    pub(super) fn shadow_of(&self, rule: &str) -> Option<(&str, AccessRules)> {
+        let position = self.0.iter().position(|own| is_same(own, rule))?;
+        let earlier = self.0[..position].iter().position(|own| may_shadow(own, rule))?;
+
+        let mut reordered = self.clone();
+        reordered.0[earlier..=position].rotate_right(1);
+        Some((&self.0[earlier], reordered))
     }
 
     pub(super) fn remove(&mut self, text: &str) -> anyhow::Result<()> {
@@ -83,6 +94,17 @@ mod tests {
         rules.add(&OFFICE.replace(' ', "  ")).unwrap();
         assert_eq!(rules.text(), format!("{DEFAULT}; {OFFICE}"));
         assert!(rules.add(" ").is_err());
+    }
+
+    #[test]
+    fn a_shadowed_rule_belongs_before_its_shadow() {
+        const BAN: &str = "host all all 10.0.0.7/32 reject";
+        let rules = AccessRules::parse(&format!("{OFFICE}; {DEFAULT}; {BAN}"));
+        let (earlier, reordered) = rules.shadow_of(BAN).unwrap();
+
+        assert_eq!(earlier, DEFAULT);
+        assert_eq!(reordered.text(), format!("{OFFICE}; {BAN}; {DEFAULT}"));
+        assert_eq!(reordered.shadow_of(BAN), None);
     }
 
     #[test]

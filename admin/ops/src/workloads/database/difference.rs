@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_model::redaction;
 use cib_xml::Node;
 use crm_health::failover::promotion::Occasion;
-use database_replication::list;
 use database_replication::restarts::{self, LIMITS, Restart};
+use database_replication::{list, slots};
 use database_workload::successor_for_restart;
 use serde::Serialize;
 
@@ -64,6 +64,16 @@ fn changed_rules(old: &AccessRules, new: &AccessRules) -> Vec<String> {
     lines
 }
 
+/// The permanent slots that the servers drop after a change of the database's primitive.
+pub(super) fn dropped_slots(before: Node<'_>, after: Node<'_>) -> Vec<String> {
+    let names = |primitive| {
+        let text = cib_model::parameter(primitive, "slots").unwrap_or_default();
+        Vec::from_iter(slots::parse(text).unwrap_or_default().into_iter().map(|slot| slot.name))
+    };
+    let kept = names(after);
+    names(before).into_iter().filter(|name| !kept.contains(name)).collect()
+}
+
 impl Difference {
     /// Compares the database's primitive `before` and `after` the change. Without `may_restart`, restarts stay pending.
     pub(super) fn of(
@@ -95,6 +105,10 @@ impl Difference {
         let new_rules = AccessRules::parse(&new.remove("hba").unwrap_or_default());
         changes.extend(changed_rules(&old_rules, &new_rules));
         changes.extend(changed(&old, &new).into_iter().map(|(_, line)| line));
+        for slot in dropped_slots(before, after) {
+            changes
+                .push(format!("slots: drops the slot {slot}, whose consumer could not continue"));
+        }
 
         // The command also performs the restarts that earlier changes have left pending.
         let pending = reports.values().flat_map(|report| &report.details.pending_restart);

@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 use admin_base::rules::{Agents, Review};
 use anyhow::bail;
 use cib_model::redaction;
-use cib_xml::Doc;
+use cib_xml::{Doc, Node};
 use common_text::command;
 use crm_procedures::kinds::Work;
 use database_replication::list;
 use database_workload::{Selection, Settings};
 
 use super::access_rules::AccessRules;
-use super::difference::Difference;
-use super::{ProgressFn, Snapshot, find, nodes_of, parameter, parameters, reload, unsafe_refusal};
+use super::difference::{Difference, dropped_slots};
+use super::{
+    ProgressFn, Snapshot, find, nodes_of, parameter, parameters, reload, trial, unsafe_refusal,
+};
 use crate::shared::edit::{pairs_of, refused};
 use crate::writing::disruption::{self, DisruptionPolicy};
 use crate::writing::preview;
@@ -43,6 +45,11 @@ pub fn set(
     for rule in dropped_rules {
         on_progress(&dropping(id, &rule));
     }
+    for slot in dropped_slots(find(&snapshot.cib, id)?, find(&after, id)?) {
+        on_progress(&format!(
+            "Dropping the slot {slot}, which the new list leaves out. Its consumer cannot continue once it disconnects"
+        ));
+    }
 
     procedure::run(cluster, Work::new(settings), policy, Follower::to_the_end(on_progress))?;
 
@@ -56,10 +63,10 @@ pub fn set(
     Ok(())
 }
 
-/// The dry run of [`set`]. Only that has the servers try the new values.
+/// The dry run of [`set`].
 ///
 /// # Errors
-/// If the change would be refused at once.
+/// If the change would be refused at once, or a scratch server does not start with it.
 pub fn preview_set(
     cluster: &mut Cluster,
     id: &str,
@@ -75,7 +82,22 @@ pub fn preview_set(
     if !objections.is_empty() {
         return Err(disruption::refusal(&objections));
     }
-    Ok(Difference::of(&snapshot, find(&snapshot.cib, id)?, find(&after, id)?, restarts))
+
+    let old = find(&snapshot.cib, id)?;
+    let new = find(&after, id)?;
+    let mut difference = Difference::of(&snapshot, old, new, restarts);
+    if ["settings", HBA].iter().any(|name| value_of(old, name) != value_of(new, name)) {
+        let untried = trial::try_on_nodes(cluster, &snapshot, new)?;
+        if !untried.is_empty() {
+            difference.effect +=
+                &format!(" The values could not be tried on {}.", untried.join(", "));
+        }
+    }
+    Ok(difference)
+}
+
+fn value_of(primitive: Node<'_>, name: &str) -> String {
+    parameter(primitive, name).unwrap_or_default()
 }
 
 /// A change that has passed the checks which need no server.
@@ -128,11 +150,18 @@ pub fn warnings_about(
     items: &[String],
 ) -> anyhow::Result<Vec<String>> {
     let changes = parse(id, items)?;
-    let Some(slots) = changes.parameters.get("slots") else { return Ok(Vec::new()) };
+    let slots = changes.parameters.get("slots");
+    if slots.is_none() && changes.added_rules.is_empty() {
+        return Ok(Vec::new());
+    }
 
     let snapshot = Snapshot::read(cluster, id)?;
+    let mut warnings = changes.shadowed_rules(id, &value_of(find(&snapshot.cib, id)?, HBA))?;
     let version = snapshot.database.reports.values().map(|report| report.details.version).max();
-    Ok(Vec::from_iter(version.and_then(|version| parameters::slot_warning(slots, version))))
+    if let (Some(slots), Some(version)) = (slots, version) {
+        warnings.extend(parameters::slot_warning(slots, version));
+    }
+    Ok(warnings)
 }
 
 /// Restarts servers: the standbys one at a time, and then the primary. Returns a description of the result.
@@ -209,13 +238,8 @@ impl Changes {
     /// Turns added and removed rules into a new value of the parameter, whose value is `present`. Returns the rules that
     /// are dropped without having been named.
     fn edit_rules(&mut self, present: Option<&str>) -> anyhow::Result<Vec<String>> {
+        let mut rules = self.with_added_rules(present.unwrap_or_default())?;
         let present = AccessRules::parse(present.unwrap_or_default());
-        let replacement = self.parameters.get(HBA).map(|text| AccessRules::parse(text));
-        let mut rules = replacement.unwrap_or_else(|| present.clone());
-
-        for text in &self.added_rules {
-            rules.add(text)?;
-        }
         let dropped = present.without(&rules).into_iter().map(str::to_owned).collect();
         for text in &self.removed_rules {
             rules.remove(text)?;
@@ -225,6 +249,39 @@ impl Changes {
             self.parameters.insert(HBA.to_owned(), rules.text());
         }
         Ok(dropped)
+    }
+
+    fn with_added_rules(&self, present: &str) -> anyhow::Result<AccessRules> {
+        let mut rules =
+            AccessRules::parse(self.parameters.get(HBA).map_or(present, String::as_str));
+        for text in &self.added_rules {
+            rules.add(text)?;
+        }
+        Ok(rules)
+    }
+
+    /// Describes the added rules that an earlier one may keep from their effect. `present` is the parameter's value,
+    /// before or after the change.
+    fn shadowed_rules(&self, id: &str, present: &str) -> anyhow::Result<Vec<String>> {
+        let mut rules = self.with_added_rules(present)?;
+        for rule in self.removed_rules.iter().flat_map(|text| list::split(text)) {
+            // After the change, it is gone already.
+            let _ = rules.remove(rule);
+        }
+
+        let mut warnings = Vec::new();
+        for rule in self.added_rules.iter().flat_map(|text| list::split(text)) {
+            let Some((earlier, reordered)) = rules.shadow_of(rule) else { continue };
+            let list = format!("{HBA}={}", redaction::value(HBA, &reordered.text()));
+            warnings.push(format!(
+                "the access rule '{}' has no effect on the clients that the earlier '{}' matches. To put it first, run {}",
+                redaction::value(HBA, rule),
+                redaction::value(HBA, earlier),
+                command!("systole database set {} {}", id, list)
+            ));
+            rules = reordered;
+        }
+        Ok(warnings)
     }
 }
 

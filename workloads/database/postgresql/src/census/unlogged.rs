@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use database_replication::stakes::{ITEMS_MAX, Listed, Table};
+use database_replication::stakes::{ITEMS_MAX, Listed, Table, printable};
 
 use crate::config::Config;
 use crate::observe::QUERY_TIME;
@@ -191,8 +191,8 @@ fn look_up(
         let [number, kind, database, name, is_owned] = &row[..] else { continue };
         let Ok(number) = number.parse() else { continue };
 
-        let database = database.clone();
-        let name = name.clone();
+        let database = printable(database);
+        let name = printable(name);
         let table = match kind.as_str() {
             "t" => None,
             "S" if is_owned == "t" => None,

@@ -5,17 +5,32 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use database_replication::login::Refusal;
-use database_replication::{Details, OUTSIDE};
+use database_replication::{Details, OUTSIDE, Role, restarts};
 
 use super::{CHECK_EVERY, Supervisor};
 use crate::config::Config;
 use crate::logins::Logins;
 use crate::server::Postmaster;
-use crate::trial::{self, Trial};
+use crate::trial::Trial;
 use crate::{peers, self_test, settings};
 
 /// The time for a postmaster to reload its settings and its certificate.
 const RELOAD_TIME: Duration = Duration::from_millis(300);
+
+/// The values of the parameter `settings` with which the server has been started.
+#[derive(Default)]
+pub(super) struct Starts {
+    latest: String,
+    /// Until a primary has started: the list without the changes that no start has tried yet.
+    fallback: Option<String>,
+}
+
+impl Starts {
+    /// Call when the server answers a query.
+    pub(super) fn succeeded(&mut self) {
+        self.fallback = None;
+    }
+}
 
 impl Supervisor {
     pub(super) fn configure(&mut self, config: Config) {
@@ -61,6 +76,26 @@ impl Supervisor {
         if self.settings_refusal.is_none() {
             self.undo_if_unreachable(&former, was_reachable);
         }
+    }
+
+    /// Call before each start, while the findings about the previous run are still there.
+    pub(super) fn note_start(&mut self, role: Role) {
+        let accepted = settings::accepted(&self.config, "settings");
+        let pending = &self.checked.pending_restart;
+        let fallback = restarts::without_pending(&accepted, &self.starts.latest, pending);
+        self.starts =
+            Starts { latest: accepted, fallback: fallback.filter(|_| role == Role::Primary) };
+    }
+
+    /// Lets a primary that has not started with new settings start as before. Further failed starts would end in a failover,
+    /// and a primary is restarted in place because that would destroy something.
+    pub(super) fn fall_back_after_failed_start(&mut self, reason: &str) {
+        let Some(fallback) = self.starts.fallback.take() else { return };
+        self.journal.note("going back to the settings of the previous start");
+
+        let former = Config { settings: fallback, ..settings::with_accepted(&self.config) };
+        settings::accept(&former).unwrap_or_else(|error| self.note_error(&error));
+        self.settings_refusal = Some(Refusal::FailedStart(reason.to_owned()));
     }
 
     fn reload(&mut self) {
@@ -152,9 +187,7 @@ impl Supervisor {
         if self.job.as_ref().is_some_and(|(job, _)| job.replaces_data()) {
             return trial.check_syntax();
         }
-        trial.run()?;
-        trial.check_address(&self.last_report.details.host)?;
-        trial::check_sessions(config)
+        trial.run_as_member(&self.last_report.details.host)
     }
 
     /// Call when the data, which may contain the user's files, has been replaced.

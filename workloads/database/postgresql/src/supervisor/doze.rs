@@ -163,10 +163,16 @@ impl Supervisor {
             // Replay wakes up if it is paused, but also on a timer of its own, so one step is enough to tell.
             let has_replay_run =
                 replay.as_ref().is_some_and(|(pid, sample)| Sample::of(*pid) != *sample);
-            if has_replay_run || began.elapsed() >= STEP_EVERY {
+            if has_replay_run || self.may_await_wal() || began.elapsed() >= STEP_EVERY {
                 return None;
             }
         }
+    }
+
+    /// Whether a session may have begun to wait for a write of WAL. If it only reads, the step leaves the calm as it is.
+    fn may_await_wal(&mut self) -> bool {
+        let Some(postmaster) = &self.postmaster else { return false };
+        self.last_report.state == State::Primary && self.sessions.have_begun_work(postmaster.pid)
     }
 
     fn has_changed(&self, looks_around: bool) -> bool {

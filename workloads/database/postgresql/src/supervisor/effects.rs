@@ -176,6 +176,7 @@ impl Supervisor {
             self.replication =
                 settings::Replication { quorum: Quorum::closed(), delay, ..Default::default() };
         }
+        self.note_start(role);
         former::save(&self.config)?;
         settings::clean_auto_file(&self.config.place.data)?;
         settings::inherit_restore_command(&self.config)?;

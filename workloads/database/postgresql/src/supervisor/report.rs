@@ -99,6 +99,7 @@ impl Supervisor {
         let exemptions = self.checked.exemptions.iter().cloned().chain(findings.exemptions);
         Stakes {
             as_of: findings.as_of,
+            asked_ms: findings.asked_ms,
             slots: self.slots.of_consumers.clone(),
             exemptions: Listed::first(ITEMS_MAX, exemptions),
             unlogged: findings.unlogged,

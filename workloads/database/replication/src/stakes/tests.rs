@@ -75,9 +75,14 @@ fn a_former_primarys_logical_slot_is_no_copy() {
 #[test]
 fn the_remedy_for_a_slot_depends_on_its_kind_and_the_version() {
     let mut database = with_slot(logical());
-    let words = &database.risks()[0].steps[0].command;
-    assert_eq!(words[1], "dbname='my app' replication=database");
-    assert_eq!(words[3], "ALTER_REPLICATION_SLOT \"cdc\" (FAILOVER true)");
+    let command = r#"'psql "postgresql:///my%20app?replication=database" -c "ALTER_REPLICATION_SLOT cdc (FAILOVER true)"'"#;
+    assert!(texts(&database).contains(command), "{}", texts(&database));
+
+    let numbered = with_slot(ConsumerSlot { name: "1st".to_owned(), ..logical() });
+    assert_eq!(
+        numbered.risks()[0].steps[0].command[3],
+        "ALTER_REPLICATION_SLOT \"1st\" (FAILOVER true)"
+    );
 
     report(&mut database, "a").details.version = 15;
     assert!(texts(&database).contains("Upgrade to PostgreSQL 17"));
@@ -138,4 +143,28 @@ fn an_exemption_of_a_later_release_does_not_hide_the_report() {
         r#"{"details":{"stakes":{"exemptions":{"items":[{"of":"new","x":1}],"has_more":false}}}}"#;
     let stakes = Report::decode(text).unwrap().details.stakes.unwrap();
     assert_eq!(stakes.exemptions.items, [Exemption::Other]);
+}
+
+#[test]
+fn a_primary_that_is_promoted_again_keeps_its_slots_but_not_its_unlogged_rows() {
+    let mut database = with_slot(logical());
+    assert_eq!(database.lost_by_promotion("a"), None);
+    assert_eq!(database.lost_by_promotion("b").unwrap(), "the logical slot cdc");
+
+    let table = Table::Unnamed { file: "base/5/7".to_owned() };
+    report(&mut database, "a").details.stakes.as_mut().unwrap().unlogged =
+        Listed::first(1, [table]);
+    assert!(database.lost_by_promotion("a").unwrap().starts_with("the rows of"));
+}
+
+#[test]
+fn a_name_that_would_not_survive_a_message_is_escaped_for_sql() {
+    for (name, expected) in [
+        ("public.plain", "public.plain"),
+        (r#""A b"."c\""d""#, r#""A b"."c\""d""#),
+        ("public.\"two\nlines\"", r#"public.U&"two\000Alines""#),
+        (r#""it's"."a""|\""#, r#"U&"it\0027s".U&"a""\007C\005C""#),
+    ] {
+        assert_eq!(printable(name), expected);
+    }
 }
