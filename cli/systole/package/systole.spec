@@ -84,6 +84,8 @@ cargo run --frozen %{?_smp_mflags} -p tests-xtask -- package stage --profile rel
     # The trees have Debian's layout.
     cd trees/systole
     mv usr/lib/pacemaker usr/libexec/pacemaker
+    rm usr/libexec/systole/refuse-replacement
+    rm -rf usr/lib/python3
     rm -rf etc/apt etc/needrestart usr/share/lintian ../systole-web/usr/share/doc
     rm -f usr/share/doc/systole/changelog* usr/share/doc/systole/copyright
     # The packages corosync-qdevice and corosync-qnetd have the same tools, which work with Systole, and
@@ -113,8 +115,8 @@ install -D -m 644 /dev/null "%{buildroot}/etc/sysconfig/pacemaker"
 %ghost %config(noreplace) /etc/sysconfig/pacemaker
 
 %pre
-# The replaced packages stop their daemons when they are erased, but by then their units' names are
-# aliases of ours, and a daemon may be left running.
+# The replaced packages stop their daemons when they are erased, but by then their units' files are
+# ours, and a daemon may be left running.
 if [ "$1" = 1 ] && [ -d /run/systemd/system ]; then
     for unit in pacemaker pacemaker_remote corosync; do
         if systemctl --quiet is-active $unit.service; then
@@ -131,13 +133,22 @@ ldconfig
 systemd-sysusers systole.conf
 systemd-tmpfiles --create systole.conf || :
 /usr/libexec/systole/selinux install || :
-# They may have left their units enabled, whose names are now aliases of ours.
-rm -f /etc/systemd/system/multi-user.target.wants/corosync.service \
-    /etc/systemd/system/multi-user.target.wants/pacemaker.service \
-    /etc/systemd/system/multi-user.target.wants/pacemaker_remote.service
 # Otherwise Systole would inherit Pacemaker's control group, if resources still run in it.
 [ ! -d /run/systemd/system ] || systole takeover --move-leftovers || :
+/usr/libexec/systole/old-names restore || :
 systemctl daemon-reload >/dev/null 2>&1 || :
+/usr/libexec/systole/old-names sync || :
+
+# The directory of sos's plugins depends on the release of Python.
+%triggerin -- sos
+for plugins in /usr/lib/python3*/site-packages/sos/report/plugins; do
+    [ ! -d "$plugins" ] || ln -sf /usr/share/systole/sos.py "$plugins/systole.py"
+done
+
+%triggerun -- sos
+if [ "$1" = 0 ] || [ "$2" = 0 ]; then
+    rm -f /usr/lib/python3*/site-packages/sos/report/plugins/systole.py
+fi
 
 %triggerin -- container-selinux
 /usr/libexec/systole/selinux relabel || :
@@ -157,9 +168,12 @@ if [ "$1" = 0 ]; then
     if [ -d /run/systemd/system ]; then
         systemctl stop systole.service systole-remote.service systole-witness.service || exit 1
     fi
+    /usr/libexec/systole/old-names stop || :
     # If the package is installed again, it starts nothing at the next boot.
     systemctl disable systole.service systole-remote.service systole-witness.service >/dev/null 2>&1 || :
     /usr/libexec/systole/selinux remove || :
+else
+    /usr/libexec/systole/old-names release || :
 fi
 
 %postun

@@ -39,7 +39,7 @@ const BOOTED: &str = "/run/systemd/system";
 const DROP_IN: &str = "50-systole.conf";
 /// The drop-in left by Pacemaker, if it started the unit.
 const PACEMAKER_DROP_IN: &str = "50-pacemaker.conf";
-/// The units of the daemon. Pacemaker's names are aliases of these.
+/// The units of the daemon. Those with Pacemaker's names follow them.
 const DAEMON_UNITS: [&str; 2] = ["systole.service", "systole-remote.service"];
 /// The pause of a watch that has lost its connection.
 const WATCH_PAUSE: Duration = Duration::from_millis(500);

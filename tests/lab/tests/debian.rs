@@ -1,7 +1,8 @@
-//! Tests that need Pacemaker installed: run them under `cargo xtask debian-13`. Those of the takeover also
-//! run under `cargo xtask debian-12`.
+//! Tests that need Pacemaker installed: run them under `cargo xtask debian-13`. Those of the takeover and of
+//! automation also run under `cargo xtask debian-12`.
 
 mod ansible;
+mod automation;
 mod hosts;
 mod takeover;
 

@@ -3,6 +3,7 @@
 
 mod first_hour;
 mod glibc;
+mod old_names;
 mod rpm;
 mod selinux;
 mod source;
@@ -308,6 +309,11 @@ fn one_command_sets_up_two_nodes_and_their_witness() {
     let count = "test $(corosync-qnetd-tool -l -v | grep -c 'client certificate verified') = 2";
     cluster.wait("both nodes are connected again", || cluster.sh("node3", count).is_ok());
 
+    for kind in ["witness-certificate", "witness-client-certificate"] {
+        let is_known = format!("cibadmin --query --scope status | grep -q {kind}");
+        cluster.wait("the nodes report the end dates", || cluster.sh("node1", &is_known).is_ok());
+    }
+
     cluster.make_vip("vip", VIP, "");
     let watch = cluster.watch(VIP);
     let owner = cluster.wait_owner(&watch, None);
@@ -391,7 +397,9 @@ fn one_package_replaces_only_pacemaker() {
         nodelist {\n node {\n  name: node1\n  nodeid: 1\n  ring0_addr: 10.77.0.1\n }\n}\n\
         quorum {\n provider: corosync_votequorum\n}\n";
     run(&format!("printf '{conf}' >/etc/corosync/corosync.conf"));
-    run("systemctl start systole && systemctl is-active corosync && systemctl is-active pacemaker");
+    run("systemctl start systole && systemctl is-active corosync");
+    let follows = || cluster.sh("node1", "systemctl is-active pacemaker").is_ok();
+    cluster.wait("the unit with the old name has followed", follows);
     assert!(run("corosync-cpgtool").contains("systole:lab"), "the daemon is in a process group");
     cluster.wait("the node is online", || cluster.ok("node1", "status").is_ok());
     cluster.must("node1", "property set stonith-enabled=false");

@@ -9,7 +9,7 @@ use crate::packages::{self, UNPACKED_IN};
 use crate::{in_repository, run};
 
 const FOR_TESTS: &str = "ansible-core ca-certificates crmsh dbus dpkg-dev gcc git iputils-arping iputils-ping \
-    libc6-dev openssh-server pcs python3-apt sbd systemd-sysv";
+    libc6-dev openssh-server pcs puppet-agent python3-apt sbd sosreport systemd-sysv";
 const FOR_BENCHMARKS: &str = "corosync-qdevice corosync-qnetd fence-agents-ipmilan kmod mount sbd";
 /// Installed, and also kept in the cache of apt, because lab hosts have no network.
 const STACK: &str = "corosync pacemaker pacemaker-cli-utils pacemaker-common";

@@ -353,7 +353,7 @@ fn on_corosync(run: &Run, group: &Group) -> anyhow::Result<()> {
 }
 
 fn on_debian_12(run: &Run, group: &Group) -> anyhow::Result<()> {
-    let filter = "test(/^debian::takeover::/)";
+    let filter = "test(/^debian::(automation|takeover)::/)";
     run.remaining(&[group], filter, |filter| debian::inside(DEBIAN_12, &run.end_to_end(filter)))
 }
 

@@ -11,8 +11,11 @@ const ACTIONLINT_VERSION: &str = "1.7";
 const WORKFLOWS: [&str; 2] = [".github/workflows/ci.yml", ".github/workflows/release.yml"];
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 24] = [
+const SCRIPTS: [&str; 27] = [
     ".ci/run",
+    "cli/systole/package/follow-daemon",
+    "cli/systole/package/old-names",
+    "cli/systole/package/refuse-replacement",
     "cli/systole/package/selinux.sh",
     "tests/fixtures/record.sh",
     "tests/chaos/agents/fabric.sh",

@@ -1,9 +1,8 @@
 //! Moves the daemons of resources out of the control groups of a stopped stack.
 //!
 //! A daemon that an agent has started stays in the control group of the cluster manager, and systemd keeps
-//! that group for the stopped unit. When the unit's name becomes an alias, systemd gives the group to the
-//! alias's target. Systole would then run, and log, as `pacemaker.service`, and a reinstalled Pacemaker could
-//! not start, because its group would belong to another unit.
+//! that group for the stopped unit. With the packages, the unit's name passes to the other stack, and stopping its
+//! unit of that name would then kill those daemons.
 
 use std::time::{Duration, Instant};
 

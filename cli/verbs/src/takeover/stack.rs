@@ -11,6 +11,8 @@ pub(super) enum Stack {
 }
 
 const COROSYNC: &str = "corosync.service";
+/// In Systole's package, these units only follow the daemon's.
+const OLD_NAMES: [&str; 2] = [COROSYNC, "pacemaker.service"];
 const QDEVICE: &str = "corosync-qdevice.service";
 
 impl Stack {
@@ -18,6 +20,21 @@ impl Stack {
         match self {
             Stack::Pacemaker => Stack::Systole,
             Stack::Systole => Stack::Pacemaker,
+        }
+    }
+
+    /// What to change in configuration management after a switch to this stack.
+    pub(super) fn advice_for_automation(self) -> &'static str {
+        match self {
+            Stack::Systole => {
+                "If Puppet, Ansible or a similar tool manages these hosts, replace the packages corosync and \
+                 pacemaker* with systole there. A running node refuses to install them, but on a stopped one they \
+                 would remove Systole. The service names corosync and pacemaker keep working."
+            }
+            Stack::Pacemaker => {
+                "If Puppet, Ansible or a similar tool manages these hosts, replace the package and the service \
+                 systole with corosync and pacemaker there. Otherwise its next run would remove Pacemaker."
+            }
         }
     }
 
@@ -41,7 +58,7 @@ impl Stack {
     }
 
     pub(super) fn starts_at_boot(self) -> bool {
-        is_enabled(self.manager())
+        is_enabled(self.manager()) && !is_old_name(self.manager())
     }
 
     /// The words of these properties, for all of the stack's units.
@@ -52,8 +69,14 @@ impl Stack {
 
     /// The running units of other programs that systemd stops together with the stack.
     pub(super) fn dependents(self) -> anyhow::Result<Vec<String>> {
-        let own = [self.manager(), COROSYNC, QDEVICE, "sbd.service"];
-        let mut units = self.properties("RequiredBy,BoundBy,ConsistsOf")?;
+        let own = [&OLD_NAMES[..], &[self.manager(), QDEVICE, "sbd.service"]].concat();
+        let query =
+            ["show", "--value", "--property", "RequiredBy,BoundBy,ConsistsOf", self.manager()];
+        let shown = run("systemctl", &[&query[..], &OLD_NAMES].concat())?;
+
+        let mut units = Vec::from_iter(shown.split_whitespace().map(str::to_owned));
+        units.sort();
+        units.dedup();
         units.retain(|unit| !own.contains(&unit.as_str()) && runs(unit).unwrap_or(true));
         Ok(units)
     }
@@ -96,10 +119,17 @@ pub(super) fn is_enabled(unit: &str) -> bool {
 }
 
 fn runs(unit: &str) -> anyhow::Result<bool> {
-    let shown = run("systemctl", &["show", "--property=Id,ActiveState", "--", unit])?;
+    let shown = run("systemctl", &["show", "--property=ActiveState", "--", unit])?;
     let has = |line: &str| shown.lines().any(|shown| shown == line);
-    // With Systole's package, the names of the other units are aliases.
-    Ok(has(&format!("Id={unit}")) && !has("ActiveState=inactive") && !has("ActiveState=failed"))
+    Ok(!has("ActiveState=inactive") && !has("ActiveState=failed") && !is_old_name(unit))
+}
+
+/// Whether Systole's package provides this name: as a unit that follows the daemon's or, up to 0.5.0, as an alias.
+fn is_old_name(unit: &str) -> bool {
+    let daemon = Stack::Systole.manager();
+    let shown = || run("systemctl", &["show", "--value", "--property=Id,BindsTo", unit]);
+    OLD_NAMES.contains(&unit)
+        && shown().is_ok_and(|shown| shown.split_whitespace().any(|name| name == daemon))
 }
 
 fn systemctl(verb: &str, units: &[&str]) -> anyhow::Result<()> {

@@ -56,6 +56,7 @@ impl Switch {
             false => "",
         };
         progress!(self.json, "The cluster runs {}.{mode}", self.target);
+        progress!(self.json, "{}", self.target.advice_for_automation());
         Ok(())
     }
 

@@ -90,15 +90,20 @@ impl Site {
         assert_eq!(hosts.on_all(RESOURCES), self.resources);
         assert_eq!(hosts.run("node1", "crm_ticket --ticket site --get-attr granted"), "true\n");
         assert!(hosts.fenced(self.since).is_empty());
-        let states = hosts
-            .on_all("systemctl show --value --property=Id,ActiveState,UnitFileState pacemaker");
+        let states = hosts.on_all(&format!(
+            "systemctl show --value --property=Id,ActiveState,UnitFileState {unit}"
+        ));
+        let under_old_name =
+            hosts.on_all("systemctl show --value --property=ActiveState,UnitFileState pacemaker");
         for (number, state) in states.iter().enumerate() {
             let at_boot = if number == 0 { "enabled" } else { "disabled" };
             assert_eq!(*state, format!("{unit}.service\nactive\n{at_boot}\n"));
+            assert_eq!(under_old_name[number], format!("active\n{at_boot}\n"));
         }
 
         // The journal attributes lines by the control group.
-        for group in hosts.on_all("systemctl show --value --property=ControlGroup pacemaker") {
+        for group in hosts.on_all(&format!("systemctl show --value --property=ControlGroup {unit}"))
+        {
             assert_eq!(group, format!("/system.slice/{unit}.service\n"));
         }
     }
@@ -145,7 +150,8 @@ fn one_command_takes_over_and_one_hands_back() {
     hosts.run("node2", "apt-mark unhold pacemaker");
     hosts.run("node3", "sed -i '$d' /etc/default/pacemaker");
 
-    hosts.run("node1", &format!("{} --yes", block("2. Switch")));
+    let said = hosts.run("node1", &format!("{} --yes", block("2. Switch")));
+    assert!(said.contains("replace the packages corosync and pacemaker* with systole"), "{said}");
     site.assert_managed_by("systole");
     hosts.on_all("cmp authkey /var/lib/systole-takeover/backup-*/etc/corosync/authkey");
     assert!(hosts.run("node2", "pcs status").contains("pacemaker: active"));

@@ -10,6 +10,8 @@ const OTHERS: &str =
     "booth-site corosync-qdevice corosync-qnetd dlm fence-agents-all pcs resource-agents sbd";
 /// Lists the links that start a cluster stack at boot.
 const ENABLED: &str = "find /etc/systemd/system -type l \\( -name 'systole*' -o -name 'pacemaker*' -o -name 'corosync*' \\)";
+/// The unit that `pacemaker.service` stands for, if it is not Pacemaker's own.
+const FOLLOWED: &str = "systemctl show --property BindsTo --value pacemaker";
 
 #[test]
 #[ignore = "needs root and packages"]
@@ -33,6 +35,8 @@ fn the_rpm_does_not_disturb_a_running_node_until_it_is_removed() {
 
     let before = daemon(cluster, "node1");
     host.dnf("upgrade ./systole-1.1-1.*.rpm");
+    // Configuration management may still ask for these.
+    host.run("dnf -y install pacemaker corosync || true; rpm -q systole && ! rpm -q pacemaker");
     assert_eq!(daemon(cluster, "node1"), before);
     cluster.sh("node1", "systole --version && systemctl is-enabled systole").unwrap();
     assert!(has_vip());
@@ -112,7 +116,7 @@ fn round_trip(release: u32) {
     assert_eq!(host.installed(REPLACED), "");
     assert_eq!(host.run(daemons), "0\n");
     assert_eq!(host.run(ENABLED), "");
-    assert_eq!(host.run("systemctl show --property Id --value pacemaker"), "systole.service\n");
+    assert_eq!(host.run(FOLLOWED), "systole.service\n");
     host.run("rpm --verify systole");
     assert_eq!(state(), before);
 
@@ -131,7 +135,7 @@ fn round_trip(release: u32) {
     assert_eq!(state(), before);
     // This includes the owners and modes of Pacemaker's directories.
     host.run(&format!("rpm --verify --noconfig {REPLACED}"));
-    assert_eq!(host.run("systemctl show --property Id --value pacemaker"), "pacemaker.service\n");
+    assert_eq!(host.run(FOLLOWED), "\n");
     assert!(!host.run("ldconfig -p").contains("systole"));
 }
 

@@ -16,8 +16,14 @@ pub(super) struct Package {
     /// Debian maintainer scripts: name, and file in [`super::SOURCES`].
     pub(super) scripts: &'static [(&'static str, &'static str)],
     pub(super) files: &'static [File],
-    pub(super) links: &'static [(&'static str, &'static str)],
+    /// The units of the replaced packages, each with the unit that it follows.
+    pub(super) old_units: &'static [(&'static str, &'static str)],
 }
+
+/// `pcs`, configuration management and `After=` lines use these names.
+const COROSYNC: (&str, &str) = ("corosync", "systole");
+const PACEMAKER: (&str, &str) = ("pacemaker", "systole");
+const PACEMAKER_REMOTE: (&str, &str) = ("pacemaker_remote", "systole-remote");
 
 /// A package is skipped if its program has not been built.
 pub(super) const PACKAGES: [Package; 3] = [
@@ -42,7 +48,7 @@ pub(super) const PACKAGES: [Package; 3] = [
             ),
             ("usr/share/lintian/overrides/systole", "cli/systole/package/lintian-overrides"),
         ],
-        links: &[("usr/lib/systemd/system/corosync.service", "systole.service")],
+        old_units: &[COROSYNC, PACEMAKER, PACEMAKER_REMOTE],
     },
     Package {
         name: "systole-on-corosync",
@@ -66,7 +72,7 @@ pub(super) const PACKAGES: [Package; 3] = [
                 "cli/systole/package/lintian-overrides-on-corosync",
             ),
         ],
-        links: &[],
+        old_units: &[PACEMAKER, PACEMAKER_REMOTE],
     },
     Package {
         name: "systole-web",
@@ -85,12 +91,12 @@ pub(super) const PACKAGES: [Package; 3] = [
             ("usr/share/systole-web/alerts.yml", "web/monitoring/alerts.yml"),
             ("usr/share/systole-web/dashboard.json", "web/monitoring/dashboard.json"),
         ],
-        links: &[],
+        old_units: &[],
     },
 ];
 
 /// Additional files of all packages that contain the tools.
-pub(super) const FILES: [File; 12] = [
+pub(super) const FILES: [File; 13] = [
     ("etc/apt/apt.conf.d/01autoremove-systole", "cli/systole/package/apt.conf"),
     ("etc/logrotate.d/pacemaker", "cli/systole/logrotate/systole"),
     ("etc/needrestart/conf.d/systole.conf", "cli/systole/package/needrestart.conf"),
@@ -106,9 +112,12 @@ pub(super) const FILES: [File; 12] = [
     ("usr/lib/sysusers.d/systole.conf", "cli/systole/package/sysusers.conf"),
     ("usr/lib/tmpfiles.d/systole.conf", "cli/systole/package/tmpfiles.conf"),
     ("usr/share/systole/schema.json", "manual/src/schema.json"),
+    ("usr/share/systole/sos.py", "cli/systole/package/sos.py"),
 ];
-/// Unit aliases used by `pcs`, Ansible roles and `After=` lines.
-pub(super) const LINKS: [(&str, &str); 2] = [
-    ("usr/lib/systemd/system/pacemaker.service", "systole.service"),
-    ("usr/lib/systemd/system/pacemaker_remote.service", "systole-remote.service"),
-];
+/// The scripts in [`super::SOURCES`] that all packages with the tools have in `usr/libexec/systole`.
+pub(super) const HELPERS: [&str; 3] = ["follow-daemon", "old-names", "refuse-replacement"];
+/// Where sos looks for plugins, and the link's target.
+pub(super) const SOS_PLUGIN: (&str, &str) = (
+    "usr/lib/python3/dist-packages/sos/report/plugins/systole.py",
+    "../../../../../../share/systole/sos.py",
+);

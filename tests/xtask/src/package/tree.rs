@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::Context;
 
-use super::contents::{FILES, File, LINKS, Package};
+use super::contents::{FILES, File, HELPERS, Package, SOS_PLUGIN};
 use super::files::{copy, copy_directory, write};
 use crate::{cargo, libraries, output, quiet, root};
 
@@ -25,16 +25,14 @@ pub(super) fn fill(tree: &Path, package: &Package, built: &Path) -> anyhow::Resu
     let own = tree.join(SBIN).join(package.program);
     fs::create_dir_all(tree.join(SBIN))?;
     quiet(Command::new("strip").arg("-o").arg(&own).arg(program))?;
-    let (files, links): (&[File], &[File]) =
-        if package.is_main { (&FILES, &LINKS) } else { (&[], &[]) };
+    let files: &[File] = if package.is_main { &FILES } else { &[] };
     for (at, from) in files.iter().chain(package.files) {
         let text = fs::read(root().join(from)).with_context(|| format!("cannot read {from}"))?;
         write(&tree.join(at), text)?;
     }
-    for (at, to) in links.iter().chain(package.links) {
-        symlink(to, tree.join(at))?;
-    }
     if package.is_main {
+        host_integration(tree, package)?;
+
         // Only the package that replaces Corosync diverts the `dlm_stonith` of `dlm-controld`.
         let is_ours = |name: &str| {
             let is_theirs = name.starts_with("corosync") || name.starts_with("dlm_stonith");
@@ -63,6 +61,33 @@ pub(super) fn fill(tree: &Path, package: &Package, built: &Path) -> anyhow::Resu
     }
     manual(tree, &own, |_| true)?;
     completion(tree, &own, package.program, &[])
+}
+
+/// Installs what lets other programs find the cluster under the names of the replaced packages.
+fn host_integration(tree: &Path, package: &Package) -> anyhow::Result<()> {
+    let sources = root().join("cli/systole/systemd");
+    let units = tree.join("usr/lib/systemd/system");
+    for (name, daemon) in package.old_units {
+        let unit = format!("{name}.service");
+        copy(&sources.join(&unit), &units.join(&unit))?;
+        // The helper `old-names` needs these.
+        copy(&sources.join(&unit), &tree.join("usr/share/systole/units").join(&unit))?;
+
+        let drop_in = format!("{name}.conf");
+        copy(&sources.join(&drop_in), &units.join(format!("{daemon}.service.d/{drop_in}")))?;
+    }
+
+    for name in HELPERS {
+        copy(
+            &root().join(super::SOURCES).join(name),
+            &tree.join("usr/libexec/systole").join(name),
+        )?;
+    }
+
+    let (plugin, target) = SOS_PLUGIN;
+    let plugin = tree.join(plugin);
+    fs::create_dir_all(plugin.with_file_name(""))?;
+    symlink(target, &plugin).with_context(|| format!("cannot make {}", plugin.display()))
 }
 
 /// Installs symlinks for the tools and agents, and completion scripts.
