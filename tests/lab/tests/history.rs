@@ -147,3 +147,20 @@ fn a_transition_is_recorded_with_its_input() {
     let log = cluster.sh(dc, "ls /var/lib/pacemaker/pengine").unwrap();
     assert!(log.contains("pe-input.last") && !log.contains(".part"), "{log}");
 }
+
+/// After 100,000 failures, a change is left only in the condensed files, as the tests of the daemon's storage show.
+#[test]
+#[ignore = "needs root and packages"]
+fn a_change_in_the_oldest_condensed_file_is_undone() {
+    let cluster = Cluster::start("history-old", 1);
+    cluster.must("node1", "resource create one ocf:systole:dummy");
+    let made = change(&cluster, "node1", "resource create");
+    cluster.settle();
+
+    let age =
+        "cd /var/lib/pacemaker/systole && cp history.jsonl history.16.jsonl && : >history.jsonl";
+    cluster.sh("node1", age).unwrap();
+
+    cluster.must("node1", &format!("history undo {made} --yes"));
+    assert!(!cluster.must("node1", "config show").contains("ocf:systole:dummy"));
+}
