@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::{Durability, Link, Policy, Quorum, Record, Reports, State, election};
+use crate::{Durability, Link, Policy, Quorum, Record, Reports, election};
 
 /// Grace period for a voter with a running instance that is disconnected, or lags unless the durability is strict.
 const GRACE: Duration = Duration::from_secs(2);
@@ -148,22 +148,13 @@ impl Voters {
         };
         self.unhealthy_since.retain(|node, _| recorded.contains(node) && !is_healthy(node));
 
-        // The grace period is for a stream that may resume at any moment. Commits would wait in vain for a server that
-        // its own member reports as down, as during a planned restart.
-        let has_left = |node: &String| {
-            let is_running = matches!(reports[node].state, State::Streaming | State::Detached);
-            policy.durability == Durability::Degrade
-                && !is_running
-                && !server.links.contains_key(node)
-        };
-
         // A lost host's connection stays open for a while, but its report disappears immediately.
         let mut voters = BTreeSet::new();
         let may_vote = |node: &&String| **node != record.primary && policy.members.may_vote(node);
         for node in reports.keys().filter(may_vote) {
             if is_healthy(node) {
                 voters.insert(node.clone());
-            } else if recorded.contains(node) && !has_left(node) {
+            } else if recorded.contains(node) {
                 let since = *self.unhealthy_since.entry(node.clone()).or_insert(now);
                 if now < since + GRACE {
                     voters.insert(node.clone());
@@ -287,36 +278,6 @@ mod tests {
         assert_eq!(voters_with("b", None), "b");
         assert_eq!(voters_with("b", Some(Position { timeline: 2, offset: 50 })), "b");
         assert_eq!(voters_with("b", Some(Position { timeline: 3, offset: 150 })), "bc");
-    }
-
-    #[test]
-    fn degrade_grants_no_grace_to_a_standby_that_reports_its_server_as_down() {
-        let record =
-            "format=1 serial=5 system=s timeline=3 primary=a floor=2:0/64 copies=1 voters=b";
-        let record: Record = record.parse().unwrap();
-        let nobody = BTreeSet::new();
-        let server = Observed {
-            flushed: 200,
-            enforced: &record.quorum,
-            links: &BTreeMap::new(),
-            lagging: &nobody,
-            has_job: false,
-            distant: &nobody,
-            abandoned: &nobody,
-        };
-
-        for (durability, state, copies) in [
-            (Durability::Degrade, State::Detached, 1),
-            (Durability::Degrade, State::Starting, 0),
-            (Durability::Degrade, State::Copying, 0),
-            (Durability::Strict, State::Starting, 1),
-        ] {
-            let policy = Policy { durability, instances: 2, ..strict_policy() };
-            let reports = Reports::from([("b".to_owned(), Report { state, ..Report::default() })]);
-            let wanted =
-                Voters::default().wanted(Duration::ZERO, &policy, &record, &reports, &server);
-            assert_eq!(wanted.copies, copies, "{durability:?}, {state:?}");
-        }
     }
 
     #[test]
