@@ -11,7 +11,7 @@ pub mod promotion;
 mod requirements;
 mod survey;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cib_model::{Model, Time};
@@ -29,9 +29,16 @@ pub use survey::{Ban, Candidate, PublishedAddress, Survey};
 pub fn checks(cib: &Arc<Doc>, now: Time, node: &str) -> Vec<Check> {
     let view = overview(Arc::new(Model::from_doc(cib, now)), now);
     let node = view.nodes.iter().position(|known| *known.name == *node);
-    let mut all =
-        node.map_or_else(Vec::new, |node| Survey::new(&view, &Results::new()).checks(node));
-    let mut seen = BTreeSet::new();
-    all.retain(|check| seen.insert(check.id()));
-    all
+    let all = node.map_or_else(Vec::new, |node| Survey::new(&view, &Results::new()).checks(node));
+
+    let mut distinct: Vec<Check> = Vec::new();
+    let mut positions = BTreeMap::new();
+    for check in all {
+        let position = *positions.entry(check.id()).or_insert(distinct.len());
+        match distinct.get_mut(position) {
+            Some(known) => known.excused_by.extend(check.excused_by),
+            None => distinct.push(check),
+        }
+    }
+    distinct
 }

@@ -214,8 +214,10 @@ impl<'a> Forecast<'a> {
             Kind::SwitchedOff | Kind::LostPower | Kind::WitnessLost => Side::after(self, failure),
         };
 
+        let doubt = causes::unsettled(self.cluster)
+            .or_else(|| causes::unfenced_half(self, &rest.partition));
         let mut outlook = rest.into_outlook(self);
-        if let Some(doubt) = causes::unsettled(self.cluster) {
+        if let Some(doubt) = doubt {
             for fate in &mut outlook.fates {
                 // A defect of the other nodes outlasts the recovery, and its alert should not come and go.
                 if !fate.outcome.is_stranded() {

@@ -50,6 +50,8 @@ pub struct Check {
     pub requirement: Requirement,
     /// False if a resource that is not active on this node may provide what is missing.
     pub is_conclusive: bool,
+    /// For an inconclusive check: each node and resource whose earlier start would otherwise excuse a failure.
+    pub excused_by: Vec<(String, String)>,
 }
 
 /// A hash of a [`Check`], so that a result never applies to a changed definition.
@@ -76,6 +78,10 @@ impl Fingerprint {
 }
 
 impl Check {
+    pub fn conclusive(requirement: Requirement) -> Check {
+        Check { requirement, is_conclusive: true, excused_by: Vec::new() }
+    }
+
     pub fn id(&self) -> CheckId {
         let mut fingerprint = Fingerprint::new();
         let mut add = |fields: &[&str]| fingerprint.add(fields);
@@ -83,7 +89,7 @@ impl Check {
         add(&[flag(self.is_conclusive)]);
         match &self.requirement {
             Requirement::Remote { node, requirement } => {
-                let there = Check { requirement: Requirement::clone(requirement), ..*self };
+                let there = Check { requirement: Requirement::clone(requirement), ..self.clone() };
                 add(&["remote", node, &there.id().0.to_string()]);
             }
             Requirement::Agent(agent) => add(&["agent", &agent.to_string()]),

@@ -69,6 +69,8 @@ struct Entry {
     due: Instant,
     /// An operator is waiting for the next verdict.
     is_requested: bool,
+    /// It has passed while the resources that might provide for it were elsewhere, so it does not need them.
+    has_passed_alone: bool,
 }
 
 /// The readiness checks of one node, and its replica of all members' results.
@@ -88,6 +90,8 @@ pub struct Checker {
     /// Since the last listing, the configuration has changed, or a recheck was requested.
     is_reconfigured: bool,
     is_requested: bool,
+    /// Since the last listing, a resource has started or was promoted here, and may provide what a check needs.
+    has_new_provider: bool,
     unsent: BTreeMap<CheckId, Option<Verdict>>,
     sends_all: bool,
     send_at: Option<Instant>,
@@ -119,6 +123,8 @@ impl Checker {
         outcome: &Outcome,
     ) {
         self.start_log.ended(now, wall_ms, node, operation, outcome);
+        self.has_new_provider |=
+            matches!(operation.action.as_str(), "start" | "promote" | "migrate_from");
 
         // A failure may be followed by a fence. A lost success would only be a proof less.
         let delay = if outcome.code == code::OK { STARTS_BATCH } else { Duration::ZERO };
@@ -201,6 +207,7 @@ impl Checker {
         let is_due = |timer: Option<Instant>| timer.is_some_and(|at| at <= now);
         if is_due(self.next_listing()) {
             (self.list_at, self.listing_since) = (None, Some(now));
+            self.has_new_provider = false;
             self.effects.push_back(Effect::List);
         }
         if let Some((id, _)) = self.running.filter(|_| is_due(self.deadline())) {
@@ -310,8 +317,16 @@ impl Checker {
         for check in checks.into_iter().take(CHECKS_MAX) {
             let id = check.id();
             // New checks go before overdue ones.
-            let new = Entry { check, last: None, due: Instant::default(), is_requested };
-            let mut entry = old.remove(&id).unwrap_or(new);
+            let mut entry = match old.remove(&id) {
+                Some(known) => Entry { check, ..known },
+                None => Entry {
+                    check,
+                    last: None,
+                    due: Instant::default(),
+                    is_requested,
+                    has_passed_alone: false,
+                },
+            };
             entry.is_requested |= is_requested;
             match entry.last {
                 _ if is_requested => entry.due = entry.due.min(now),
@@ -377,10 +392,20 @@ impl Checker {
         let awaits_repair = entry.check.is_conclusive && matches!(verdict, Verdict::Failed(_));
         let is_frequent = awaits_repair || entry.check.requirement.is_of_engine();
         entry.due = now + if is_frequent { interval.min(RETRY) } else { interval };
+
+        let is_listing_current = !self.has_new_provider && self.listing_since.is_none();
+        entry.has_passed_alone |= verdict == Verdict::Passed && is_listing_current;
+        if entry.has_passed_alone && matches!(verdict, Verdict::Failed(_)) {
+            for place in &entry.check.excused_by {
+                self.start_log.outdate(place);
+            }
+        }
+
         let old = entry.last.replace((verdict.clone(), now));
         if std::mem::take(&mut entry.is_requested) || old.is_none_or(|(old, _)| old != verdict) {
             self.publish(now, id, Some(verdict));
         }
+        self.note_changed_starts(now);
     }
 
     fn publish(&mut self, now: Instant, id: CheckId, verdict: Option<Verdict>) {

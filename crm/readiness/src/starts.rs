@@ -6,6 +6,7 @@
 //! Invariants:
 //! - a record applies only to the definition with which the resource was started;
 //! - a failure stays until a start succeeds, or the operator says that the node is repaired;
+//! - a success is forgotten when a check of the resource's needs has passed and then fails;
 //! - a resource that fails within [`PROBATION`] of its start has proved nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -157,6 +158,13 @@ impl StartLog {
                 && resource.is_none_or(|resource| base_name(resource) == own_resource);
             start.failure.is_none() || !is_meant
         });
+    }
+
+    /// Forgets a successful start, because the host has changed for the worse since.
+    pub(crate) fn outdate(&mut self, place: &Place) {
+        if self.get(place).is_some_and(|start| start.failure.is_none()) {
+            self.remove(place);
+        }
     }
 
     /// Forgets the resources that were deleted.

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use crm_executor::{Agent, Outcome};
+use crm_executor::{Agent, Operation, Outcome};
 use membership_base::{Instant, NodeId, View};
 
 use super::*;
@@ -13,10 +13,7 @@ fn agent(provider: &str) -> Agent {
 
 fn validation(resource: impl ToString) -> Check {
     let (agent, resource) = (agent("x"), resource.to_string());
-    Check {
-        requirement: Requirement::Valid { agent, resource, params: vec![] },
-        is_conclusive: true,
-    }
+    Check::conclusive(Requirement::Valid { agent, resource, params: vec![] })
 }
 
 fn view(id: u64, members: &[u32]) -> Input {
@@ -35,6 +32,7 @@ struct Host {
     runs: usize,
     cancels: usize,
     messages: usize,
+    kept: Option<Starts>,
 }
 
 impl Host {
@@ -63,7 +61,7 @@ impl Host {
                     }
                 }
                 Effect::Cancel(_) => self.cancels += 1,
-                Effect::Keep(_) => {}
+                Effect::Keep(starts) => self.kept = Some(starts),
                 Effect::Broadcast(message) => {
                     self.messages += 1;
                     self.input(Input::Delivered(LOCAL, message));
@@ -202,4 +200,65 @@ fn an_inconclusive_failure_is_checked_again_after_a_change_of_the_status() {
     host.input(Input::CibChanged { configuration: false });
     host.wait(5);
     assert_eq!(host.verdicts(), [Verdict::Passed]);
+}
+
+/// A host on which resource 0 has started, and whose check of it may fail for the lack of a prerequisite.
+fn host_with_excused_check(verdict: Verdict) -> Host {
+    let mut host = Host::with(1, Some(verdict));
+    host.checks[0].is_conclusive = false;
+    host.checks[0].excused_by = vec![("beta".to_owned(), "0".to_owned())];
+    host.start("0");
+    host.wait(20);
+    host
+}
+
+impl Host {
+    fn start(&mut self, resource: &str) {
+        let operation = Operation {
+            resource: resource.to_owned(),
+            action: "start".to_owned(),
+            interval_ms: 0,
+            timeout_ms: 20_000,
+            start_delay_ms: 0,
+            agent: agent("x"),
+            params: Default::default(),
+            tag: String::new(),
+        };
+        self.checker.operation_ended(self.now, 1, "beta", &operation, &Outcome::done(0));
+    }
+
+    fn recheck(&mut self, verdict: Verdict) {
+        self.verdict = Some(verdict);
+        self.wait(400);
+    }
+
+    fn is_proven(&self) -> bool {
+        self.kept.as_ref().unwrap()["beta"].contains_key("0")
+    }
+}
+
+#[test]
+fn a_check_that_has_passed_and_then_fails_outdates_an_earlier_start() {
+    let mut host = host_with_excused_check(Verdict::Passed);
+    assert!(host.is_proven());
+
+    host.recheck(Verdict::Failed("no certificate".into()));
+    assert!(!host.is_proven());
+}
+
+#[test]
+fn a_check_that_passes_only_beside_its_prerequisite_leaves_an_earlier_start_valid() {
+    let unmounted = || Verdict::Failed("/srv/www does not exist".into());
+    let mut host = host_with_excused_check(unmounted());
+
+    // The prerequisite comes and goes between two listings.
+    host.wait(60);
+    host.start("fs");
+    host.verdict = Some(Verdict::Passed);
+    host.input(Input::Listed(host.checks.clone()));
+    host.wait(1);
+    assert_eq!(host.verdicts(), [Verdict::Passed]);
+
+    host.recheck(unmounted());
+    assert!(host.is_proven());
 }

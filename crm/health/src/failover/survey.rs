@@ -73,7 +73,7 @@ const BAN_PREFIX: &str = "systole-not-ready-";
 
 /// What ends a doubt that no check can resolve. It names no service, so that one note stands for all.
 const HOW_TO_FIND_OUT: &str =
-    "it has not started there yet, so try that with 'systole resource move'";
+    "no start has proved that node yet, so try one with 'systole resource move'";
 
 /// An address that a node needs in order to run a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,11 +129,23 @@ impl<'a> Survey<'a> {
 
     /// The services that the cluster would recover, unless they have opted out.
     pub(crate) fn watched(&self) -> impl Iterator<Item = usize> {
+        self.surveyed().filter(|at| {
+            let mut placed = self.services[*at].placed.iter().map(|ix| &self.view.resources[*ix]);
+            placed.any(|rsc| rsc.managed && !rsc.disabled)
+        })
+    }
+
+    /// The services whose standbys are checked. The maintenance of a node makes its services unmanaged, but they are
+    /// still recovered once that node has been fenced.
+    fn surveyed(&self) -> impl Iterator<Item = usize> {
         let view = self.view;
+        let is_in_maintenance = |node: &usize| view.nodes[*node].maintenance;
+
         (0..self.services.len()).filter(move |at| {
             let Service { placed, instances, .. } = &self.services[*at];
-            let mut placed = placed.iter().map(|ix| &view.resources[*ix]);
-            placed.any(|rsc| rsc.managed && !rsc.disabled)
+            let mut enabled =
+                placed.iter().map(|ix| &view.resources[*ix]).filter(|rsc| !rsc.disabled);
+            enabled.any(|rsc| rsc.managed || rsc.nodes.iter().any(is_in_maintenance))
                 && Mode::of(view, instances[0]) != Mode::None
         })
     }
@@ -168,7 +180,7 @@ impl<'a> Survey<'a> {
         let is_wanted = |at: &usize| {
             !self.services[*at].nodes.contains(&node) && self.exclusion(*at, node).is_none()
         };
-        let steps = self.watched().filter(is_wanted).flat_map(|at| self.steps(at, node).0);
+        let steps = self.surveyed().filter(is_wanted).flat_map(|at| self.steps(at, node).0);
         let engines = self.engines_on(node).into_iter().flat_map(checks_of_engine);
         engines.chain(steps.map(|(check, _)| check)).collect()
     }
@@ -183,8 +195,8 @@ impl<'a> Survey<'a> {
             }
 
             for (check, _) in self.steps(at, node).0 {
-                if let Check { requirement: Requirement::Engine(runtime), is_conclusive: true } =
-                    check
+                if let (Requirement::Engine(runtime), true) =
+                    (check.requirement, check.is_conclusive)
                 {
                     runtimes.insert(runtime);
                 }
@@ -227,11 +239,11 @@ impl<'a> Survey<'a> {
         self.nodes().filter(is_pending).map(|node| name(node).to_owned()).collect()
     }
 
-    /// The state of each node, by name. Empty for a service that is not [watched](Survey::watched).
+    /// The state of each node, by name. Empty for a service that is not [surveyed](Survey::surveyed).
     pub(crate) fn states(&self, at: usize) -> &[(String, Candidate)] {
         let all = self.states.get_or_init(|| {
             let mut all = vec![Vec::new(); self.services.len()];
-            for at in self.watched() {
+            for at in self.surveyed() {
                 let state = |node: usize| {
                     (self.view.nodes[node].name.to_string(), self.candidate(at, node))
                 };
@@ -440,7 +452,14 @@ impl<'a> Survey<'a> {
                     requirement: Box::new(requirement),
                 },
             };
-            (Check { requirement, is_conclusive: provider.is_none() }, provider)
+            if provider.is_none() {
+                return (Check::conclusive(requirement), None);
+            }
+
+            let ids = service.placed.iter().map(|ix| &*view.resources[*ix].def.id);
+            let place = |id: &str| (view.nodes[node].name.to_string(), id.to_owned());
+            let excused_by = BTreeSet::from_iter(ids).into_iter().map(place).collect();
+            (Check { requirement, is_conclusive: false, excused_by }, provider)
         };
         (needs.into_iter().map(step).collect(), is_complete)
     }
@@ -474,12 +493,13 @@ impl<'a> Survey<'a> {
                 (Some(Verdict::Unknown(reason)), _) if is_perishable(&check.requirement) => {
                     reason.clone()
                 }
-                _ if has_started => continue,
                 (Some(Verdict::Failed(_)), Some(provider))
-                    if self.is_its_device(&check.requirement, provider) =>
+                    if self.is_its_device(&check.requirement, provider)
+                        || (has_started && self.brings_provider(at, node, &check.requirement)) =>
                 {
                     continue;
                 }
+                (Some(Verdict::Unknown(_)) | None, _) if has_started => continue,
                 (Some(Verdict::Failed(reason)), Some(provider)) => format!(
                     "it depends on {provider}, which has not taken over there ({reason}); {HOW_TO_FIND_OUT}"
                 ),
@@ -504,6 +524,27 @@ impl<'a> Survey<'a> {
             });
         }
         doubt.map_or(Candidate::Ready, Candidate::Unknown)
+    }
+
+    /// Whether something that may meet a requirement moves to the node together with the service. A prerequisite
+    /// that may stay elsewhere cannot explain why an earlier start succeeded in spite of a failed check.
+    fn brings_provider(&self, at: usize, node: usize, requirement: &Requirement) -> bool {
+        let view = self.view;
+        let companions = self.companions.of(at);
+        let prerequisites = self.prerequisites.of(at);
+
+        let moves_along = |other: usize| {
+            let first = &self.services[other];
+            let kind = known_agents::of(&view.resources[first.placed[0]].def).kind;
+            first.top == self.services[at].top
+                || companions.contains(&other)
+                || matches!(kind, AgentKind::Mount | AgentKind::BlockDevice)
+        };
+        prerequisites.len() >= PREREQUISITES_MAX
+            || prerequisites.into_iter().any(|other| {
+                moves_along(other)
+                    && may_provide(view, &self.services[other], node, requirement.on_host())
+            })
     }
 
     /// Whether a missing path is the block device that this prerequisite makes. The doubt is then that resource's.
@@ -532,7 +573,7 @@ fn is_perishable(requirement: &Requirement) -> bool {
 
 fn checks_of_engine(runtime: String) -> [Check; 2] {
     let requirements = [Requirement::Engine(runtime.clone()), Requirement::EngineStore(runtime)];
-    requirements.map(|requirement| Check { requirement, is_conclusive: true })
+    requirements.map(Check::conclusive)
 }
 
 fn remedy(requirement: &Requirement, service: &str) -> String {

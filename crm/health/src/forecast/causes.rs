@@ -2,7 +2,7 @@
 
 use cib_model::{INFINITY, base_name, parse_score};
 use crm_fencer::prospect::FailureCause;
-use crm_scheduler::overview::{NodeView, Overview};
+use crm_scheduler::overview::{NodeSort, NodeView, Overview};
 use crm_service::{Command, Remedy};
 
 use super::Forecast;
@@ -11,6 +11,7 @@ use super::side::{Course, Side};
 use super::votes::Partition;
 use crate::failover::Candidate;
 use crate::failover::promotion::{self, Occasion};
+use crate::names::joined;
 use crate::services::lineage;
 use crate::state::ClusterState;
 
@@ -18,11 +19,43 @@ fn run(lead: &str, words: &[&str]) -> Remedy {
     Remedy::run(lead, Command::of_workload(words, None))
 }
 
-/// The plans would count on the resources of a node that is missing.
+/// Why the cluster is about to change by itself, so that plans for its present state say little.
 pub(super) fn unsettled(cluster: &ClusterState) -> Option<Cause> {
-    let node = cluster.view.nodes.iter().find(|node| cluster.is_missing(node))?;
-    let remedy = Remedy::wait("Ask again once it has returned or has been fenced");
-    Some(Cause::new(Need::Facts, format!("{} is missing", node.name), remedy))
+    let nodes = &cluster.view.nodes;
+
+    // The plans would count on the resources of a node that is missing.
+    if let Some(node) = nodes.iter().find(|node| cluster.is_missing(node)) {
+        let remedy = Remedy::wait("Ask again once it has returned or has been fenced");
+        return Some(Cause::new(Need::Facts, format!("{} is missing", node.name), remedy));
+    }
+
+    // Resources avoid such a node for some seconds, and may then move to it in the middle of a recovery.
+    let is_recalled =
+        |node: &&NodeView| node.attrs.iter().any(|(name, _)| **name == *crm_graph::FENCE_RECALLED);
+    let node = nodes.iter().filter(|node| cluster.is_present(node)).find(is_recalled)?;
+    let reason = format!("{} has just returned during its fence", node.name);
+    Some(Cause::new(Need::Facts, reason, Remedy::wait("Ask again in half a minute")))
+}
+
+/// Absent nodes that were never fenced may still run. If they are half of the cluster, the witness gives them its
+/// vote once this partition has lost it, and they take over.
+pub(super) fn unfenced_half(forecast: &Forecast<'_>, partition: &Partition) -> Option<Cause> {
+    let cluster = forecast.cluster;
+    if !forecast.has_witness() || !forecast.votes.is_quorate() || partition.standing.is_quorate {
+        return None;
+    }
+
+    let all =
+        Vec::from_iter(cluster.view.nodes.iter().filter(|node| node.sort == NodeSort::Cluster));
+    let unfenced = all.iter().filter(|node| node.unclean && cluster.is_absent(&node.name));
+    let names = Vec::from_iter(unfenced.map(|node| node.name.to_string()));
+    if names.is_empty() || names.len() * 2 < all.len() {
+        return None;
+    }
+
+    let reason =
+        format!("only {} could take over, which may or may not be running", joined(&names, "and"));
+    Some(Cause::new(Need::Facts, reason, run("For the state of the fence, run", &["health"])))
 }
 
 pub(super) fn too_large() -> Cause {
@@ -101,7 +134,7 @@ pub(crate) fn remedy_for_quorum(forecast: &Forecast<'_>, lost: &[&str]) -> Remed
     } else if !votes.has_witness() {
         Remedy::repair("Add a node or a witness")
     } else if !without_witness.is_empty() {
-        let nodes = crate::names::joined(&without_witness, "and");
+        let nodes = joined(&without_witness, "and");
         Remedy::repair(format!("Restore the connection from {nodes} to the witness"))
     } else if votes.has_quorum_without(lost) {
         Remedy::repair("Move the witness to a third site")
@@ -165,7 +198,7 @@ pub(super) fn doubt_about_node(forecast: &Forecast<'_>, at: usize, node: &str) -
     let why = match survey.states(at).iter().find(|(name, _)| name == node) {
         Some((_, Candidate::Unknown(why))) => why.clone(),
         Some(_) => return None,
-        // No node checks a service whose node is in maintenance, but it is recovered once that node is fenced.
+        // A service that has opted out of the checks still has a record of its starts.
         None => {
             let index = survey.view.nodes.iter().position(|known| *known.name == *node)?;
             format!("its last start there failed ({})", survey.uncleared_failure(at, index)?)
@@ -286,7 +319,7 @@ fn without_score(forecast: &Forecast<'_>, side: &Side, at: usize) -> Option<Outc
     }
 
     let nodes = Vec::from_iter(standbys.iter().map(|node| node.name.to_string()));
-    let nodes = crate::names::joined(&nodes, "and");
+    let nodes = joined(&nodes, "and");
     let reason = format!("the agent of {name} refuses a promotion on {nodes} (score -INFINITY)");
     let remedy =
         run("Repair the standby, such as its replication. For its scores, run", &["explain", name]);

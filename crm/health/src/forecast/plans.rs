@@ -171,18 +171,45 @@ impl Forecast<'_> {
         for node in view.nodes.iter().filter(|node| partition.lost.contains(&*node.name)) {
             if node.sort == NodeSort::Cluster {
                 mark_as_lost(&mut model, node);
-                // Its fence ends the effect of its maintenance, and the DC then plans again.
-                if node.maintenance && self.fences.are_enabled() && self.may_fence(partition) {
-                    set_attribute(&mut model, node, ("maintenance", "false"));
-                }
             } else {
                 // The recovery of a remote node takes several plans, which end like this one. Its stops stand for
                 // its fence.
                 set_attribute(&mut model, node, ("standby", "on"));
             }
         }
+
+        self.end_maintenance_of_fenced(partition, &mut model);
         model
     }
+
+    /// A fence ends the effect of its target's maintenance, and the DC then plans again. But the scheduler fences
+    /// nobody while all resources are unmanaged.
+    fn end_maintenance_of_fenced(&self, partition: &Partition, model: &mut Model) {
+        let is_lost = |node: &&NodeView| {
+            node.sort == NodeSort::Cluster && partition.lost.contains(&*node.name)
+        };
+        let lost = self.cluster.view.nodes.iter().filter(is_lost);
+        let in_maintenance = Vec::from_iter(lost.filter(|node| node.maintenance));
+        if in_maintenance.is_empty() {
+            return;
+        }
+
+        let (first, _) = schedule(&Arc::new(model.clone()));
+        for node in in_maintenance {
+            let mut targets =
+                first.synapses.iter().filter_map(|synapse| fence_target(&synapse.action));
+            if targets.any(|target| *target == *node.name) {
+                set_attribute(model, node, ("maintenance", "false"));
+            }
+        }
+    }
+}
+
+/// The node that an action cuts off, if it is such a fence.
+pub(super) fn fence_target(action: &Action) -> Option<&str> {
+    let is_fence = action.kind == ActionKind::Cluster
+        && action.fence.as_ref().is_some_and(|fence| fence.action.cuts_off());
+    if is_fence { action.on_node.as_deref() } else { None }
 }
 
 fn schedule(model: &Arc<Model>) -> (Transition, Rc<[Change]>) {

@@ -16,7 +16,7 @@ use super::fences::{DetectionTimes, FenceResult};
 use super::inheritance::Fates;
 use super::outcome::{Cause, Delay, Need, Outcome};
 use super::placement::Placement;
-use super::plans::Planned;
+use super::plans::{Planned, fence_target};
 use super::votes::Partition;
 use super::{Failure, Fate, Forecast, Kind, Outlook, causes};
 use crate::failover::{Evidence, Survey};
@@ -563,11 +563,4 @@ impl<'t> Course<'t> {
             self.serving.remove(&instance);
         }
     }
-}
-
-/// The node that an action cuts off, if it is such a fence.
-fn fence_target(action: &Action) -> Option<&str> {
-    let is_fence = action.kind == ActionKind::Cluster
-        && action.fence.as_ref().is_some_and(|fence| fence.action.cuts_off());
-    if is_fence { action.on_node.as_deref() } else { None }
 }
