@@ -1,6 +1,7 @@
 //! Imports a Compose file: gives [`application_compose`] its input, and adds the result to the configuration.
 
 use std::path::Path;
+use std::time::Instant;
 
 use admin_ops::workloads::application::{nodes_running, payload_name, stored_secret};
 use admin_ops::workloads::database;
@@ -36,6 +37,8 @@ fn read_files(state: &mut ImportState, files: Files<'_>, options: &Options) -> a
     let Translation { definition, previous, source, line } =
         application_compose::translate(files, options, &cluster, &Host::LOCAL, &mut state.notes)?;
 
+    // The translation has waited for container engines and registries, which have time limits of their own.
+    state.started = Instant::now();
     state.whole(line, |state| put_services(state, &previous, &definition))?;
 
     // New services are imported as stopped. Suggest the commands that start them, and any that were disabled before.

@@ -44,7 +44,8 @@ pub struct ImportState {
     pub is_xml: bool,
     /// Whether a definition replaces an existing one. False for create commands.
     pub(super) replaces: bool,
-    started: Instant,
+    /// When [`TIME_MAX`] began to run.
+    pub(super) started: Instant,
     /// The line of the current statement.
     line: usize,
     /// Old and new version of each element that the current statement replaced.

@@ -340,3 +340,10 @@ fn a_service_has_time_to_migrate_the_data_of_another() {
     assert_eq!(limits(&running, "image: y", DATA), ["600s", ""]);
     assert_eq!(limits(&running, "image: x, pull_policy: always", DATA), ["600s", ""]);
 }
+
+#[test]
+fn the_wait_for_an_engine_does_not_count_as_the_time_of_the_import() {
+    let mut found = ImportState::without_cluster();
+    found.started -= std::time::Duration::from_secs(31);
+    read(&mut found, "services: {a: {image: x}}").unwrap();
+}
