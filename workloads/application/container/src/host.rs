@@ -1,6 +1,7 @@
 //! What a container needs from its host: an engine that answers, its image and networks, and the sources of its
 //! bind mounts.
 
+use cib_model::container::RunOptions;
 use cib_model::not_ready::Lack;
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
@@ -36,6 +37,9 @@ pub(super) fn validate(config: &Config) -> Result<(), Failure> {
     ensure_paths(config)?;
     for network in &config.networks {
         networks::check(&command, network)?;
+    }
+    for name in config.network.iter().chain(&RunOptions::parse(&config.run_opts).networks) {
+        networks::ensure_exists(&command, name)?;
     }
     Ok(())
 }

@@ -84,6 +84,31 @@ fn missing(network: &Network) -> Failure {
     Failure::new(ExitCode::NotInstalled, reason)
 }
 
+/// Fails if the value of `--network` names one that this host lacks. The operator creates those.
+pub(super) fn ensure_exists(command: &Command, value: &str) -> Result<(), Failure> {
+    const MODES: [&str; 7] =
+        ["bridge", "default", "host", "none", "pasta", "private", "slirp4netns"];
+    const UNKNOWN: [&str; 2] = ["no such network", "not found"];
+
+    // The other forms have options, or name a namespace.
+    let is_name = value.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && !value.contains([':', '=', ','])
+        && !MODES.contains(&value);
+    if !is_name {
+        return Ok(());
+    }
+
+    let Err(failure) = command.call_successfully(&["network", "inspect", value]) else {
+        return Ok(());
+    };
+    let reason = failure.reason.unwrap_or_default().to_lowercase();
+    if UNKNOWN.iter().any(|wording| reason.contains(wording)) {
+        let reason = format!("Network {value} does not exist; create it on every node");
+        return Err(Failure::new(ExitCode::NotInstalled, reason));
+    }
+    Ok(())
+}
+
 /// Fails if the container could not join a network, or look up names in it.
 pub(super) fn check(command: &Command, network: &Network) -> Result<(), Failure> {
     if network.external && inspect(command, &network.name).is_none() {

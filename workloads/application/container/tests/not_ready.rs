@@ -46,6 +46,26 @@ fn a_container_waits_for_its_engine_image_and_mounts() {
 }
 
 #[test]
+fn a_validation_notices_a_network_that_the_host_lacks() {
+    let sandbox = Sandbox::new(
+        r#"[ "$1 $3" != "network known" ] || exit 0; echo "Error: No such network: $3" >&2; exit 1"#,
+    );
+    let runtime = sandbox.path("program");
+    for (setting, expected) in [
+        (("network", "known"), 0),
+        (("network", "host"), 0),
+        (("network", "absent"), 5),
+        (("run_opts", "--network container:web"), 0),
+        (("run_opts", "--net=known --network absent"), 5),
+    ] {
+        let parameters = [("runtime", &*runtime), ("image", "web:1"), setting];
+        let mut validate = sandbox.command("validate-all", &parameters);
+        let output = validate.env("OCF_CHECK_LEVEL", "10").output().unwrap();
+        assert_eq!(output.status.code(), Some(expected), "{setting:?}");
+    }
+}
+
+#[test]
 fn probes_and_stops_that_need_the_engine_outlast_its_restart() {
     for (action, expected) in [("monitor", 7), ("stop", 0)] {
         let sandbox = Sandbox::new(&format!("trap 'touch engine' EXIT\n{RUNTIME}"));

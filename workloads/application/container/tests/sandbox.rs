@@ -33,13 +33,17 @@ impl Sandbox {
     }
 
     pub(crate) fn output(&self, action: &str, parameters: &[(&str, &str)]) -> Output {
+        self.command(action, parameters).output().unwrap()
+    }
+
+    pub(crate) fn command(&self, action: &str, parameters: &[(&str, &str)]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_container-agent"));
         command.arg(action).env("HA_RSCTMP", self.0.path());
         command.env("OCF_RESOURCE_INSTANCE", "web");
         for (name, value) in parameters {
             command.env(format!("OCF_RESKEY_{name}"), value);
         }
-        command.output().unwrap()
+        command
     }
 
     /// The results of a probe and a stop, with the script as the runtime.
