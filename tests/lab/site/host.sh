@@ -27,6 +27,9 @@ for index in 0 1 2; do
     cards+=("eth$index=tuntap,card$index,02:79:00:00:0$number:0$index")
 done
 
+# An empty disk for data, /dev/ubdb.
+truncate --size 4G $site/data
+
 # Each system call switches between two processes, which is several times faster on one processor.
 cpu=$(/usr/bin/python3 -c "import os; cpus = sorted(os.sched_getaffinity(0)); print(cpus[$number % len(cpus)])")
 
@@ -36,8 +39,8 @@ while :; do
     seen=$(crashes)
     # Debian unstable's faster kernel has neither a firewall nor the NAT that containers need.
     HOME=/run TMPDIR=/dev/shm taskset -c "$cpu" unshare -p -f -m --mount-proc --kill-child \
-        env "LD_PRELOAD=$REGISTER_SHIM" linux.uml mem=1536M "ubda=$site/root" root=/dev/ubda rw quiet \
-        con=null con0=null,fd:1 "${cards[@]}" </dev/null &
+        env "LD_PRELOAD=$REGISTER_SHIM" linux.uml mem=1536M "ubda=$site/root" "ubdb=$site/data" root=/dev/ubda \
+        rw quiet con=null con0=null,fd:1 "${cards[@]}" </dev/null &
     guest=$!
     (
         while [ "$(crashes)" = "$seen" ]; do sleep 1; done

@@ -10,11 +10,15 @@ tree=$image.tree
 system="systemd-sysv systemd-timesyncd dbus udev kmod libpam-systemd login locales tzdata e2fsprogs"
 tools="iproute2 iputils-ping iptables iptables-persistent procps psmisc openssh-server curl busybox-static less"
 services="nginx postgresql podman crun netavark aardvark-dns resource-agents pacemaker-resource-agents logrotate"
+applications="drbd-utils lvm2 docker.io docker-cli docker-compose"
 
 rm -rf --one-file-system "$tree" "$image.new"
+
+# Docker changes the firewall for Podman too, so only the tests that need it enable it.
 mmdebstrap --mode=unshare --quiet --variant=apt --dpkgopt=force-unsafe-io \
-    --include="$system $tools $services" \
+    --include="$system $tools $services $applications" \
     --chrooted-customize-hook='localedef -i de_DE -f UTF-8 de_DE.UTF-8' \
+    --chrooted-customize-hook='systemctl --quiet disable docker.service docker.socket containerd.service' \
     trixie "$tree"
 
 mkfs.ext4 -qF -d "$tree" "$image.new" 6G >/dev/null

@@ -115,16 +115,18 @@ impl Shop {
         let cluster = Cluster::of(lab.build()?);
         let groups = ControlGroups::default();
         let shop = Shop { cluster, runtime, groups, disk, _directory: directory };
-        shop.start_registry()?;
+        Shop::start_registry(&shop)?;
         Ok(shop)
     }
 
-    fn start_registry(&self) -> anyhow::Result<()> {
-        self.sh(CLIENT, "ip address add 10.77.0.99/32 dev lo")?;
-        self.write(CLIENT, "/run/htpasswd", &format!("{USER}:{PASSWORD_HASH}\n"))?;
-        self.write(CLIENT, "/run/registry.yaml", REGISTRY_SETTINGS)?;
-        self.spawn(CLIENT, &["docker-registry", "serve", "/run/registry.yaml"])?;
-        self.wait("the registry responds", || self.get(address(99, 5000)).is_ok());
+    /// Starts the registry on the client's host, with the images of `shop_images.py`.
+    pub fn start_registry(cluster: &Cluster) -> anyhow::Result<()> {
+        cluster.sh(CLIENT, "ip address add 10.77.0.99/32 dev lo")?;
+        cluster.sh(CLIENT, &format!("echo '{USER}:{PASSWORD_HASH}' >/run/htpasswd"))?;
+        cluster.sh(CLIENT, &format!("echo \"{REGISTRY_SETTINGS}\" >/run/registry.yaml"))?;
+        cluster.spawn(CLIENT, &["docker-registry", "serve", "/run/registry.yaml"])?;
+        let ask = format!("curl --silent --max-time 5 --noproxy '*' {}", Shop::REGISTRY);
+        cluster.wait("the registry responds", || cluster.sh(CLIENT, &ask).is_ok());
 
         let push = [
             "/usr/bin/python3",
@@ -132,15 +134,31 @@ impl Shop {
             include_str!("shop_images.py"),
             &format!("{USER}:{PASSWORD}"),
         ];
-        let output = self.exec(CLIENT, &push, TIME_LIMIT)?;
+        let output = cluster.exec(CLIENT, &push, TIME_LIMIT)?;
         ensure!(output.success(), "the images cannot be pushed: {}", output.stderr);
         Ok(())
     }
 
+    /// Lets `shop:TAG` in the registry stand for the image `shop:VERSION`.
+    pub fn move_tag(cluster: &Cluster, tag: &str, version: u32) -> anyhow::Result<()> {
+        let get = manifest_request(&version.to_string());
+        let put = format!("{} --request PUT --data-binary @-", manifest_request(tag));
+        cluster.sh(CLIENT, &format!("{get} | {put}")).map(drop)
+    }
+
+    /// The digest of `shop:VERSION`, without its algorithm.
+    pub fn digest(cluster: &Cluster, version: u32) -> anyhow::Result<String> {
+        let get = manifest_request(&version.to_string());
+        cluster.sh(CLIENT, &format!("{get} | sha256sum | head -c 64"))
+    }
+
+    pub fn login_command(runtime: Runtime) -> String {
+        format!("{} login -u {USER} -p {PASSWORD} {}", runtime.name(), Shop::REGISTRY)
+    }
+
     /// Gives a node the application's files and the login.
     pub fn prepare(&self, node: &str) -> anyhow::Result<()> {
-        let login =
-            format!("{} login -u {USER} -p {PASSWORD} {}", self.runtime.name(), Shop::REGISTRY);
+        let login = Shop::login_command(self.runtime);
         self.wait("the login succeeds", || self.sh(node, &login).is_ok());
 
         self.write(node, "compose.yaml", &Shop::compose_file())?;
@@ -255,5 +273,15 @@ fn boot(runtime: Runtime) -> String {
         systole-web --state-dir /run/web $WEB_OPTIONS >/run/web.log 2>&1 &
         while :; do [ -e /srv/hold ] || systole daemon; sleep 0.2; done",
         if runtime == Runtime::Docker { docker.as_str() } else { "" }
+    )
+}
+
+/// The command that sends a request for the manifest of `shop:TAG`.
+fn manifest_request(tag: &str) -> String {
+    const TYPE: &str = "application/vnd.docker.distribution.manifest.v2+json";
+    format!(
+        "curl --silent --show-error --fail --noproxy '*' --user {USER}:{PASSWORD} --header 'Accept: {TYPE}' \
+         --header 'Content-Type: {TYPE}' {}/v2/shop/manifests/{tag}",
+        Shop::REGISTRY
     )
 }

@@ -4,6 +4,7 @@
 //! steps it adds what the tutorial lacks: a resource from XML, a container, and the loss of a card.
 
 mod standby;
+mod takeover;
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;

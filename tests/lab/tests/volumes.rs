@@ -2,7 +2,7 @@
 //! write that was acknowledged must survive.
 
 mod application;
-mod client;
+pub(crate) mod client;
 mod comparison;
 mod faults;
 mod life_cycle;

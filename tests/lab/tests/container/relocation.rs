@@ -178,6 +178,15 @@ fn compose_is_taken_over_or_left_running(runtime: Runtime) {
     assert!(!deploy(&shop, "1", "").unwrap().contains("cannot fail over"));
     assert!(deploy(&shop, "1", "").unwrap().contains("up to date"));
     shop.run("node1", "ls -d /srv/disk/shop.data/images/shop-other_data-*").unwrap();
+
+    // The printed way back.
+    shop.run("node1", "systole app remove shop --yes").unwrap();
+    let (_, way_back) = output.split_once("remove the application and run").unwrap();
+    for command in way_back.lines().next().unwrap().split('\'').skip(1).step_by(2) {
+        shop.run("node1", command).unwrap();
+    }
+    shop.run("node1", &format!("{engine} start shop-keeper-1")).unwrap();
+    assert_has(&shop, &in_plain, "first\nsecond\n");
 }
 
 #[test]
@@ -190,4 +199,40 @@ fn compose_with_podman_is_taken_over_or_left_running() {
 #[ignore = "needs root and packages"]
 fn compose_with_docker_is_taken_over_or_left_running() {
     compose_is_taken_over_or_left_running(Runtime::Docker);
+}
+
+/// Release 2 migrates for longer than its health check allows by itself, and release 3 crashes halfway.
+const MIGRATING: &str = r#"name: shop
+services:
+  db:
+    image: REGISTRY/shop:$TAG
+    restart: always
+    stop_grace_period: 1s
+    volumes: [data:/data]
+    healthcheck: {test: [CMD, ls, /ready], interval: 2s, timeout: 10s, retries: 1}
+    entrypoint:
+      - sh
+      - -c
+      - |
+        echo begin $TAG >>/data/log
+        case $TAG in 2) sleep 80 ;; 3) sleep 2; exit 1 ;; esac
+        echo end $TAG >>/data/log
+        mkdir /ready; exec sleep 9999
+volumes:
+  data:
+"#;
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_slow_migration_finishes_and_a_failed_one_is_reported() {
+    let shop = start(Runtime::Docker);
+    shop.write("node1", "compose.yaml", &MIGRATING.replace("REGISTRY", Shop::REGISTRY)).unwrap();
+    deploy(&shop, "1", "--replicated disk").unwrap();
+
+    assert!(deploy(&shop, "2", "").unwrap().contains("x-systole.start_timeout"));
+    let log = shop.run("node1", "systole app exec shop db cat /data/log").unwrap();
+    assert_eq!(log, "begin 1\nend 1\nbegin 2\nend 2\n");
+
+    let failure = deploy(&shop, "3", "").unwrap_err();
+    assert!(failure.contains("may have migrated it in part"), "{failure}");
 }

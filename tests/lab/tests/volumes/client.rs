@@ -14,7 +14,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 const LEDGER_PORT: u16 = 7000;
 
 #[derive(Default)]
-pub(super) struct Client {
+pub(crate) struct Client {
     last_sent: AtomicU64,
     acknowledged: Mutex<BTreeMap<u64, Instant>>,
     is_stopped: AtomicBool,
@@ -31,7 +31,7 @@ impl Drop for Stop<'_> {
 
 impl Client {
     /// Calls `write` with one number after another while `test` runs. `write` returns whether it was acknowledged.
-    pub(super) fn during(write: impl Fn(u64) -> bool + Sync, test: impl FnOnce(&Client)) {
+    pub(crate) fn during(write: impl Fn(u64) -> bool + Sync, test: impl FnOnce(&Client)) {
         let client = Client::default();
         std::thread::scope(|scope| {
             scope.spawn(|| {
@@ -50,7 +50,7 @@ impl Client {
 
     /// Waits until several writes that begin from now on are acknowledged, and returns the time until the first.
     #[track_caller]
-    pub(super) fn wait_for_writes(&self, servers: &Servers) -> Duration {
+    pub(crate) fn wait_for_writes(&self, servers: &Servers) -> Duration {
         let last_sent = self.last_sent.load(Ordering::Relaxed);
         let began = Instant::now();
         let later = || -> Vec<Instant> {
@@ -64,7 +64,7 @@ impl Client {
 
     /// Checks that `read` returns a line for every number that was acknowledged before.
     #[track_caller]
-    pub(super) fn assert_nothing_lost(&self, read: impl FnOnce() -> String) {
+    pub(crate) fn assert_nothing_lost(&self, read: impl FnOnce() -> String) {
         let acknowledged = self.acknowledged.lock().unwrap().clone();
         assert!(!acknowledged.is_empty(), "nothing was written");
 
