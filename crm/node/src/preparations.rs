@@ -156,10 +156,7 @@ mod tests {
             name: "container".to_owned(),
         };
         let params = vec![(parameter.to_owned(), "shop".to_owned())];
-        Check {
-            requirement: Requirement::Valid { agent, resource: resource.to_owned(), params },
-            is_conclusive: true,
-        }
+        Check::conclusive(Requirement::Valid { agent, resource: resource.to_owned(), params })
     }
 
     fn begun(machine: &mut Preparations) -> usize {
