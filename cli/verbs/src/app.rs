@@ -454,7 +454,7 @@ fn carry_out(
         }
         outln!("{}.", single_line(&deployed.summary));
         if !options.detach && !plan.changes.is_empty() {
-            for line in plan.closing_forecast(session) {
+            for line in plan.closing_forecast(session, before) {
                 outln!("Forecast: {}.", single_line(&line));
             }
         }

@@ -1,4 +1,5 @@
 mod files;
+mod left_behind;
 mod neighbours;
 mod relocation;
 mod replicated;

@@ -1,7 +1,8 @@
 //! Notices what has happened to a project without the cluster: changes of its files, and starts of Compose.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use application_workload::application::history::History;
 use cib_model::container::copy::PlainContainer;
@@ -9,15 +10,43 @@ use cib_xml::digest::md5_hex;
 use common_text::command;
 use resource_agents_agents::container_spec::FILES_MAX;
 
+use crate::document::discovery::{USUAL_FILES, USUAL_OVERRIDES};
 use crate::host::engines::{Container, Engines};
 use crate::read::files::read_tree;
 
 /// Larger than any file that a deployment stores.
 const INPUT_MAX: usize = 4 << 20;
 
+/// The fingerprint of a file that a deployment would have read if it had existed.
+const ABSENT: &str = "";
+
+/// The fingerprints of the `inputs` of a project in this directory, and of the files that could be added to them.
+pub(crate) fn fingerprints(
+    directory: &Path,
+    inputs: &BTreeSet<PathBuf>,
+) -> BTreeMap<String, String> {
+    let mut optional = Vec::new();
+    if inputs.iter().any(|input| input.parent() == Some(directory)) {
+        optional.push(".env");
+    }
+    if USUAL_FILES.iter().any(|name| inputs.contains(&directory.join(name))) {
+        optional.extend(USUAL_FILES.into_iter().chain(USUAL_OVERRIDES));
+    }
+
+    let mut all = BTreeMap::new();
+    for path in optional.iter().map(|name| directory.join(name)).filter(|path| !path.exists()) {
+        all.insert(path.display().to_string(), ABSENT.to_owned());
+    }
+    for input in inputs {
+        // A pipe cannot be read again.
+        all.extend(fingerprint(input).map(|print| (input.display().to_string(), print)));
+    }
+    all
+}
+
 /// Stands for the contents of a file or directory; `None` if that cannot be read. It is too short to confirm a guess
 /// at a password.
-pub(crate) fn fingerprint(path: &Path) -> Option<String> {
+fn fingerprint(path: &Path) -> Option<String> {
     let mut bytes = Vec::new();
     for file in read_tree(path, INPUT_MAX).ok()? {
         bytes.extend(file.path.bytes().chain([0]));
@@ -32,12 +61,17 @@ pub fn ineffective_changes(history: &History, local_node: &str) -> Vec<String> {
     let mut warnings = Vec::new();
 
     for (path, deployed) in &files.inputs {
-        if fingerprint(Path::new(path)).is_some_and(|present| present != *deployed) {
-            warnings.push(format!(
-                "{path} has changed since it was deployed, which has no effect until you run {}",
-                command!("systole app deploy")
-            ));
-        }
+        let file = Path::new(path);
+        let event = match deployed.as_str() {
+            ABSENT if file.is_file() => "has been added since the deployment",
+            ABSENT => continue,
+            _ if fingerprint(file).is_none_or(|present| present == *deployed) => continue,
+            _ => "has changed since it was deployed",
+        };
+        warnings.push(format!(
+            "{path} {event}, which has no effect until you run {}",
+            command!("systole app deploy")
+        ));
     }
 
     let Some(replicated) = &history.replicated else { return warnings };

@@ -34,6 +34,7 @@ pub struct Files<'a> {
 /// A project as one tree.
 pub(crate) struct Document {
     pub(crate) name: String,
+    pub(crate) compose_name: String,
     pub(crate) root: YamlNode,
     pub(crate) directory: PathBuf,
     pub(crate) variables: Variables,
@@ -109,7 +110,9 @@ impl<'a> Files<'a> {
             trees.push(load::parse(path, &variables, notes)?);
         }
 
-        let mut name = naming::project_name(&trees, &directory, &variables, options, notes)?;
+        let mut compose_name =
+            naming::project_name(&trees, &directory, &variables, options, notes)?;
+        let mut name = naming::plain(&compose_name);
         if options.is_discovered
             && !is_deployed(&name)
             && let Some(former) = naming::former_name(&trees, &directory, options)
@@ -119,11 +122,12 @@ impl<'a> Files<'a> {
                 "Compose calls this project {name}, but the application keeps its name {former}; if that is another \
                  project, use --project {name}"
             ));
+            compose_name.clone_from(&former);
             name = former;
         }
 
         variables.known.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
         let root = merge::combine(trees, &directory, &variables, notes)?;
-        Ok(Document { name, root, directory, variables })
+        Ok(Document { name, compose_name, root, directory, variables })
     }
 }

@@ -67,7 +67,7 @@ pub fn translate(
         !Definition::of(cluster.cib, name, &[]).services.is_empty()
             || History::read(cluster.cib, name) != History::default()
     };
-    let Document { name, root, directory, variables } =
+    let Document { name, compose_name, root, directory, variables } =
         files.combine(options, &is_deployed, notes)?;
     masked::ensure_complete(&root)?;
     let listed = root.get("services").filter(|all| !all.entries().is_empty());
@@ -82,6 +82,8 @@ pub fn translate(
     let volumes = options.volumes.as_ref().map(|base| std::path::absolute(base.join(&name)));
     let survey = Survey::new(if cluster.local_node.is_some() { options.survey } else { None });
     let mut project = Project {
+        compose_name,
+        is_named: options.project.is_some(),
         purpose: options.purpose,
         pulls_all: options.pull,
         root: &root,
@@ -106,8 +108,9 @@ pub fn translate(
     let relocator = plan::decide(&project, &mut services, options, &mut source, notes)?;
     let mut definition = cib::bundle::define(&project, &services, &mut source, notes)?;
     if let Some(relocator) = relocator {
-        relocator.finish(&mut definition, &mut source, notes)?;
+        relocator.finish(&services, &mut definition, &mut source, notes)?;
     }
+    source.outsiders = plan::outsiders::describe(&project, &services, source.relocation.as_ref());
     source.services = definition.ids();
     plan::images::keep(&project, &services, &definition, &mut source, notes);
     if let Some(has_tag_moved) = options.has_tag_moved.filter(|_| cluster.local_node.is_some()) {
@@ -115,12 +118,7 @@ pub fn translate(
     }
 
     source.file = masked::file(&project, &services);
-    for input in project.variables.inputs() {
-        // A pipe cannot be read again.
-        if let Some(fingerprint) = changes::fingerprint(&input) {
-            source.files.inputs.insert(input.display().to_string(), fingerprint);
-        }
-    }
+    source.files.inputs = changes::fingerprints(&project.directory, &project.variables.inputs());
     source.node.clone_from(&cluster.local_node);
 
     notes.extend(services.iter().flat_map(|service| &service.notes).cloned());

@@ -3,6 +3,8 @@
 //! It is stored in the CIB, so it has no value of the environment, and no secret that can be recognized. A printed
 //! file can be deployed again: a masked variable or config keeps the value that the cluster has.
 
+mod secrets;
+
 use std::fmt::Write;
 use std::path::Path;
 
@@ -11,6 +13,7 @@ use cib_model::{HIDDEN, redaction};
 use resource_agents_agents::container_spec::Payload;
 use serde_json::{Map, Value};
 
+use self::secrets::{in_arguments, in_variable, is_secret, is_secret_option};
 use crate::document::paths::absolute;
 use crate::document::values::MASK;
 use crate::document::yaml::YamlNode;
@@ -35,7 +38,7 @@ pub(crate) fn file(project: &Project<'_>, services: &[Service]) -> Value {
     for (name, value) in variables.chain(&project.variables.known) {
         // The shell's working directory only has the name of a secret.
         if !name.ends_with("PWD") || !value.starts_with('/') {
-            secrets.extend(redaction::secrets_in(name, value));
+            secrets.extend(in_variable(name, value));
         }
     }
     for text in services.iter().flat_map(|service| &service.secrets) {
@@ -68,7 +71,7 @@ pub(crate) fn file(project: &Project<'_>, services: &[Service]) -> Value {
         }
         root["services"][&service.name] = settings;
     }
-    root["name"] = project.name.as_str().into();
+    root["name"] = project.compose_name.as_str().into();
 
     if root.to_string().len() > SIZE_MAX { Value::Null } else { root }
 }
@@ -110,17 +113,27 @@ fn mask(key: &str, value: &mut Value, secrets: &[String]) {
             }
         }
         Value::Array(items) => {
+            let words = Vec::from_iter(items.iter().filter_map(Value::as_str));
+            let secrets = [secrets, &in_arguments(&words.join(" "))].concat();
+
+            let mut before = String::new();
             for item in items {
-                mask("", item, secrets);
+                let word = item.as_str().unwrap_or_default().to_owned();
+                if is_secret_option(&before, &word) {
+                    *item = MASK.into();
+                } else {
+                    mask("", item, &secrets);
+                }
+                before = word;
             }
         }
-        Value::String(text) if key == "content" => MASK.clone_into(text),
+        Value::String(text) if key == "content" || is_secret(key, text) => MASK.clone_into(text),
         Value::String(text) => {
             let mut shown = redaction::word(&redaction::value(key, text));
             if shown != *text {
                 shown = shown.replace(HIDDEN, MASK);
             }
-            for secret in secrets {
+            for secret in secrets.iter().chain(&in_arguments(text)) {
                 shown = shown.replace(secret, MASK);
             }
             *text = shown;
@@ -177,12 +190,15 @@ pub fn print_file(stored: &Value, payload_of: &dyn Fn(&str) -> Option<Payload>) 
     }
 
     let all = environments.iter().flat_map(|(_, environment)| environment);
-    let secrets = Vec::from_iter(all.flat_map(|(name, value)| redaction::secrets_in(name, value)));
+    let secrets = Vec::from_iter(all.flat_map(|(name, value)| in_variable(name, value)));
     for (service, environment) in &environments {
         for (name, value) in environment {
-            let is_secret = redaction::value(name, value) != *value
+            let is_hidden = redaction::value(name, value) != *value
+                || is_secret(name, value)
+                || self::secrets::looks_random(value)
+                || !in_arguments(value).is_empty()
                 || secrets.iter().any(|secret| value.contains(secret));
-            if !is_secret {
+            if !is_hidden {
                 file["services"][service]["environment"][name] = value.as_str().into();
             }
         }

@@ -40,6 +40,10 @@ pub struct Source {
     pub removed_builds: BTreeMap<String, String>,
     /// Describes the containers of Compose that go on writing to data which a service would write to as well.
     pub second_writers: Vec<String>,
+    /// Describes the data and settings of Compose that a takeover would not carry over, each with a remedy.
+    pub left_behind: Vec<String>,
+    /// Describes the containers that share a network with the services, but would not follow them to another node.
+    pub outsiders: Vec<String>,
     /// The merged Compose file, as a revision keeps it.
     pub file: serde_json::Value,
     /// The files of the project, and the node that has them.

@@ -10,10 +10,12 @@
 mod data;
 mod dependencies;
 pub(crate) mod images;
+mod left_behind;
 mod locations;
 mod names;
 mod on_demand;
 mod origins;
+pub(crate) mod outsiders;
 mod ports;
 pub(crate) mod relocation;
 mod replicated;

@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retired_origin_yields_current_data_or_an_error_until_it_is_put_back() {
+    fn a_retired_origin_yields_an_error_until_it_is_put_back() {
         let host = Host::new();
         let own = |name: &str| host.own.path().join(name);
         host.run(Step::Copy, "first").unwrap();
@@ -467,8 +467,8 @@ mod tests {
 
         fs::read(own("data/row")).unwrap_err();
         fs::create_dir_all(own("data")).unwrap_err();
-        fs::write(own("settings"), "edited").unwrap();
-        assert_eq!(fs::read_to_string(host.copy("settings")).unwrap(), "edited");
+        fs::write(own("settings"), "second writer").unwrap_err();
+        assert_eq!(fs::read_to_string(host.copy("settings")).unwrap(), "original");
 
         for command in remark.split('\'').skip(1).step_by(2) {
             assert!(Command::new("sh").args(["-c", command]).status().unwrap().success());

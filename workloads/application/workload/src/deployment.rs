@@ -194,7 +194,13 @@ impl Deployment {
             Some(relocation) => Some(relocation.storage.clone()),
             None => History::read(&seen.facts.cib, application).replicated.map(|one| one.storage),
         };
-        let mut warnings = Vec::new();
+        if images::fall_back_to_deployed_builds(images, id, &seen.facts.pulls) {
+            return Ok(
+                Action::new("The nodes have different builds, so trying the deployed ones").into()
+            );
+        }
+
+        let mut warnings = Vec::from_iter(images.iter().filter_map(images::fallback_warning));
         let mut awaited = None;
 
         for (index, image) in images.iter_mut().enumerate() {

@@ -267,6 +267,47 @@ fn an_edit_of_a_stored_file_is_noticed() {
 }
 
 #[test]
+fn a_new_override_or_env_file_is_noticed() {
+    let directory = Directory {
+        overrides: vec!["compose.yaml"],
+        ..Directory::with(&[("compose.yaml", "services: {a: {image: x}}")])
+    };
+    let shop = directory.deploy("services: {a: {image: x}}").unwrap();
+    let mut history = application::history::History::default();
+    history.project_files.insert("alpha".to_owned(), shop.source.files);
+
+    for (count, name) in [".env", "compose.override.yaml"].into_iter().enumerate() {
+        assert_eq!(application_compose::ineffective_changes(&history, "alpha").len(), count);
+        std::fs::write(directory.path.path().join(name), "A=1").unwrap();
+        let warnings = application_compose::ineffective_changes(&history, "alpha");
+        assert!(warnings[count].contains(&format!("{name} has been added")), "{warnings:?}");
+    }
+}
+
+#[test]
+fn keys_salts_and_the_values_of_options_are_masked() {
+    let shop = deployed(
+        "
+services:
+  a:
+    image: x
+    environment:
+      {APP_KEY: 'base64:LEAK', N8N_ENCRYPTION_KEY: LEAK-b, AUTH_SALT: LEAK-c, DB_PW: LEAK-d,
+       ODD: LEAK0123456789abcdef0123, TLS_KEY: /certs/a.pem, AUTH_MODE: ldap}
+    command: [serve, --requirepass, LEAK-e, --password, 'a LEAK', --master-key=LEAK-f, --port, '6379']
+    entrypoint: run --encryption-key LEAK-g
+    healthcheck: {test: [CMD, redis-cli, -a, LEAK-h, ping]}
+    labels: {app.key: LEAK-i}
+",
+    );
+    let printed = application_compose::print_file(&shop.source.file, &|_| Some(shop.payload("a")));
+    assert!(!printed.contains("LEAK"), "{printed}");
+    for shown in ["/certs/a.pem", "ldap", "6379", "ping"] {
+        assert!(printed.contains(shown), "{printed}");
+    }
+}
+
+#[test]
 fn a_printed_file_has_no_secret_and_yields_the_same_services_on_another_node() {
     let file = "
 x-common: &common {DB_PASSWORD: hunter22, URL: 'db/hunter22', PRICE: 5$$}

@@ -20,7 +20,19 @@ pub fn of_application(
     name: &str,
     ids: &[String],
 ) -> Vec<String> {
-    let lines = cluster.cib().and_then(|before| {
+    of_change(cluster, None, after, name, ids)
+}
+
+/// As [`of_application`]. `before` is the configuration before the deployment, if the cluster no longer has that.
+pub(crate) fn of_change(
+    cluster: &mut Cluster,
+    before: Option<&Doc>,
+    after: &Doc,
+    name: &str,
+    ids: &[String],
+) -> Vec<String> {
+    let before = before.map_or_else(|| cluster.cib(), |before| Ok(before.clone()));
+    let lines = before.and_then(|before| {
         let facts = facts::with_cib(cluster, after.clone())?;
         Ok(describe(&expected_state(before, &facts)?, name, ids))
     });

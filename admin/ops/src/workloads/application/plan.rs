@@ -143,6 +143,14 @@ impl Plan {
             )));
         }
 
+        if !source.left_behind.is_empty() && !settings.force {
+            return Err(ErrorKind::Refused.error(format!(
+                "nothing was changed: {}. To go on without that, use --force",
+                source.left_behind.join("; ")
+            )));
+        }
+        warnings.extend_from_slice(&source.left_behind);
+
         if !source.second_writers.is_empty() && !settings.force {
             return Err(ErrorKind::Refused.error(format!(
                 "nothing was changed: {}. Or let --replicated take the containers over",
@@ -193,16 +201,16 @@ impl Plan {
 
     /// Says whether the application would survive the loss of a node.
     pub fn forecast(&self, cluster: &mut Cluster) -> Vec<String> {
-        self.forecast_for(cluster, &self.after)
+        self.forecast_for(cluster, None, &self.after)
     }
 
     /// The same once the plan has been carried out. Only now is it known whether an image ties a service to its node.
-    pub fn closing_forecast(&self, cluster: &mut Cluster) -> Vec<String> {
+    pub fn closing_forecast(&self, cluster: &mut Cluster, before: &Doc) -> Vec<String> {
         let Ok(cib) = cluster.cib() else { return Vec::new() };
-        self.forecast_for(cluster, &cib)
+        self.forecast_for(cluster, Some(before), &cib)
     }
 
-    fn forecast_for(&self, cluster: &mut Cluster, cib: &Doc) -> Vec<String> {
+    fn forecast_for(&self, cluster: &mut Cluster, before: Option<&Doc>, cib: &Doc) -> Vec<String> {
         let Order { application, wanted, .. } = &self.order;
         let services = wanted.services.iter().filter(|service| !service.is_job());
         let ids = Vec::from_iter(services.map(|service| service.id.clone()));
@@ -210,7 +218,8 @@ impl Plan {
             return Vec::new();
         }
 
-        let mut lines = faults::survival::of_application(cluster, cib, application, &ids);
+        let mut lines = faults::survival::of_change(cluster, before, cib, application, &ids);
+        lines.extend_from_slice(&self.source.outsiders);
         lines.extend(preview::without_address(wanted, &floating_addresses(cib)));
         lines
     }

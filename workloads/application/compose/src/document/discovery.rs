@@ -6,9 +6,9 @@ use super::env_file;
 use super::variables::{Values, Variables};
 
 /// The files that Compose looks for, and those that override them, each in its order.
-const USUAL_FILES: [&str; 4] =
+pub(crate) const USUAL_FILES: [&str; 4] =
     ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
-const USUAL_OVERRIDES: [&str; 4] = [
+pub(crate) const USUAL_OVERRIDES: [&str; 4] = [
     "compose.override.yml",
     "compose.override.yaml",
     "docker-compose.override.yml",

@@ -12,14 +12,20 @@ use crate::input::Options;
 /// Maximum length of a project or service name, which is repeated in many ids.
 pub(crate) const NAME_MAX: usize = 128;
 
-/// Sanitizes a name for use in resource, network and directory names.
-pub(crate) fn plain(name: &str) -> String {
+/// A name as Compose normalizes that of a project.
+fn normalized(name: &str) -> String {
     let name = name.to_lowercase();
     let kept = name.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c));
     let kept: String = kept.collect();
-    kept.trim_start_matches(|c: char| !c.is_ascii_alphabetic()).to_owned()
+    kept.trim_start_matches(['-', '_']).to_owned()
 }
 
+/// Sanitizes a name for use in resource and directory names. No id begins with a digit.
+pub(crate) fn plain(name: &str) -> String {
+    normalized(name).trim_start_matches(|c: char| !c.is_ascii_alphabetic()).to_owned()
+}
+
+/// What Compose calls the project. The application has the [`plain`] form of that.
 pub(crate) fn project_name(
     files: &[YamlNode],
     directory: &Path,
@@ -38,10 +44,10 @@ pub(crate) fn project_name(
         written.transpose()?,
         directory.file_name().map(|name| name.to_string_lossy().into_owned()),
     ];
-    let name =
-        plain(&candidates.into_iter().flatten().find(|name| !name.is_empty()).unwrap_or_default());
-    ensure!(!name.is_empty(), "the project has no name; specify one with --project");
-    ensure!(name.len() <= NAME_MAX, "the project name has more than {NAME_MAX} characters");
+    let chosen = candidates.into_iter().flatten().find(|name| !name.is_empty());
+    let name = normalized(&chosen.unwrap_or_default());
+    ensure!(!plain(&name).is_empty(), "the project has no name; specify one with --project");
+    ensure!(plain(&name).len() <= NAME_MAX, "the project name has more than {NAME_MAX} characters");
     Ok(name)
 }
 
@@ -52,5 +58,6 @@ pub(crate) fn former_name(
     options: &Options,
 ) -> Option<String> {
     let variables = Shell::of_this_process().variables(&[directory], &mut Vec::new()).ok()?;
-    project_name(files, directory, &variables, options, &mut Vec::new()).ok()
+    let name = project_name(files, directory, &variables, options, &mut Vec::new()).ok()?;
+    Some(plain(&name))
 }

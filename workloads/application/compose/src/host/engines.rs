@@ -1,8 +1,9 @@
 //! What the container engines of this host have outside the cluster, as Compose leaves it.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
@@ -73,8 +74,35 @@ pub(crate) struct Container {
     /// Compose's labels.
     pub(crate) project: String,
     pub(crate) service: String,
+    pub(crate) made_from: MadeFrom,
     pub(crate) is_removed_at_exit: bool,
     pub(crate) mounts: Vec<Mounted>,
+    pub(crate) networks: Vec<String>,
+    pub(crate) environment: Environment,
+}
+
+/// What Compose has read to create a container, according to its labels.
+#[derive(Debug, Default)]
+pub(crate) struct MadeFrom {
+    pub(crate) directory: PathBuf,
+    pub(crate) files: Vec<PathBuf>,
+    pub(crate) env_files: Vec<PathBuf>,
+}
+
+/// The variables of a container. They may be secret, so they can only be compared.
+#[derive(Default)]
+pub(crate) struct Environment(BTreeMap<String, String>);
+
+impl Environment {
+    pub(crate) fn contradicts(&self, name: &str, value: &str) -> bool {
+        self.0.get(name).is_some_and(|own| own != value)
+    }
+}
+
+impl std::fmt::Debug for Environment {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_list().entries(self.0.keys()).finish()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -82,6 +110,7 @@ pub(crate) struct Mounted {
     /// A path on the host, or the name of a volume.
     pub(crate) source: String,
     pub(crate) target: String,
+    pub(crate) is_read_only: bool,
 }
 
 impl Mounted {
@@ -101,6 +130,11 @@ pub(crate) struct Volume {
     pub(crate) directory: String,
     /// It has no driver or options, so its data is on this host's disk.
     pub(crate) is_local: bool,
+    /// The directory of the host that its options bind.
+    pub(crate) device: Option<String>,
+    /// Compose's labels: its project, and its name in the file.
+    pub(crate) project: String,
+    pub(crate) key: String,
 }
 
 impl Engines {
@@ -175,7 +209,11 @@ impl Engines {
 
         for json in volumes {
             let has_options = json["Options"].as_object().is_some_and(|all| !all.is_empty());
+            let is_bind = text(&json["Options"]["o"]).split(',').any(|option| option == "bind");
             let volume = Volume {
+                device: is_bind.then(|| text(&json["Options"]["device"])),
+                project: text(&json["Labels"]["com.docker.compose.project"]),
+                key: text(&json["Labels"]["com.docker.compose.volume"]),
                 engine: engine.to_owned(),
                 name: text(&json["Name"]),
                 directory: text(&json["Mountpoint"]),
@@ -210,8 +248,14 @@ fn read_container(engine: &str, json: &Value) -> Container {
     let mounted = |mount: &Value| Mounted {
         source: text(&mount[if mount["Type"] == "volume" { "Name" } else { "Source" }]),
         target: text(&mount["Destination"]).trim_end_matches('/').to_owned(),
+        is_read_only: mount["RW"] == false,
     };
     let mounts = json["Mounts"].as_array().into_iter().flatten().map(mounted);
+
+    let networks = json["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
+    let variables = json["Config"]["Env"].as_array().into_iter().flatten();
+    let variables = variables.filter_map(|variable| variable.as_str()?.split_once('='));
+    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
 
     Container {
         id: text(&json["Id"]),
@@ -225,10 +269,26 @@ fn read_container(engine: &str, json: &Value) -> Container {
         },
         project: text(&labels["com.docker.compose.project"]),
         service: text(&labels["com.docker.compose.service"]),
+        made_from: read_made_from(labels),
+        networks: networks.map(|(name, _)| name.clone()).collect(),
+        environment: Environment(variables.collect()),
         is_removed_at_exit: json["HostConfig"]["AutoRemove"] == true,
         // A tmpfs has no source.
         mounts: mounts.filter(|mount| !mount.source.is_empty()).collect(),
     }
+}
+
+fn read_made_from(labels: &Value) -> MadeFrom {
+    let label = |name: &str| text(&labels[format!("com.docker.compose.project.{name}")]);
+    let directory = PathBuf::from(label("working_dir"));
+
+    // Older releases of Compose, and podman-compose, write relative paths.
+    let paths = |name: &str| {
+        let list = label(name);
+        let named = list.split(',').filter(|path| !path.is_empty());
+        Vec::from_iter(named.map(|path| directory.join(path)))
+    };
+    MadeFrom { files: paths("config_files"), env_files: paths("environment_file"), directory }
 }
 
 /// The descriptions of all containers, volumes or images.

@@ -24,6 +24,10 @@ use crate::input::{Cluster, Purpose};
 /// Settings shared by all services.
 pub(crate) struct Project<'a> {
     pub(crate) name: String,
+    /// The prefix of what Compose creates. Unlike `name`, it may begin with a digit.
+    pub(crate) compose_name: String,
+    /// The user has chosen the name with an option.
+    pub(crate) is_named: bool,
     pub(crate) purpose: Purpose,
     /// See [`Options::pull`](crate::Options::pull).
     pub(crate) pulls_all: bool,

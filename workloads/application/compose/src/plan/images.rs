@@ -99,7 +99,7 @@ pub(crate) fn preview_pulls(
 
 /// Whether an engine's name for an image is the one that the file has. Podman adds the registry that it has found a
 /// short name in.
-fn is_same_name(of_engine: &str, written: &str) -> bool {
+pub(super) fn is_same_name(of_engine: &str, written: &str) -> bool {
     let complete = |name: &str| {
         let name = name.trim_start_matches("docker.io/").trim_start_matches("library/");
         let has_tag = name.rsplit('/').next().is_some_and(|last| last.contains(':'));

@@ -54,6 +54,11 @@ pub(crate) const SHARED: [&str; 9] =
     ["ceph", "cifs", "fuse.ceph-fuse", "fuse.glusterfs", "gfs2", "nfs", "nfs4", "ocfs2", "smb3"];
 
 pub(crate) fn is_of_host(path: &str, mount: &Mount) -> bool {
+    belongs_to_host(path, mount.is_read_only())
+}
+
+/// As [`is_of_host`], for a mount that is not in the file.
+pub(super) fn belongs_to_host(path: &str, is_read_only: bool) -> bool {
     let is_below = |roots: &[&str]| roots.iter().any(|root| Path::new(path).starts_with(root));
     if is_below(&RUNTIME_VOLUMES) && !RUNTIME_VOLUMES.contains(&path) {
         return false;
@@ -61,10 +66,7 @@ pub(crate) fn is_of_host(path: &str, mount: &Mount) -> bool {
 
     let is_socket = path.ends_with(".sock") && is_below(&["/run", "/var/run"]);
     let is_root = ["/", "/tmp"].contains(&path) || OF_HOST_IF_READ.contains(&path);
-    is_socket
-        || is_root
-        || is_below(&OF_HOST)
-        || (mount.is_read_only() && is_below(&OF_HOST_IF_READ))
+    is_socket || is_root || is_below(&OF_HOST) || (is_read_only && is_below(&OF_HOST_IF_READ))
 }
 
 /// Where a runtime with its default settings has the data of a volume on this host.

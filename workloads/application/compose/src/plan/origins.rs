@@ -323,7 +323,7 @@ pub(crate) fn note_remaining_containers(
     }
 }
 
-fn is_set_aside(path: &Path) -> bool {
+pub(super) fn is_set_aside(path: &Path) -> bool {
     let mut links = path.ancestors().filter_map(|ancestor| ancestor.read_link().ok());
     links.any(|target| target.starts_with(MOVED_PREFIX))
 }

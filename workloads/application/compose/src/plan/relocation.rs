@@ -25,6 +25,7 @@ use volume_workload::request::New;
 use volume_workload::size;
 
 use super::data::{self, Data, Movable, Named};
+use super::left_behind::Takeover;
 use super::locations;
 use super::origins::{Found, Origins};
 use crate::changes::{changed_original, has_changed_since};
@@ -466,6 +467,7 @@ impl<'a> Relocator<'a> {
     /// Adds the image volumes to the definition, and the order for the deployment to `source`.
     pub(crate) fn finish(
         mut self,
+        services: &[Service],
         definition: &mut Definition,
         source: &mut Source,
         notes: &mut Vec<String>,
@@ -496,6 +498,11 @@ impl<'a> Relocator<'a> {
         if may_have_containers && local_node.as_ref() == Some(&relocation.node) {
             relocation.containers = self.origins.containers(&relocation.transfers)?;
             notes.extend(self.origins.other_users(&relocation.transfers));
+
+            let is_first = previous.services.is_empty() && self.in_use.is_empty();
+            let takeover =
+                Takeover { project: self.project, services, definition, relocation, is_first };
+            source.left_behind = takeover.losses(notes);
         }
 
         for transfer in &mut relocation.transfers {
@@ -553,7 +560,7 @@ pub(crate) fn is_superseded(project: &Project<'_>, path: &str, written: &[String
     !(original.is_file() && has_changed_since(original, *since_s))
 }
 
-fn is_system(path: &str) -> bool {
+pub(super) fn is_system(path: &str) -> bool {
     SYSTEM.iter().any(|root| Path::new(path).starts_with(root))
 }
 

@@ -57,7 +57,7 @@ pub(crate) fn named_volume(
     );
     let mut extension =
         declared.map(|part| extension::of_volume(project, part)).transpose()?.unwrap_or_default();
-    let usual_name = format!("{}_{name}", project.name);
+    let usual_name = format!("{}_{name}", project.compose_name);
     let runtime_name = declared.and_then(|part| text(part, "name")).unwrap_or(&usual_name);
     ensure!(
         !runtime_name.contains("{{"),

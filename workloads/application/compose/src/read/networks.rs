@@ -1,9 +1,11 @@
 //! The networks that a service joins.
 
 use anyhow::ensure;
+use application_workload::application;
 use cib_model::container::NETWORKS;
 use resource_agents_agents::container_spec::Network;
 
+use crate::document::naming::plain;
 use crate::document::values::{as_options, external_name, is_true, text, texts};
 use crate::document::yaml::YamlNode;
 use crate::input::Purpose;
@@ -36,10 +38,11 @@ impl Service {
             joined.push((DEFAULT.to_owned(), None));
         }
 
+        let container_names = self.container_names(project);
         for (key, how) in joined {
             let mut network = declared(project, &key)?;
             network.aliases.push(self.name.clone());
-            network.aliases.extend(self.container_name.clone());
+            network.aliases.extend_from_slice(&container_names);
             if let Some(how) = how {
                 network.aliases.extend(texts(how.get("aliases")));
                 network.addresses.extend(
@@ -58,16 +61,59 @@ impl Service {
         self.networks.sort_by_key(is_internal);
         Ok(())
     }
+
+    /// The names of its containers under Compose, which clients may use. A service gets them with its takeover, and
+    /// keeps them. One that runs without them would have to be restarted.
+    fn container_names(&self, project: &Project<'_>) -> Vec<String> {
+        if let Some(name) = &self.container_name {
+            return vec![name.clone()];
+        }
+
+        let mut names = Vec::new();
+        if let Some(earlier) = project.previous.get(&self.id) {
+            names.extend(networks_of(earlier).into_iter().flat_map(|network| network.aliases));
+        } else if project.replicated.is_some() {
+            names.push(format!("{}-{}-1", project.compose_name, self.name));
+            let containers = project.survey.engines().containers.iter();
+            names.extend(containers.map(|container| container.plain.name.clone()));
+        }
+        names.retain(|name| is_container_name(name, &project.name, &self.name));
+        names
+    }
+}
+
+/// Whether a name is `PROJECT-SERVICE-NUMBER`. Compose 1 and podman-compose join these with underscores.
+fn is_container_name(name: &str, application: &str, service: &str) -> bool {
+    let unnumbered = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    let mut projects = ['-', '_']
+        .into_iter()
+        .filter_map(|joint| unnumbered.strip_suffix(&format!("{joint}{service}{joint}")));
+    unnumbered != name && projects.any(|project| plain(project) == application)
+}
+
+fn networks_of(service: &application::Service) -> Vec<Network> {
+    let json = service.parameter(NETWORKS).unwrap_or_default();
+    serde_json::from_str(&json).unwrap_or_default()
+}
+
+/// The prefix that Compose gives networks, unless the application has been deployed with its own name as that.
+fn prefix<'a>(project: &'a Project<'_>) -> &'a str {
+    let own = format!("{}_", project.name);
+    let mut deployed = project.previous.services.iter().flat_map(networks_of);
+    let has_own = deployed.any(|one| one.name == project.name || one.name.starts_with(&own));
+    if has_own || project.purpose == Purpose::Import {
+        &project.name
+    } else {
+        &project.compose_name
+    }
 }
 
 /// Imports, and the deployments of release 0.5.0 and before, name the default network without `_default`. It keeps
 /// that name, because another one would restart all services, and cut off other applications.
 fn has_short_default_network(project: &Project<'_>) -> bool {
-    let deployed = project.previous.services.iter().filter_map(|one| one.parameter(NETWORKS));
-    let deployed: Vec<Network> = deployed
-        .flat_map(|json| serde_json::from_str::<Vec<Network>>(&json).unwrap_or_default())
-        .collect();
-    if deployed.iter().any(|network| network.name == format!("{}_{DEFAULT}", project.name)) {
+    let usual = format!("{}_{DEFAULT}", prefix(project));
+    let mut deployed = project.previous.services.iter().flat_map(networks_of);
+    if deployed.any(|network| network.name == usual) {
         return false;
     }
 
@@ -81,7 +127,7 @@ fn declared(project: &Project<'_>, key: &str) -> anyhow::Result<Network> {
     let name = if key == DEFAULT && has_short_default_network(project) {
         project.name.clone()
     } else {
-        format!("{}_{key}", project.name)
+        format!("{}_{key}", prefix(project))
     };
     let mut network = Network { name, ..Network::default() };
 

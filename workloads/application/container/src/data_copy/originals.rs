@@ -1,18 +1,15 @@
-//! Takes the original of copied data out of service, so that a reader gets current data or an error.
+//! Takes the original of copied data out of service, so that a reader gets an error instead of outdated data.
 //!
-//! The original is renamed, and a symbolic link takes its place. For a small text file, which people edit, that link
-//! leads to the copy. For all other data it leads nowhere: `docker compose up` would otherwise start a second
-//! database on the files of the running one.
+//! The original is renamed, and a symbolic link that leads nowhere takes its place. With a link to the copy,
+//! `docker compose up` would start a second writer on the live data. Even a small text file may be a service's state.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use cib_model::container::copy::{MOVED_PREFIX, ORIGINAL_SUFFIX};
-use common_fs::{bounded, durable};
+use common_fs::durable;
 use common_text::command;
 
-/// A larger file is not taken for settings.
-const SETTINGS_MAX: u64 = 256 << 10;
 /// The kernel's limit for the links in one path.
 const LINKS_MAX: usize = 40;
 
@@ -36,7 +33,7 @@ impl Aside {
 /// May be repeated. `token` tells the original apart from that of an earlier deployment.
 pub(super) fn set_aside(origin: &Path, copy: &Path, token: &str) -> io::Result<Aside> {
     let nowhere = PathBuf::from(format!("{MOVED_PREFIX}{}", copy.display()));
-    let (place, is_done) = follow_links(origin, &[copy, &nowhere]);
+    let (place, is_done) = follow_links(origin, &nowhere);
 
     let usual = PathBuf::from(format!("{}{ORIGINAL_SUFFIX}", place.display()));
     let unique = PathBuf::from(format!("{}-{token}", usual.display()));
@@ -45,29 +42,22 @@ pub(super) fn set_aside(origin: &Path, copy: &Path, token: &str) -> io::Result<A
     }
 
     let original = if usual.symlink_metadata().is_ok() { unique } else { usual };
-    let target = if is_settings_file(&place) { copy } else { &nowhere };
     durable::rename(&place, &original)?;
-    std::os::unix::fs::symlink(target, &place)?;
+    std::os::unix::fs::symlink(&nowhere, &place)?;
     durable::sync_directory(&place.with_file_name(""))?;
     Ok(Aside { place, original })
 }
 
-/// Follows the user's links to the data. Returns whether it has ended at a link to one of the `own_targets`.
-fn follow_links(origin: &Path, own_targets: &[&Path]) -> (PathBuf, bool) {
+/// Follows the user's links to the data. Returns whether it has ended at a link to `own_target`.
+fn follow_links(origin: &Path, own_target: &Path) -> (PathBuf, bool) {
     let mut place = origin.to_owned();
     for _ in 0..LINKS_MAX {
         let Ok(target) = fs::read_link(&place) else { break };
-        if own_targets.contains(&target.as_path()) {
+        if target == own_target {
             return (place, true);
         }
         // This drops a trailing slash, with which the next link would not be seen.
         place = place.with_file_name("").join(target).components().collect();
     }
     (place, false)
-}
-
-/// An empty file may be a database that has yet to be written.
-fn is_settings_file(path: &Path) -> bool {
-    let text = bounded::read_to_string(path, SETTINGS_MAX);
-    text.is_ok_and(|text| !text.is_empty() && !text.contains('\0'))
 }

@@ -7,9 +7,10 @@ use cib_xml::Doc;
 use crm_procedures::edit::{self, set_in_resource};
 use crm_procedures::observation::Observation;
 use crm_procedures::task;
-use crm_procedures::update::image::{Image, Pulls, without_digest};
+use crm_procedures::update::image::{self, Image, Progress, Pulls, without_digest};
 use serde::{Deserialize, Serialize};
 
+use super::{DEPLOYED_BUILD, KEPT_IMAGE};
 use crate::application::history::{self, History};
 use crate::application::{Definition, LOCAL_IMAGE, Service, image_volumes};
 
@@ -32,6 +33,53 @@ pub(super) fn with_build(service: &Service, image_id: Option<&str>) -> Service {
     });
     let changed = change.and_then(|change| edit::after(&cib, &change).ok());
     changed.and_then(|cib| Service::of(&cib, &service.id, &[])).unwrap_or_else(|| service.clone())
+}
+
+fn parameter<'a>(image: &'a Image, name: &str) -> Option<&'a String> {
+    image.params.iter().find(|(own, _)| own == name).map(|(_, value)| value)
+}
+
+/// Replaces each pull that has found a new build on only some nodes with one of the deployed build. Nobody may have
+/// meant to deploy the new one, so it must not block other changes. Returns whether there was such a pull.
+pub(super) fn fall_back_to_deployed_builds(
+    images: &mut Vec<Image>,
+    id: &str,
+    pulls: &Pulls,
+) -> bool {
+    let mut fallbacks = Vec::new();
+    for (index, image) in images.iter_mut().enumerate() {
+        let key = image::key(id, index);
+        let has_succeeded = |node: &String| {
+            let result = pulls.get(&(node.clone(), key.clone()));
+            result.is_some_and(|result| !result.starts_with(task::FAILED))
+        };
+        let is_disputed = image.nodes.iter().all(has_succeeded)
+            && matches!(image.progress(&key, pulls), Progress::Failed(_));
+
+        if is_disputed
+            && parameter(image, KEPT_IMAGE).is_none()
+            && let Some(deployed) = parameter(image, DEPLOYED_BUILD)
+        {
+            let mut fallback = image.clone();
+            fallback.params.push((KEPT_IMAGE.to_owned(), deployed.clone()));
+            fallbacks.push(fallback);
+            // Its position is part of the keys, so it stays in the list.
+            image.nodes.clear();
+        }
+    }
+
+    let has_any = !fallbacks.is_empty();
+    images.append(&mut fallbacks);
+    has_any
+}
+
+/// A warning if a pull comes from [`fall_back_to_deployed_builds`].
+pub(super) fn fallback_warning(image: &Image) -> Option<String> {
+    parameter(image, KEPT_IMAGE).and(parameter(image, DEPLOYED_BUILD))?;
+    Some(format!(
+        "{} keeps its build, because {} is not the same image on all nodes; to update it, load the new build on each",
+        image.target, image.name
+    ))
 }
 
 /// The digest of a service's image, or the id of its build.
@@ -189,6 +237,36 @@ pub(super) fn leftovers(obsolete: &[(String, Image)], results: &Pulls) -> Vec<St
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_build_on_only_some_nodes_leaves_a_service_its_deployed_one() {
+        let pull = |params: &[(&str, &str)]| Image {
+            nodes: vec!["a".into(), "b".into()],
+            params: params
+                .iter()
+                .map(|(name, id)| ((*name).to_owned(), (*id).to_owned()))
+                .collect(),
+            ..Image::default()
+        };
+        let results = |index: usize, ids: [&str; 2]| -> Pulls {
+            let places = ["a", "b"].map(|node| (node.to_owned(), image::key("d", index)));
+            places.into_iter().zip(ids.map(str::to_owned)).collect()
+        };
+        let disputed = results(0, ["02", "01"]);
+
+        let mut images = vec![pull(&[(DEPLOYED_BUILD, "01")])];
+        let failure = format!("{}no space", task::FAILED);
+        for others in [results(0, ["02", "02"]), results(0, ["02", &failure]), Pulls::default()] {
+            assert!(!fall_back_to_deployed_builds(&mut images, "d", &others));
+        }
+        assert!(!fall_back_to_deployed_builds(&mut vec![pull(&[])], "d", &disputed));
+
+        assert!(fall_back_to_deployed_builds(&mut images, "d", &disputed));
+        assert_eq!(images[0].progress("d-0", &disputed), Progress::Done(None));
+        assert_eq!(parameter(&images[1], KEPT_IMAGE).unwrap(), "01");
+        assert_eq!(images.iter().filter_map(fallback_warning).count(), 1);
+        assert!(!fall_back_to_deployed_builds(&mut images, "d", &results(1, ["02", "01"])));
+    }
 
     #[test]
     fn images_are_removed_one_at_a_time_and_a_failure_is_reported() {
