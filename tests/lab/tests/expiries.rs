@@ -61,6 +61,8 @@ fn those_of_the_daemon_and_the_web_server_are_announced() {
         .unwrap();
     scrape(token.trim()).unwrap_err();
     wait_problems(&cluster, "node2", "expired", &[&format!("systole web token revoke {id}")]);
+    let replacement = create();
+    assert!(scrape(replacement.trim()).unwrap().contains(&format!("name=\"{id}\"")));
     cluster.must("node1", &format!("web token revoke {id} --state-dir /run/web"));
     wait_problems(&cluster, "node2", "expired", &[]);
 }

@@ -87,6 +87,18 @@ fn hash(secret: &str, reach: Reach) -> String {
     format!("{mark}{}", hex(digest(&SHA256, secret.as_bytes()).as_ref()))
 }
 
+/// Removes the token that expired first, if the file is full. Expired tokens otherwise stay until they are revoked,
+/// because health reports those that a client still tries.
+fn make_room(all: &mut Vec<Token>, now_s: i64) {
+    let earliest = all.iter().enumerate().min_by_key(|(_, token)| token.expires_s);
+    if let Some((at, token)) = earliest
+        && token.expires_s <= now_s
+        && all.len() >= TOKENS_MAX
+    {
+        all.remove(at);
+    }
+}
+
 impl Tokens {
     pub(crate) fn of(dir: &Path) -> Tokens {
         Tokens { path: dir.join("tokens.json"), read: Mutex::default(), reported: Mutex::default() }
@@ -139,7 +151,7 @@ impl Tokens {
         let expires_s = now + i64::from(days) * 86_400;
         let (user, note, hash) = (user.to_owned(), note.to_owned(), hash(&secret, reach));
         self.change(|all| {
-            all.retain(|token| token.expires_s > now);
+            make_room(all, now);
             ensure!(
                 all.len() < TOKENS_MAX,
                 "the limit of {TOKENS_MAX} tokens has been reached: revoke \
@@ -238,6 +250,28 @@ mod tests {
         assert_eq!(lifetimes(), [86_400]);
         assert_eq!(tokens.user(&expired), None);
         assert_eq!(lifetimes(), [0, 86_400]);
+
+        tokens.create("eve", "", 2, Reach::User).unwrap();
+        assert_eq!(lifetimes(), [0, 86_400, 172_800]);
+        tokens.revoke(expired.split('_').nth(1).unwrap()).unwrap();
+        assert_eq!(lifetimes(), [86_400, 172_800]);
+    }
+
+    #[test]
+    fn only_an_expired_token_makes_room_in_a_full_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let tokens = Tokens::of(dir.path());
+        tokens.create("ann", "", 1, Reach::User).unwrap();
+        let fill = |all: &mut Vec<Token>| {
+            all.resize(TOKENS_MAX, all[0].clone());
+            all[7].expires_s = 1;
+            Ok(())
+        };
+        tokens.change(fill).unwrap();
+
+        tokens.create("bob", "", 1, Reach::User).unwrap();
+        let refused = tokens.create("eve", "", 1, Reach::User).unwrap_err();
+        assert!(refused.to_string().contains("the limit"), "{refused}");
     }
 
     #[test]
