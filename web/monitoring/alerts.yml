@@ -3,8 +3,11 @@ groups:
   - name: systole
     rules:
       # Without this rule, all others would fall silent when the nodes are off or the token has expired.
+      # A job is a cluster if it has had Systole's metrics, or this alert, which therefore outlasts them.
       - alert: ClusterNotScraped
-        expr: max by (job) (up) == 0 and on (job) count by (job) (last_over_time(systole_up[7d]))
+        expr: >-
+          max by (job) (up) == 0 and on (job)
+          (last_over_time(systole_up[7d]) or last_over_time(ALERTS{alertname="ClusterNotScraped"}[1d]))
         for: 1m
         labels:
           severity: critical
