@@ -1,4 +1,4 @@
-//! Monitors that are repeated before their failure counts.
+//! Monitors that are repeated before their failure counts, and monitors that keep failing.
 
 use tests_lab::Cluster;
 
@@ -60,4 +60,30 @@ fn a_resource_survives_as_many_monitor_failures_as_it_allows() {
 
     inject(&cluster, "true\\nexit 7\\n");
     cluster.wait("'not running' counts at once", || starts(&cluster) == 3);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_crash_loop_is_over_once_its_remedy_has_moved_the_resource() {
+    let cluster = Cluster::start("loop-moved", 2);
+    cluster.must("node1", "property set stonith-enabled=false");
+    // The agent takes only a regular file as a sign of life.
+    cluster.sh("node1", "mkdir /run/shop").unwrap();
+    cluster.must("node1", "node standby node2");
+    cluster.must(
+        "node1",
+        "resource create shop ocf:heartbeat:Dummy state=/run/shop op monitor interval=1s timeout=60s",
+    );
+    cluster.must("node1", "constraint location shop prefers node1=50");
+    cluster.must("node1", "node unstandby node2");
+    let health = || cluster.sh("node1", "systole health; true").unwrap();
+    cluster.wait("the loop is reported", || health().contains("migration-threshold=3"));
+
+    let said = cluster.sh("node1", "systole resource meta shop failure-timeout=60d 2>&1").unwrap();
+    assert!(said.contains("49 days, the maximum"), "{said}");
+
+    cluster.must("node1", "resource meta shop migration-threshold=3");
+    cluster.wait("it has moved", || cluster.sh("node2", "test -f /run/shop").is_ok());
+    let said = health();
+    assert!(said.contains("operation-failed") && !said.contains("crash-loop"), "{said}");
 }

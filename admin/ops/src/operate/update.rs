@@ -51,7 +51,8 @@ fn duration_ms(what: &str, text: Option<&str>, default: u32) -> anyhow::Result<u
     let ms = match cib_model::parse_ms(text) {
         Some(ms) => u32::try_from(ms).ok().filter(|_| cib_model::misread_duration(text).is_none()),
         // Pacemaker's syntax has no days.
-        None => crate::configure::resource::words::sum_of_parts(text),
+        None => crate::configure::resource::words::sum_of_parts(text)
+            .and_then(|ms| u32::try_from(ms).ok()),
     };
     let ms = ms.filter(|ms| *ms <= TIME_MAX_MS);
     ms.ok_or_else(|| {

@@ -119,8 +119,7 @@ pub(super) fn run(
 ) -> anyhow::Result<i32> {
     let timeout_ms = cib_model::parse_ms(&options.timeout).and_then(|ms| u64::try_from(ms).ok());
     // Pacemaker's syntax has no days.
-    let in_days =
-        || admin_ops::configure::resource::words::sum_of_parts(&options.timeout).map(u64::from);
+    let in_days = || admin_ops::configure::resource::words::sum_of_parts(&options.timeout);
     let timeout_ms = timeout_ms.or_else(in_days).ok_or_else(|| {
         ErrorKind::Usage
             .error(format!("--timeout {} is not a time, such as 10min", options.timeout))

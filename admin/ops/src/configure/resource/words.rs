@@ -133,7 +133,10 @@ fn exact_duration(name: &str, text: &str) -> Option<String> {
 }
 
 /// The milliseconds in a sequence of numbers with units. `None` unless that is a whole, positive number.
-pub fn sum_of_parts(text: &str) -> Option<u32> {
+pub fn sum_of_parts(text: &str) -> Option<u64> {
+    /// Far more than any setting takes, and still exact as a floating-point number. The checks name the real limits.
+    const MS_MAX: f64 = 1e15;
+
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
     let mut rest = text.trim();
     let mut total_ms = 0.0;
@@ -156,8 +159,8 @@ pub fn sum_of_parts(text: &str) -> Option<u32> {
 
     // The tolerance is for the rounding of decimal fractions.
     let is_whole = (total_ms - total_ms.round()).abs() < 0.001;
-    let fits = (1.0..=f64::from(u32::MAX)).contains(&total_ms);
-    (is_whole && fits).then(|| total_ms.round() as u32)
+    let fits = (1.0..=MS_MAX).contains(&total_ms);
+    (is_whole && fits).then(|| total_ms.round() as u64)
 }
 
 #[cfg(test)]
@@ -172,6 +175,7 @@ mod tests {
             ("interval=0.5s", "interval=500ms"),
             ("interval=1.1", "interval=1100ms"),
             ("failure-timeout=1d", "failure-timeout=86400s"),
+            ("failure-timeout=60d", "failure-timeout=5184000s"),
             ("resource-stickiness=inf", "resource-stickiness=INFINITY"),
             ("role=promoted", "role=Promoted"),
         ] {

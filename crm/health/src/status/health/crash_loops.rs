@@ -18,6 +18,11 @@ pub fn reported(view: &Overview) -> Vec<CrashLoop<'_>> {
 /// Adds a problem for each loop, in place of that of its latest failure.
 pub(super) fn add(view: &Overview, status: &Status, problems: &mut Vec<Problem>) {
     for CrashLoop { resource: id, node, failures } in reported(view) {
+        // The node reports the loop for another minute, but the problem of the latest failure now has the remedy.
+        if has_reached_threshold(view, id, node) {
+            continue;
+        }
+
         let contains_it =
             |top: &&Resource| top.leaves().iter().any(|leaf| base_name(&leaf.id) == id);
         let Some(top) = status.resources.iter().find(contains_it) else { continue };
@@ -42,6 +47,15 @@ pub(super) fn add(view: &Overview, status: &Status, problems: &mut Vec<Problem>)
         let code = if has_other_instances { Code::OperationFailed } else { Code::CrashLoop };
         problems.push(Problem::new(code, cause, remedy(id)).of(id).on(node));
     }
+}
+
+/// Whether `migration-threshold` keeps a resource off a node, which ends its loop there.
+fn has_reached_threshold(view: &Overview, id: &str, node: &str) -> bool {
+    let on_node = view.history.iter().filter(|history| *view.nodes[history.node].name == *node);
+    on_node.flat_map(|history| &history.resources).any(|history| {
+        let resource = &view.resources[history.rsc];
+        base_name(&history.id) == id && (1..=history.fail_count).contains(&resource.ban_after)
+    })
 }
 
 fn remedy(id: &str) -> Remedy {
