@@ -49,6 +49,7 @@ use crate::heartbeat::{Heartbeat, notify_manager};
 use crate::ipc::fair_queue::FairQueue;
 use crate::planner::{Computed, Failed, Planner};
 use crate::remote_nodes::RemoteNodes;
+use crate::ring::startup::wait_for_own_name;
 use crate::ring::{Ring, RingEvent};
 use crate::runtime::{self, Signalled, Signals};
 use crate::self_fence::fail_fast::CrashMarker;
@@ -90,6 +91,11 @@ pub fn run(options: Options, log: &Log) -> anyhow::Result<i32> {
             storage = full_disk::open(&options) => storage?,
             () = signals.end() => return Ok(0),
         };
+        tokio::select! {
+            biased;
+            () = signals.end() => return Ok(0),
+            resolved = wait_for_own_name(&options) => resolved?,
+        }
 
         let run_dir = options.run_dir.clone();
         let daemon = match Daemon::start(options, storage, log.clone()) {

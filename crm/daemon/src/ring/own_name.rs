@@ -1,12 +1,13 @@
 //! Waits until this node's names resolve, because DNS may come up later than the host after a power cut.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use membership_base::NodeId;
-use membership_conf::Config;
 use membership_transport::{self as transport, AddressError};
 use sd_notify::NotifyState;
+use tokio::task::spawn_blocking;
 
+use crate::Options;
 use crate::heartbeat::notify_manager;
 
 /// After this time the daemon exits, so that the host finishes booting, and systemd starts it again. It is below
@@ -16,22 +17,17 @@ const WAIT: Duration = Duration::from_secs(75);
 /// A resolver without a server fails at once.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Identifies this node, once at least one of its addresses resolves.
-pub(super) fn identify(config: &Config, name: Option<&str>) -> Result<NodeId, AddressError> {
+/// Returns once at least one of this node's addresses resolves. It never blocks, so that a signal can end the wait.
+pub(crate) async fn wait_for_own_name(options: &Options) -> anyhow::Result<()> {
     let began = Instant::now();
     let mut is_reported = false;
     loop {
-        let error = match transport::find_resolved_local(config, name) {
-            Ok(local) => {
-                if is_reported {
-                    notify_manager(NotifyState::Status(""));
-                }
-                return Ok(local);
-            }
-            Err(error) => error,
-        };
-        if !error.may_pass(config) || began.elapsed() >= WAIT {
-            return Err(error);
+        let path = options.config.clone();
+        let name = options.node.clone();
+        let look_up = move || passing_error(&path, name.as_deref());
+        let Some(error) = spawn_blocking(look_up).await? else { break };
+        if began.elapsed() >= WAIT {
+            return Err(error.into());
         }
 
         if !is_reported {
@@ -40,6 +36,18 @@ pub(super) fn identify(config: &Config, name: Option<&str>) -> Result<NodeId, Ad
             notify_manager(NotifyState::Status(&text));
             is_reported = true;
         }
-        std::thread::sleep(PAUSE);
+        tokio::time::sleep(PAUSE).await;
     }
+
+    if is_reported {
+        notify_manager(NotifyState::Status(""));
+    }
+    Ok(())
+}
+
+/// The error that waiting may cure. The daemon's start reports all others.
+fn passing_error(path: &Path, name: Option<&str>) -> Option<AddressError> {
+    let text = common_fs::read(path).ok()?;
+    let config = membership_conf::parse_named(&path.display().to_string(), &text).ok()?;
+    transport::find_resolved_local(&config, name).err().filter(|error| error.may_pass(&config))
 }

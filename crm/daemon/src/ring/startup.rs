@@ -18,6 +18,8 @@ use super::events::{
 use super::send_queue::SendQueue;
 use crate::{Options, environment};
 
+pub(crate) use super::own_name::wait_for_own_name;
+
 /// The subdirectory of the state directory that holds the ring's persistent state.
 const STATE: &str = "ring";
 
@@ -47,7 +49,7 @@ impl Prepared {
             // Corosync feeds this watchdog itself.
             config.watchdog = Watchdog::default();
         }
-        let local = super::own_name::identify(&config, options.node.as_deref())?;
+        let local = transport::find_resolved_local(&config, options.node.as_deref())?;
         if options.on_corosync && config.totem.encrypted && !config.totem.is_encrypted_by_corosync {
             tracing::warn!(
                 "Corosync does not encrypt its messages, so the configuration and secrets travel in the clear: \

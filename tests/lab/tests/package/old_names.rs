@@ -80,6 +80,33 @@ fn each_name_controls_the_daemon_and_tells_its_state() {
     wait_all_are(&cluster, "inactive");
 
     run(&cluster, "echo nonsense >/etc/corosync/corosync.conf; ! systemctl start pacemaker");
+    run(&cluster, "systemctl stop systole; systemctl reset-failed");
+    run(&cluster, "rm /etc/corosync/corosync.conf; ! systemctl start pacemaker");
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_mask_keeps_the_daemon_from_starting_but_not_from_being_upgraded() {
+    let cluster = configured("masked");
+    run(&cluster, "systemctl enable --now pacemaker && systemctl mask pacemaker");
+    let before = daemon(&cluster, "node1");
+    let remedy = "systemctl unmask pacemaker.service";
+    cluster.wait("health reports it", || run(&cluster, "systole health; true").contains(remedy));
+    assert!(cluster.must_fail("node1", "cluster enable").contains(remedy));
+
+    let said = run(&cluster, &format!("dpkg -i {}/systole_1.1-1_*.deb", debs().display()));
+    assert!(said.contains(remedy), "{said}");
+    assert_eq!(daemon(&cluster, "node1"), before);
+
+    // Whatever has become of the masked unit, it controls the daemon again afterwards.
+    run(&cluster, "systemctl stop pacemaker && systemctl unmask pacemaker");
+    wait_all_are(&cluster, "active");
+    run(&cluster, "systemctl stop pacemaker && ! systemctl is-active systole");
+
+    for name in ["pacemaker", "corosync", "--runtime pacemaker"] {
+        run(&cluster, &format!("systemctl mask {name} && ! systemctl start systole"));
+        run(&cluster, &format!("! systemctl is-active systole && systemctl unmask {name}"));
+    }
 }
 
 #[test]
@@ -158,10 +185,21 @@ fn the_daemon_waits_for_its_own_name_to_resolve() {
     run(&cluster, "sed -i 's/^hosts:.*/hosts: files/' /etc/nsswitch.conf");
     run(&cluster, "sed -i 's/10.77.0.1/ring.invalid/' /etc/corosync/corosync.conf");
 
-    run(&cluster, "systemctl start --no-block systole");
-    let status = "systemctl show --value --property=StatusText systole";
-    cluster.wait("it waits", || run(&cluster, status).contains("waiting for name resolution"));
+    let start = || {
+        run(&cluster, "systemctl start --no-block systole");
+        let status = "systemctl show --value --property=StatusText systole";
+        cluster.wait("it waits", || run(&cluster, status).contains("waiting for name resolution"));
+    };
 
+    for names in ["pacemaker", "pacemaker corosync"] {
+        start();
+        run(&cluster, &format!("systemctl stop {names} && ! systemctl is-active systole"));
+        cluster
+            .wait("no job is left", || run(&cluster, "systemctl list-jobs --no-legend").is_empty());
+        assert!(all_are(&cluster, "is-active", "inactive"), "{names}");
+    }
+
+    start();
     run(&cluster, "echo 10.77.0.1 ring.invalid >>/etc/hosts");
     cluster.wait_formed();
     assert_eq!(run(&cluster, "systemctl show --value --property=NRestarts systole"), "0\n");
