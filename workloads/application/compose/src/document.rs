@@ -19,6 +19,7 @@ use self::discovery::{Shell, usual_override};
 use self::variables::Variables;
 use self::yaml::YamlNode;
 use crate::input::Options;
+use crate::names::plain;
 
 /// The files of a project.
 pub struct Files<'a> {
@@ -112,7 +113,7 @@ impl<'a> Files<'a> {
 
         let mut compose_name =
             naming::project_name(&trees, &directory, &variables, options, notes)?;
-        let mut name = naming::plain(&compose_name);
+        let mut name = plain(&compose_name);
         if options.is_discovered
             && !is_deployed(&name)
             && let Some(former) = naming::former_name(&trees, &directory, options)

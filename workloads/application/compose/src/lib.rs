@@ -26,6 +26,7 @@ mod input;
 mod layout_tests;
 mod masked;
 mod model;
+mod names;
 mod output;
 mod plan;
 mod read;

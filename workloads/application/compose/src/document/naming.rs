@@ -8,22 +8,10 @@ use super::discovery::Shell;
 use super::variables::{Values, Variables};
 use super::yaml::YamlNode;
 use crate::input::Options;
+use crate::names::{normalized, plain};
 
 /// Maximum length of a project or service name, which is repeated in many ids.
 pub(crate) const NAME_MAX: usize = 128;
-
-/// A name as Compose normalizes that of a project.
-fn normalized(name: &str) -> String {
-    let name = name.to_lowercase();
-    let kept = name.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c));
-    let kept: String = kept.collect();
-    kept.trim_start_matches(['-', '_']).to_owned()
-}
-
-/// Sanitizes a name for use in resource and directory names. No id begins with a digit.
-pub(crate) fn plain(name: &str) -> String {
-    normalized(name).trim_start_matches(|c: char| !c.is_ascii_alphabetic()).to_owned()
-}
 
 /// What Compose calls the project. The application has the [`plain`] form of that.
 pub(crate) fn project_name(

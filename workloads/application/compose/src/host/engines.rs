@@ -12,7 +12,7 @@ use cib_model::container::bundle_of;
 use cib_model::container::copy::PlainContainer;
 use serde_json::Value;
 
-use crate::document::naming::plain;
+use crate::names::plain;
 
 /// The time limit for each question.
 const TIMEOUT_S: u32 = 120;

@@ -7,11 +7,11 @@ use application_workload::application::Definition;
 use application_workload::engine::Engine;
 use crm_procedures::update::image::without_digest;
 
-use crate::document::naming::plain;
 use crate::host::engines::Container;
 use crate::input::Purpose;
 use crate::model::project::Project;
 use crate::model::service::Service;
+use crate::names::plain;
 use crate::output::Source;
 
 /// Adds the image that each new service takes over to `source`.

@@ -10,13 +10,12 @@ use application_workload::application::relocation::Relocation;
 use cib_model::container::bundle_of;
 
 use super::images::is_same_name;
-use super::locations::belongs_to_host;
+use super::locations::{belongs_to_host, is_system};
 use super::origins::is_set_aside;
-use super::relocation::is_system;
-use crate::document::naming::plain;
 use crate::host::engines::{Container, Engines, Mounted, Volume};
 use crate::model::project::Project;
 use crate::model::service::Service;
+use crate::names::plain;
 
 pub(super) struct Takeover<'a> {
     pub(super) project: &'a Project<'a>,

@@ -13,6 +13,14 @@ use crate::model::mount::Mount;
 use crate::model::project::Project;
 use crate::model::service::Service;
 
+/// What is below these belongs to the host, even if a service writes to it.
+const SYSTEM: [&str; 10] =
+    ["/bin", "/boot", "/etc", "/lib", "/lib64", "/run", "/sbin", "/usr", "/var/log", "/var/run"];
+
+pub(super) fn is_system(path: &str) -> bool {
+    SYSTEM.iter().any(|root| Path::new(path).starts_with(root))
+}
+
 /// The node whose disk has the data that another application keeps in a path, or in a volume of the runtime.
 pub(crate) fn node_of_other_application(
     cib: &Doc,

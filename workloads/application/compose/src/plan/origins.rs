@@ -13,11 +13,11 @@ use cib_model::container::copy::{
 use common_text::command;
 
 use super::locations::runtime_directory;
-use crate::document::naming::plain;
 use crate::host::engines::{Container, Engines};
 use crate::model::extension::Home;
 use crate::model::project::Project;
 use crate::model::service::Service;
+use crate::names::plain;
 use crate::output::Source;
 
 /// Existing data, and the node that has it.

@@ -26,7 +26,7 @@ use volume_workload::size;
 
 use super::data::{self, Data, Movable, Named};
 use super::left_behind::Takeover;
-use super::locations;
+use super::locations::{self, is_system};
 use super::origins::{Found, Origins};
 use crate::changes::{changed_original, has_changed_since};
 use crate::input::{Purpose, Replication};
@@ -35,10 +35,6 @@ use crate::model::mount::{Mount, Origin};
 use crate::model::project::Project;
 use crate::model::service::{Ending, Service};
 use crate::output::Source;
-
-/// What is below these belongs to the host, even if a service writes to it.
-const SYSTEM: [&str; 10] =
-    ["/bin", "/boot", "/etc", "/lib", "/lib64", "/run", "/sbin", "/usr", "/var/log", "/var/run"];
 
 /// The storage that the option names, or that an earlier deployment has chosen. A volume is added to `source`.
 pub(crate) fn choose(
@@ -558,10 +554,6 @@ pub(crate) fn is_superseded(project: &Project<'_>, path: &str, written: &[String
     // A file of settings that has been edited since is meant to replace its copy.
     let original = Path::new(path);
     !(original.is_file() && has_changed_since(original, *since_s))
-}
-
-pub(super) fn is_system(path: &str) -> bool {
-    SYSTEM.iter().any(|root| Path::new(path).starts_with(root))
 }
 
 /// Whether renaming an origin would take away something other than the application's data.

@@ -13,11 +13,11 @@ use volume_workload::request::New;
 use volume_workload::size;
 
 use super::locations;
-use crate::document::naming::plain;
 use crate::input::Purpose;
 use crate::model::extension::Replicated;
 use crate::model::project::Project;
 use crate::model::service::Service;
+use crate::names::plain;
 use crate::output::Source;
 
 /// Adds the volume for a path to those of the application. Returns its name if it exists.

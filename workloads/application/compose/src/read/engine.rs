@@ -4,10 +4,10 @@ use application_workload::application::Definition;
 use application_workload::application::history::History;
 use application_workload::engine::Engine;
 
-use crate::document::naming::plain;
 use crate::host::Host;
 use crate::host::engines::{Container, Survey};
 use crate::input::{Options, Purpose};
+use crate::names::plain;
 
 /// The engine for the services: the one that the user names, or else the one that the application has.
 pub(crate) fn choose(

@@ -5,13 +5,13 @@ use application_workload::application;
 use cib_model::container::NETWORKS;
 use resource_agents_agents::container_spec::Network;
 
-use crate::document::naming::plain;
 use crate::document::values::{as_options, external_name, is_true, text, texts};
 use crate::document::yaml::YamlNode;
 use crate::input::Purpose;
 use crate::model::network::{INTERNAL, is_internal};
 use crate::model::project::Project;
 use crate::model::service::Service;
+use crate::names::plain;
 
 const DEFAULT: &str = "default";
 
