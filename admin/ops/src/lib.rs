@@ -18,7 +18,7 @@
 //! | [`records`] | see what has happened |
 //! | [`judge`] | find what is wrong, or would fail next |
 //! | [`workloads`] | manage applications, databases and volumes |
-//! | [`recovery`] | restore a backup, undo a change, abandon a node |
+//! | [`recovery`] | restore a backup, undo a change, abandon a node; prove the failover |
 
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]

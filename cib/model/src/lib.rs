@@ -25,6 +25,7 @@ pub mod clock_offset;
 mod constraint;
 pub mod container;
 pub mod crash_loop;
+pub mod drill_client;
 mod duration;
 mod engine;
 pub mod exit;

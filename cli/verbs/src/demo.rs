@@ -424,6 +424,7 @@ impl Demo {
             (NODES[0], "status --watch"),
             (NODES[0], "cluster status"),
             (survivor, "history"),
+            (survivor, "drill"),
             (NODES[0], "node standby beta"),
             (NODES[1], "crm_mon -1"),
         ] {

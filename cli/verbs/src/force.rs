@@ -30,6 +30,9 @@ pub(crate) fn described(parent: Command) -> Command {
                 force.help("Accept the outage of a service, and override holds and limits")
             }
             ("node", "abandon") => force.help("Do so although a fence device reads a node as on"),
+            ("systole", "drill") => {
+                force.help("Begin despite warnings of 'systole health', holds and limits")
+            }
             ("cluster", "stop") => force.help("Skip the checks of whether this node may leave"),
             ("volume", "create") => force.help("Do without fencing, and override holds and limits"),
             ("quorum", "expect") => force.help("Accept the loss of quorum"),

@@ -4,7 +4,7 @@ use clap::Command;
 
 /// A heading, and its verbs in order.
 const GROUPS: [(&str, &[&str]); 8] = [
-    ("Ask the cluster", &["health", "check", "status", "explain", "incident"]),
+    ("Ask the cluster", &["health", "check", "drill", "status", "explain", "incident"]),
     (
         "Run services",
         &["resource", "constraint", "database", "volume", "app", "node", "procedure", "update"],
@@ -64,7 +64,7 @@ mod tests {
         let help = crate::command().render_help().to_string();
         let listed = help.lines().skip_while(|line| *line != "Ask the cluster:").skip(1);
         let first: Vec<&str> = listed.map_while(|line| line.split_whitespace().next()).collect();
-        assert_eq!(first, ["health", "check", "status", "explain", "incident"]);
+        assert_eq!(first, ["health", "check", "drill", "status", "explain", "incident"]);
         assert!(help.contains("--json"), "{help}");
     }
 }

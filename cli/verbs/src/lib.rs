@@ -60,6 +60,7 @@ mod drill;
 mod editor;
 mod examples;
 mod explain;
+mod failover_drill;
 mod force;
 mod health;
 mod help;
@@ -258,6 +259,12 @@ enum Noun {
     /// most severe first. The exit status is 0 if there are only notices, 1 if a service is down or data is at risk, and
     /// 190 otherwise.
     Check(CheckArgs),
+    /// Prove the failover: run each service on each node, and measure what a client sees
+    ///
+    /// Each step has a forecast, is measured from another node, and ends when the cluster is redundant again. The drill
+    /// stops at the first surprise, and puts the services back. The exit status is 0 if it has passed, 1 if it has
+    /// failed, and 107 if it was refused.
+    Drill(failover_drill::Args),
     /// Apply a configuration file, after previewing its effects
     Apply(apply::Args),
     /// Confirm a change made with --confirm-within
@@ -534,6 +541,7 @@ fn dispatch(cli: Cli, options: Options, tools: &ToolTables) -> Result<i32, Binar
         Noun::App(verb) => open().and_then(|mut s| app::run(&mut s, verb)),
         Noun::Database(verb) => open().and_then(|mut s| database::run(&mut s, verb)),
         Noun::Readiness(args) => open().and_then(|mut s| readiness::run(&mut s, &args)),
+        Noun::Drill(args) => open().and_then(|mut s| failover_drill::run(&mut s, &args)),
         Noun::Verify(args) => open().and_then(|mut s| verify::run(&mut s, &args)),
         Noun::Edit(asking) => open().and_then(|mut s| config::edit(&mut s, &asking)),
         Noun::Apply(args) => open().and_then(|mut s| apply::run(&mut s, &args)),
@@ -626,6 +634,7 @@ fn execute(noun: Noun, session: &mut Session) -> anyhow::Result<()> {
         | Noun::Demo(_)
         | Noun::Doctor(_)
         | Noun::Check(_)
+        | Noun::Drill(_)
         | Noun::Health
         | Noun::Compare(_)
         | Noun::Takeover(_)

@@ -189,6 +189,7 @@ pub struct Alerts {
     unresolved_problems: BTreeMap<UnresolvedProblem, bool>,
     /// Current problems of the health, and whether each has been reported. The text of one may change.
     health: BTreeMap<(Code, Subject), (Problem, bool)>,
+    is_in_drill: bool,
     events: u64,
     calls: u64,
     effects: VecDeque<Effect>,
@@ -275,6 +276,11 @@ impl Alerts {
         self.recipients.values().map(calls).sum()
     }
 
+    /// While a drill is in progress, each call has `CRM_alert_drill=true`.
+    pub fn set_drill(&mut self, is_in_drill: bool) {
+        self.is_in_drill = is_in_drill;
+    }
+
     /// Queues alerts for an event. `at_ms` is in milliseconds since the epoch.
     pub fn event(&mut self, at_ms: u64, event: &Event) {
         if is_quiet(event) {
@@ -347,6 +353,9 @@ impl Alerts {
             ("timestamp_usec", format!("{:06}", at_ms % 1000 * 1000)),
         ];
         own.extend(details(event));
+        if self.is_in_drill {
+            own.push(("drill", "true".to_owned()));
+        }
         let own = own.into_iter().map(|(name, value)| (format!("CRM_alert_{name}"), value));
         Call {
             path: alert.path.clone(),

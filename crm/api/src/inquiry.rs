@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crm_executor::environment::NATIVE_PROVIDER;
@@ -151,11 +151,13 @@ pub struct HostQuestion {
     pub claimed: Vec<(IpAddr, Option<String>)>,
     /// Can a server listen on these addresses?
     pub published: Vec<IpAddr>,
+    /// On which TCP ports does it listen?
+    pub wants_listeners: bool,
 }
 
 impl HostQuestion {
     pub fn is_empty(&self) -> bool {
-        self.footprints.is_empty() && self.claimed.is_empty() && self.published.is_empty()
+        *self == HostQuestion::default()
     }
 }
 
@@ -167,6 +169,20 @@ pub struct HostAnswer {
     pub taken: Vec<(IpAddr, String)>,
     /// The published addresses that the host lacks.
     pub lacking: Vec<IpAddr>,
+    /// Without those on the loopback interface.
+    pub listeners: Vec<Listener>,
+}
+
+/// A listening TCP socket, and what is known about its first process.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Listener {
+    pub address: SocketAddr,
+    /// The name of the program.
+    pub program: String,
+    /// Its systemd service.
+    pub unit: Option<String>,
+    /// The resource whose OCF agent has started it.
+    pub resource: Option<String>,
 }
 
 /// A [`Question`] or an [`Answer`] as it is sent.

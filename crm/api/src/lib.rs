@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod alone;
+pub mod drill;
 pub mod faults;
 pub mod inquiry;
 pub mod prospects;
@@ -230,6 +231,8 @@ pub enum Request {
     },
     /// Send [`EventKind::Alert`] from now on, and no other events. Requires protocol version [`ALERTS_SINCE`].
     SubscribeToAlerts,
+    /// A step of a failover drill. Only the DC makes this request, and no tool may.
+    Drill(drill::Order),
 }
 
 /// A tool's command about a procedure: planned work of several steps, which the cluster carries

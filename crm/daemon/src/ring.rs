@@ -54,6 +54,12 @@ impl Ring {
         self.transport.leave();
     }
 
+    /// Drops the traffic with the other members and with the witness for some time.
+    pub(crate) fn cut(&self, time: std::time::Duration) {
+        self.device.lock().cut(time);
+        self.transport.cut(time);
+    }
+
     /// Whether the node's current view may be stale, given the number of views that it has
     /// processed: the ring is forming a new membership, has reported further views, or its thread
     /// is stalled.

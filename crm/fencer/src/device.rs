@@ -218,6 +218,18 @@ impl Device {
         }
     }
 
+    /// Whether a node that it has fenced cannot be running.
+    pub fn ends_node(&self) -> bool {
+        matches!(
+            self.kind(),
+            DeviceKind::Bmc
+                | DeviceKind::Controller
+                | DeviceKind::Outlet
+                | DeviceKind::Hypervisor
+                | DeviceKind::Cloud
+        )
+    }
+
     /// Whether it may rightly read a running node as off, because another device of its kind has that node.
     pub(crate) fn may_lack_node(&self) -> bool {
         self.kind() == DeviceKind::Hypervisor || self.takes_missing_as_off()

@@ -98,6 +98,8 @@ impl Failure {
 pub struct Outlook<'a> {
     /// Of the services that run now, in the order of the configuration.
     pub fates: Vec<Fate<'a>>,
+    /// The nodes that the cluster goes on without. After a split, they need not be those that the failure names.
+    pub lost: BTreeSet<String>,
     /// The lost nodes that could not be fenced.
     pub unfenced: Vec<(String, Cause)>,
     /// What the cluster would do.
@@ -138,6 +140,7 @@ pub struct Forecast<'a> {
     plans_left: Cell<usize>,
     /// `None` inside if no effort was left to plan them.
     stakes: OnceCell<Option<crm_graph::Stakes>>,
+    assumes_starts: bool,
 }
 
 impl<'a> Forecast<'a> {
@@ -151,14 +154,20 @@ impl<'a> Forecast<'a> {
             cluster,
             fences: fences::Fences::of(cluster, &votes),
             votes,
-            durations: Durations::of(view),
+            durations: Durations::of(view).with_last_drill(cluster),
             serving: side::Serving::of(cluster, &survey),
             survey,
             inheritance: OnceCell::new(),
             plans: RefCell::default(),
             stakes: OnceCell::new(),
+            assumes_starts: false,
             plans_left: Cell::new(effort.0 / (view.resources.len() * view.nodes.len()).max(1)),
         }
+    }
+
+    /// Takes it for granted that a service starts on a node without a known defect, as after a drill's gentle steps.
+    pub(crate) fn assuming_starts(self) -> Forecast<'a> {
+        Forecast { assumes_starts: true, ..self }
     }
 
     /// Replaces the times of operations. The CIB has only the latest ones.

@@ -4,6 +4,7 @@
 //! migrations and the copies of replicated services, and for a node that goes down also quorum and failover readiness.
 
 mod check;
+pub(crate) mod expectation;
 mod migrations;
 mod observe;
 

@@ -12,11 +12,13 @@
 //! | what alert agents are told | [`alerts`] |
 //! | what a change of the configuration would do | [`preview`] |
 //! | whether a disruption is safe | [`guard`] |
+//! | what a failover drill should try | [`drill`] |
 
 #![forbid(unsafe_code)]
 
 pub mod alerts;
 mod dependencies;
+pub mod drill;
 pub mod failover;
 pub mod fates;
 pub mod forecast;

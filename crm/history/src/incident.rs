@@ -32,6 +32,11 @@ pub const CRASH_LOOP: &str = "crash-loop";
 /// for how long the resource has been running there; it is zero if the resource was stopped.
 pub const CRASH_LOOP_END: &str = "crash-loop-end";
 
+/// The actions of the [`Operation`]s without a resource that mark a step of a failover drill. The first has the nodes
+/// concerned in `node`, separated by spaces.
+pub const DRILL_STEP: &str = "drill-step";
+pub const DRILL_STEP_END: &str = "drill-step-end";
+
 /// Maximum number of log lines of each source in an event.
 pub const LINES_MAX: usize = 30;
 /// Maximum length of such a line, in bytes.
@@ -142,6 +147,12 @@ pub struct Failure {
     pub timed_out: bool,
     /// The exit reason; may be empty.
     pub reason: String,
+}
+
+impl Operation {
+    pub fn marks_drill(&self) -> bool {
+        matches!(&*self.action, DRILL_STEP | DRILL_STEP_END)
+    }
 }
 
 impl Event {

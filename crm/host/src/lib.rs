@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod boot;
+mod listeners;
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
@@ -33,6 +34,9 @@ pub fn answer(question: &HostQuestion) -> HostAnswer {
     }
 
     answer.lacking = question.published.iter().copied().filter(|ip| lacks_address(*ip)).collect();
+    if question.wants_listeners {
+        answer.listeners = listeners::all();
+    }
     answer
 }
 

@@ -101,6 +101,7 @@ pub(crate) fn authorize(
         | Request::Alone(_)
         | Request::ActFor { .. }
         | Request::CheckLogin { .. } => acls_if(is_restricted(cib, who)),
+        Request::Drill(_) => require(false, "make this request: use 'systole drill'"),
         Request::Shutdown | Request::Objections => require(
             !acl::required(who),
             "make this request: it is restricted to root and hacluster",

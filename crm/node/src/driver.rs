@@ -206,6 +206,9 @@ pub trait Driver {
     /// Leaves the ring; the daemon keeps running.
     fn leave_ring(&mut self);
 
+    /// Does this to the own node, for a failover drill.
+    fn cause_fault(&mut self, fault: crm_api::drill::Fault);
+
     /// Notifies the vote counter that this node has the same CIB and secrets as the members of this view.
     fn synced(&mut self, view: u64);
 
@@ -298,6 +301,7 @@ pub fn execute(effect: Effect, driver: &mut impl Driver) -> Option<Input> {
         Effect::KeepStarts(starts) => driver.save_starts(starts),
         Effect::AskForObjections => driver.ask_for_objections(),
         Effect::LeaveRing => driver.leave_ring(),
+        Effect::CauseFault(fault) => driver.cause_fault(fault),
         Effect::Synced { view } => driver.synced(view),
         Effect::PoweredOff { ring, nodes } => driver.report_powered_off(ring, nodes),
         Effect::TestWatchdog { inquiry, device, timeout } => {

@@ -158,6 +158,8 @@ enum Message {
     Inquiry(node::InquiryMessage),
     /// The members compare their wall clocks.
     Clock(clocks::Message),
+    /// A step of a failover drill.
+    Drill(crm_api::drill::Order),
 }
 
 /// The largest message that a node sends, encoded, in bytes. A larger one is refused before it is
@@ -495,6 +497,8 @@ pub enum Effect {
     /// Leave the ring: the first step after a fatal error. The node's resources are stopped next, and
     /// [`Exit::Failed`] follows.
     LeaveRing,
+    /// Do this to the own node, for a failover drill.
+    CauseFault(crm_api::drill::Fault),
     /// Notify the vote counter that this node has the same CIB and secrets as the members of this view, and
     /// that no lost node can acknowledge different ones.
     Synced {

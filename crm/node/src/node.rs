@@ -20,6 +20,7 @@ mod config_cache;
 mod crash_loops;
 mod devices;
 mod disk_faults;
+mod drills;
 mod edits;
 mod effects;
 mod emergency_stop;
@@ -891,6 +892,7 @@ impl Node {
             }
             Ok(Message::Name(name)) => self.named(now, sender, name),
             Ok(Message::Log(message)) => self.log_delivered(now, sender, message),
+            Ok(Message::Drill(order)) => self.drill_order_delivered(now, order),
             Ok(Message::Clock(message)) => self.clocks.delivered(now, sender, message),
             Ok(Message::Inquiry(message)) => self.inquiry_delivered(now, sender, message),
             Ok(Message::Incident(message)) => {

@@ -28,7 +28,7 @@ impl Message {
             )
             | Message::ExpireWatchdog { .. } => 15,
             Message::Requested(_) | Message::Stakes(_) => 16,
-            Message::Inquiry(_) | Message::Clock(_) => 17,
+            Message::Inquiry(_) | Message::Clock(_) | Message::Drill(_) => 17,
             _ => 10,
         }
     }

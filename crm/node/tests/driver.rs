@@ -71,6 +71,7 @@ impl Driver for Unable {
         NodeLog::default()
     }
     fn leave_ring(&mut self) {}
+    fn cause_fault(&mut self, _: crm_api::drill::Fault) {}
     fn synced(&mut self, _: u64) {}
     fn test_watchdog(
         &mut self,

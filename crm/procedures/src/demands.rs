@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cib_xml::Doc;
 use crm_api::secret::Place;
 
-use crate::kinds::Work;
+use crate::kinds::{Drill, Stored, Work, failover_drill};
 use crate::record;
 use crate::task::Task;
 use crate::workload::Workloads;
@@ -35,6 +35,12 @@ pub fn requests(workloads: Workloads, cib: &Doc) -> Requests {
 pub fn tasks(workloads: Workloads, cib: &Doc, node: &str) -> Vec<Task> {
     let all = in_progress(workloads, cib).flat_map(|work| work.kind().tasks());
     all.filter(|task| task.node == node).collect()
+}
+
+/// Whether a drill of any kind is in progress.
+pub fn has_drill(workloads: Workloads, cib: &Doc) -> bool {
+    in_progress(workloads, cib)
+        .any(|work| [Drill::TAG, failover_drill::KIND].contains(&work.kind().name()))
 }
 
 /// The secrets that records refer to. The resources may no longer, or not yet.

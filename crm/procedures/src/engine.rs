@@ -10,14 +10,13 @@ use membership_base::mutant::{Mutant, mutant};
 
 use crate::claims::Claims;
 use crate::edit::{self, NOTHING};
+pub use crate::guard::BRIEF_WAIT_S;
 use crate::guard::{self, Objection};
 use crate::observation::Observation;
 use crate::progress::{Progress, State};
 use crate::record::{self, Intent, Record};
 use crate::step::{Action, Age, Cause, Failure, Step};
 
-/// How long a step waits for brief objections, even if the user has not asked it to wait.
-pub const BRIEF_WAIT_S: u64 = 30;
 /// A DC that finds an older record undoes it: nobody expects its next disruption any more.
 const RECORD_AGE_MAX_S: i64 = 3600;
 /// The record of a long step is written again at this age, so that the next DC does not take it for outdated.

@@ -1,8 +1,10 @@
 //! The check before a disruptive step. It needs the scheduler, so `crm/health/src/guard.rs` implements it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use cib_store::Operation;
+use serde::{Deserialize, Serialize};
 
 pub trait Guard {
     /// Everything that speaks against a disruption now.
@@ -10,6 +12,50 @@ pub trait Guard {
 
     /// Whether there are holds or limits, so that a change of the status can invalidate a check.
     fn has_protections(&self) -> bool;
+
+    /// What would happen in a scenario.
+    ///
+    /// # Errors
+    /// A clause that says which service would stay down or lose data, or why that is not known.
+    fn expectation(&self, scenario: &Scenario) -> Result<Expectation, String>;
+}
+
+/// How long a step waits for brief objections, even if the user has not asked it to wait.
+pub const BRIEF_WAIT_S: u64 = 30;
+
+/// An event that a drill may cause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scenario {
+    Change(Operation),
+    /// The process of a resource dies. The resource is given by its name in the executor.
+    Crash {
+        resource: String,
+        node: String,
+    },
+    Loss {
+        node: String,
+        loss: Loss,
+    },
+}
+
+/// The failures of a node that the forecast tells apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    SwitchedOff,
+    CutOff,
+    LostPower,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expectation {
+    /// Until the last service is back.
+    pub downtime_ms: u64,
+    /// Some step takes an unknown time.
+    pub is_minimum: bool,
+    /// The node on which each interrupted service would be back.
+    pub successors: BTreeMap<String, String>,
+    /// The nodes that would go down.
+    pub lost: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

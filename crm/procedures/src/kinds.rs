@@ -1,6 +1,7 @@
 //! The kinds of procedures that apply to any resource or node. The [workloads](crate::workload) add their own.
 
 pub mod drill;
+pub mod failover_drill;
 mod restart;
 mod restore;
 mod work;

@@ -63,7 +63,8 @@ pub struct Record<W = Work> {
 }
 
 impl Record {
-    pub fn new(id: &str, user: &str, now_s: i64, intent: Intent) -> Record {
+    pub fn new(id: &str, user: &str, now_s: i64, mut intent: Intent) -> Record {
+        intent.work.kind_mut().ordered_by(user);
         Record {
             id: id.to_owned(),
             revision: 0,

@@ -46,6 +46,9 @@ pub trait Kind {
     /// Whether no step has been taken. A client must not supply the state of later ones.
     fn is_new(&self) -> bool;
 
+    /// Called once, before the record is stored.
+    fn ordered_by(&mut self, _user: &str) {}
+
     /// The next step forward. After an error, only [`Kind::undo`] is called.
     fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure>;
 

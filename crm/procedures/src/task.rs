@@ -1,5 +1,6 @@
 //! Calls of built-in agents that a workload needs from a node, outside any transition.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// A node publishes a result in the private node attribute with this prefix and the task's key.
@@ -15,7 +16,7 @@ pub type Results = BTreeMap<(String, String), Result<String, String>>;
 /// A call of a built-in agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    pub agent: &'static str,
+    pub agent: Cow<'static, str>,
     pub action: &'static str,
     pub parameters: Vec<(String, String)>,
     pub timeout_s: u64,
@@ -135,7 +136,7 @@ impl Preflight {
             node: node.to_owned(),
             key: number.to_string(),
             queue: format!("{}-survey", self.agent),
-            call: Call { agent: self.agent, action: "survey", parameters, timeout_s: 20 },
+            call: Call { agent: self.agent.into(), action: "survey", parameters, timeout_s: 20 },
             reply: Reply::Answer(self),
         })
     }

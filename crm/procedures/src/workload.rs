@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::net::IpAddr;
 
 use cib_store::Requester;
 use cib_xml::Doc;
@@ -12,6 +13,7 @@ use crm_api::Request;
 use crm_api::secret::{Change, Place};
 use crm_service::{Service, Survival};
 
+use crate::kinds::failover_drill::Writer;
 use crate::kinds::{self, RawWork, Reader, Work};
 use crate::needs::{self, Breach, Needs};
 use crate::replicated::Replicated;
@@ -85,6 +87,21 @@ pub trait Replication {
 
     /// What the servers on the `survivors` would do if all others were lost now.
     fn foresee(&self, cib: &Doc, service: &Replicated, survivors: &BTreeSet<&str>) -> Survival;
+
+    /// Whether a procedure of its own changes the primary. Otherwise constraints do.
+    fn has_switchover(&self) -> bool {
+        false
+    }
+
+    /// The client with which a drill writes to a service. `address` follows its primary.
+    fn writer(
+        &self,
+        _cib: &Doc,
+        _service: &Replicated,
+        _address: Option<IpAddr>,
+    ) -> Option<Writer> {
+        None
+    }
 
     /// The id of the service whose server a node attribute interrupts on purpose.
     fn interrupted_by<'a>(&self, attribute: &'a str, value: &str) -> Option<&'a str>;

@@ -59,20 +59,26 @@ pub struct Check {
 pub struct CheckId(u64);
 
 /// FNV-1a, because nodes and tools of different builds must compute the same hash.
-pub(crate) struct Fingerprint(u64);
+pub struct Fingerprint(u64);
+
+impl Default for Fingerprint {
+    fn default() -> Fingerprint {
+        Fingerprint::new()
+    }
+}
 
 impl Fingerprint {
-    pub(crate) fn new() -> Fingerprint {
+    pub fn new() -> Fingerprint {
         Fingerprint(0xcbf2_9ce4_8422_2325)
     }
 
-    pub(crate) fn add(&mut self, fields: &[&str]) {
+    pub fn add(&mut self, fields: &[&str]) {
         for byte in fields.iter().flat_map(|field| field.bytes().chain([0])) {
             self.0 = (self.0 ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
         }
     }
 
-    pub(crate) fn finish(self) -> u64 {
+    pub fn finish(self) -> u64 {
         self.0
     }
 }

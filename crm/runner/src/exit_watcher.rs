@@ -13,7 +13,7 @@ use std::time::Duration;
 use cib_model::container::Engine;
 use crm_executor::{Operation, Outcome, Suspect, code};
 use crm_node::Input;
-use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::process::Command;
@@ -34,9 +34,14 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub(crate) struct ExitWatcher {
     /// The watches by resource.
-    watches: Arc<Mutex<BTreeMap<String, AbortHandle>>>,
+    watches: Arc<Mutex<BTreeMap<String, Watch>>>,
     /// Channel for reporting exits.
     inputs: Inputs,
+}
+
+struct Watch {
+    target: WatchTarget,
+    task: AbortHandle,
 }
 
 impl ExitWatcher {
@@ -45,7 +50,7 @@ impl ExitWatcher {
         ExitWatcher { watches: Arc::default(), inputs }
     }
 
-    fn watches(&self) -> MutexGuard<'_, BTreeMap<String, AbortHandle>> {
+    fn watches(&self) -> MutexGuard<'_, BTreeMap<String, Watch>> {
         self.watches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -58,13 +63,14 @@ impl ExitWatcher {
     ) -> Outcome {
         let monitor = operation.action == "monitor";
         if !monitor && let Some(watch) = self.watches().remove(&operation.resource) {
-            watch.abort();
+            watch.task.abort();
         }
         let outcome = run.await;
         let runs = matches!(outcome.code, code::OK | code::PROMOTED);
         if monitor && operation.interval_ms > 0 && runs {
             let mut watches = self.watches();
-            let watched = watches.get(&operation.resource).is_some_and(|w| !w.is_finished());
+            let watched =
+                watches.get(&operation.resource).is_some_and(|watch| !watch.task.is_finished());
             let has_room = watches.len() < inherited::watches_max();
             if !watched && let Some(watch) = self.watch(operation, &outcome, has_room) {
                 watches.insert(operation.resource.clone(), watch);
@@ -74,19 +80,15 @@ impl ExitWatcher {
     }
 
     /// `has_room` tells whether the watch may take a file descriptor, which that of a unit does not need.
-    fn watch(
-        &self,
-        operation: &Operation,
-        outcome: &Outcome,
-        has_room: bool,
-    ) -> Option<AbortHandle> {
-        let life = WatchTarget::of(operation, outcome)?;
-        if !has_room && !matches!(life, WatchTarget::Unit(_)) {
+    fn watch(&self, operation: &Operation, outcome: &Outcome, has_room: bool) -> Option<Watch> {
+        let target = WatchTarget::of(operation, outcome)?;
+        if !has_room && !matches!(target, WatchTarget::Unit(_)) {
             return None;
         }
 
         let (resource, inputs) = (operation.resource.clone(), self.inputs.clone());
-        let watch = tasks::spawn(async move {
+        let life = target.clone();
+        let task = tasks::spawn(async move {
             match life.has_ended().await {
                 Ok(()) => {
                     let suspect = Suspect::Resource(resource);
@@ -95,11 +97,28 @@ impl ExitWatcher {
                 Err(error) => debug!("no longer watching the process of {resource}: {error}"),
             }
         });
-        Some(watch.abort_handle())
+        Some(Watch { target, task: task.abort_handle() })
+    }
+
+    /// Kills what is watched for a resource. A process id is used only while its watch shows that it has not ended.
+    pub(crate) async fn kill(&self, resource: &str) -> io::Result<()> {
+        let target = {
+            let watches = self.watches();
+            let running = watches.get(resource).filter(|watch| !watch.task.is_finished());
+            running.map(|watch| watch.target.clone())
+        };
+
+        let process = match target.ok_or_else(|| io::Error::other("its process is not known"))? {
+            WatchTarget::Unit(unit) => return systemd::kill(&unit).await.map_err(io::Error::other),
+            WatchTarget::Process(process) => process,
+            WatchTarget::Container { runtime, name } => first_process(&runtime, &name).await?,
+        };
+        Ok(kill_process(process, Signal::KILL)?)
     }
 }
 
 /// The process or unit whose exit indicates a resource failure.
+#[derive(Clone)]
 enum WatchTarget {
     Unit(String),
     Process(Pid),

@@ -105,10 +105,20 @@ impl Agents {
         });
     }
 
+    /// Kills the main process of a resource, for a drill.
+    pub fn crash(&self, resource: String) {
+        let exits = self.exits.clone();
+        tasks::spawn(async move {
+            if let Err(error) = exits.kill(&resource).await {
+                warn!("drill: {resource} cannot be killed: {error}");
+            }
+        });
+    }
+
     /// Runs the agent and waits until it exits, logging reminders if it is slow.
     pub async fn run(&self, operation: Operation, kill: oneshot::Receiver<()>) -> Outcome {
-        // Recurring operations block nothing, so they need no reminders.
-        if operation.interval_ms > 0 {
+        // Recurring operations and the clients of a drill block nothing, so they need no reminders.
+        if operation.interval_ms > 0 || operation.action == cib_model::drill_client::WATCH {
             return self.call(operation, kill).await;
         }
 

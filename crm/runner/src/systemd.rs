@@ -77,6 +77,14 @@ pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> O
     }
 }
 
+/// Kills all processes of a unit.
+pub(crate) async fn kill(agent: &str) -> zbus::Result<()> {
+    let unit = Unit::load(&unit_name(agent)).await?;
+    let arguments = (unit.name.clone(), "all", nix::libc::SIGKILL);
+    unit.bus.call(protocol::MANAGER_PATH, protocol::MANAGER, "KillUnit", arguments).await?;
+    Ok(())
+}
+
 /// The reason why systemd would refuse to start a unit, if any.
 pub(crate) async fn start_obstacle(agent: &str) -> zbus::Result<Option<String>> {
     if !Path::new(BOOTED).exists() {

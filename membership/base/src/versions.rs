@@ -40,6 +40,8 @@ features! {
     START_RECORDS since 17;
     /// The members do not compare their clocks, and each dates events by its own.
     CLOCK_ROUNDS since 17;
+    /// A failover drill is refused.
+    FAILOVER_DRILLS since 17;
 }
 
 /// An inclusive range of supported protocol versions.

@@ -567,7 +567,7 @@ impl Driver {
         };
 
         for (source, bytes) in batch.into_iter().flatten() {
-            if self.discarding {
+            if self.discarding || self.is_cut() {
                 break;
             }
             self.source = Some(source);
@@ -577,6 +577,11 @@ impl Driver {
             self.flush();
         }
         has_more
+    }
+
+    fn is_cut(&self) -> bool {
+        let until = self.shared.cut_until.load(Ordering::Acquire);
+        until != 0 && realtime::now().0 < until
     }
 
     /// Discards the stale datagrams queued in the sockets during a pause.

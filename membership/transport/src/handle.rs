@@ -121,6 +121,10 @@ pub trait Membership: Send + Sync {
     /// [`Votequorum::up_to_date`](membership_quorum::Votequorum::up_to_date).
     fn synced(&self, view: u64);
 
+    /// Drops all datagrams from and to the other members for some time, as a broken network would. Corosync's
+    /// traffic is not ours to drop.
+    fn cut(&self, _time: std::time::Duration) {}
+
     /// Leaves the ring, so that the others continue without waiting for a timeout, and waits for
     /// the thread to end. Messages accepted before are sent first, if that takes no longer than
     /// half a second. Must not be called from the callback.
@@ -174,6 +178,7 @@ impl Transport {
             groups_want_room: AtomicBool::new(false),
             synced: AtomicU64::new(0),
             tolerates_pauses: AtomicBool::new(false),
+            cut_until: AtomicU64::new(0),
             confirmed_at: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
             pulse: Pulse::new(HUNG_AFTER),
@@ -297,6 +302,10 @@ impl Transport {
 }
 
 impl Membership for Transport {
+    fn cut(&self, time: std::time::Duration) {
+        self.shared.cut_until.store((crate::realtime::now() + time).0, Ordering::Release);
+    }
+
     fn is_alive(&self) -> bool {
         !self.shared.stopped.load(Ordering::Acquire) && self.shared.pulse.overdue().is_none()
     }

@@ -284,6 +284,8 @@ pub(crate) struct Shared {
     pub(crate) synced: AtomicU64,
     /// See [`Transport::tolerate_pauses`](crate::Transport::tolerate_pauses).
     pub(crate) tolerates_pauses: AtomicBool,
+    /// The end of a [cut](crate::Membership::cut), as an `Instant`; 0 if there has been none.
+    pub(crate) cut_until: AtomicU64,
     /// The value of [`membership_totem::Totem::confirmed_at`], or 0 for `None`. It is stored only after the events up
     /// to that time have been reported.
     pub(crate) confirmed_at: AtomicU64,

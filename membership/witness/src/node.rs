@@ -3,10 +3,10 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use membership_base::NodeId;
@@ -64,6 +64,15 @@ struct Connection {
     is_up: AtomicBool,
     failures: AtomicU32,
     certificates: certificates::Seen,
+    /// The handle sets this: see [`Device::cut`].
+    cut_until: Mutex<Option<Instant>>,
+}
+
+impl Connection {
+    fn is_cut(&self) -> bool {
+        let until = *self.cut_until.lock().unwrap_or_else(PoisonError::into_inner);
+        until.is_some_and(|until| Instant::now() < until)
+    }
 }
 
 impl Device {
@@ -136,6 +145,12 @@ impl Device {
         self.running.is_some() && self.connection.is_up.load(Ordering::Relaxed)
     }
 
+    /// Drops all that is sent and received for some time, as a broken network would.
+    pub fn cut(&self, time: Duration) {
+        *self.connection.cut_until.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(Instant::now() + time);
+    }
+
     /// See [`Client::failures`]. `None` unless the daemon itself connects to a witness.
     pub fn failures(&self) -> Option<u32> {
         self.running.as_ref().map(|_| self.connection.failures.load(Ordering::Relaxed))
@@ -174,6 +189,7 @@ impl Device {
                 credentials,
                 connection,
                 stream: None,
+                lingering: None,
                 opening: None,
                 checking: None,
             };
@@ -211,6 +227,8 @@ struct Driver {
     credentials: PathBuf,
     connection: Arc<Connection>,
     stream: Option<Stream>,
+    /// A connection that was given up during a cut, and is closed after it.
+    lingering: Option<Stream>,
     /// The task that connects or performs the TLS handshake.
     opening: Option<JoinHandle<anyhow::Result<Stream>>>,
     checking: Option<JoinHandle<bool>>,
@@ -282,7 +300,9 @@ impl Driver {
                 passed = done(&mut self.checking) => Some(Input::Checked(passed)),
                 () = self.clock.wait(timeout) => None,
             };
-            if let Some(input) = input {
+            let is_dropped =
+                |input: &Input| matches!(input, Input::Received(_)) && self.connection.is_cut();
+            if let Some(input) = input.filter(|input| !is_dropped(input)) {
                 self.machine.handle(self.clock.now(), input);
                 self.execute_effects().await;
             }
@@ -320,7 +340,14 @@ impl Driver {
     async fn execute_effects(&mut self) {
         while let Some(effect) = self.machine.poll_effect() {
             match effect {
+                Effect::Send(_) if self.connection.is_cut() => {}
+                // The witness must find out by its own timer, as it would if the cable were pulled.
+                Effect::Close if self.connection.is_cut() => {
+                    self.lingering = self.lingering.take().or(self.stream.take());
+                    self.stream = None;
+                }
                 Effect::Connect => {
+                    self.lingering.take_if(|_| !self.connection.is_cut());
                     self.opening = Some(tokio::spawn(connect(self.device.clone())));
                 }
                 Effect::StartTls => {

@@ -18,6 +18,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
+pub mod client;
 pub mod container_spec;
 mod copy_links;
 mod dummy;
@@ -62,6 +63,7 @@ pub struct Agent {
 /// The agents in this crate.
 const AGENTS: &[Agent] = &[
     Agent { metadata: &vip::METADATA, internal: &[CHECK], act: vip::act },
+    Agent { metadata: &client::METADATA, internal: client::ACTIONS, act: client::act },
     Agent { metadata: &dummy::METADATA, internal: &[], act: dummy::act },
     Agent { metadata: &process::METADATA, internal: &[CHECK], act: process::act },
     Agent { metadata: &stateful::METADATA, internal: &[], act: stateful::act },

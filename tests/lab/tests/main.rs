@@ -14,6 +14,7 @@ mod container;
 mod database;
 mod debian;
 mod demo;
+mod drill;
 mod dry_runs;
 mod ending;
 mod evidence;

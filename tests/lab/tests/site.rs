@@ -3,6 +3,7 @@
 //! Booting the site takes long, so one test types the tutorial from its first command to its last. Between those
 //! steps it adds what the tutorial lacks: a resource from XML, a container, and the loss of a card.
 
+mod drill;
 mod standby;
 mod takeover;
 

@@ -11,6 +11,7 @@ mod corosync;
 mod deployments;
 mod disks;
 mod disturbances;
+mod drill_clients;
 mod dumps;
 mod effects;
 mod event;
@@ -81,7 +82,7 @@ pub use forgetting::forgetful_node;
 use host::Host;
 pub use past::{Tally, forecasts, past, preferences, sites, splits};
 pub use previews::{CHANGES_PER_RUN, previews, reversed_migrations};
-pub use procedures::{procedure_pairs, verdicts};
+pub use procedures::{drills, procedure_pairs, verdicts};
 pub use recorder::play_recorded;
 pub use releases::{incompatible_release, rolling_upgrade, upgrade_from_previous};
 pub use remote_life::remote_life;
@@ -235,6 +236,7 @@ struct World {
     /// Fixed results of agents, by resource and action. These agents have no effect.
     answers: BTreeMap<(String, String), i32>,
     hooks: procedures::AgentHooks,
+    drill: drill_clients::DrillHooks,
     secrets: secrets::Secrets,
     witness: witness::Witness,
     far: remote_host::Far,
@@ -408,6 +410,7 @@ impl World {
             durations: BTreeMap::new(),
             answers: BTreeMap::new(),
             hooks: procedures::AgentHooks::default(),
+            drill: drill_clients::DrillHooks::default(),
             secrets: secrets::Secrets::default(),
             witness: witness::Witness::default(),
             far: remote_host::Far::default(),

@@ -18,7 +18,7 @@ struct Search {
     command: fn(u64) -> String,
 }
 
-const SEARCHES: [Search; 12] = [
+const SEARCHES: [Search; 13] = [
     Search {
         name: "cluster",
         needs_root: false,
@@ -63,6 +63,14 @@ const SEARCHES: [Search; 12] = [
         needs_root: false,
         command: |seed| {
             let runs = format!("--script forecasts --nodes 3 --from {seed} --seeds 42");
+            format!("{} {runs} --record {}", program("tests-sim"), gate::SEEDS)
+        },
+    },
+    Search {
+        name: "drills",
+        needs_root: false,
+        command: |seed| {
+            let runs = format!("--script drills --nodes 3 --from {seed} --seeds 50");
             format!("{} {runs} --record {}", program("tests-sim"), gate::SEEDS)
         },
     },

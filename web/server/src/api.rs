@@ -62,6 +62,7 @@ pub(crate) fn routes() -> Router<App> {
         .route("/nodes/{name}/actions", post(nodes::act))
         .route("/nodes/{name}/transient-attributes", get(attributes::list).patch(attributes::set))
         .route("/forecast", get(forecast::show))
+        .route("/drill", get(forecast::last_drill))
         .route("/readiness", get(readiness::show))
         .route("/readiness/checks", post(readiness::check))
         .route("/fencing", get(nodes::fencing))
@@ -152,6 +153,7 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         attributes::list,
         attributes::set,
         forecast::show,
+        forecast::last_drill,
         readiness::show,
         readiness::check,
         fencing::audit,

@@ -210,6 +210,7 @@ fn text(all: &Collected, timings: &Timings, traces: &Traces) -> Result<String, s
     resources(registry, view);
     operation_history(registry, view);
     readiness::register(registry, &all.failover);
+    readiness::register_drill(registry, &all.facts);
     configuration(registry, &all.facts.cib);
 
     let fencing = model.options.flag("fencing-enabled");

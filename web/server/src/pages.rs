@@ -9,6 +9,7 @@ mod backup;
 mod clusters;
 mod constraint;
 mod databases;
+mod drill;
 mod event;
 mod forecast;
 mod form;
@@ -78,6 +79,7 @@ pub(crate) fn routes() -> Router<App> {
             get(databases::preview_switchover).post(databases::switch_over),
         )
         .route("/readiness", get(readiness::show).post(readiness::check))
+        .route("/readiness/drill", get(drill::show))
         .route("/readiness/faults", get(readiness::simulate))
         .route("/verification", get(verification::show))
         .route("/clusters", get(clusters::show))

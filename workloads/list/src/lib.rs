@@ -3,12 +3,28 @@
 #![forbid(unsafe_code)]
 
 use crm_procedures::Workloads;
+use crm_procedures::kinds::{Reader, failover_drill};
+use crm_procedures::workload::Workload;
 
 pub const ALL: Workloads = Workloads(&[
     &application_workload::Applications,
     &database_workload::Postgresql,
     &volume_workload::Volumes,
+    &Drills,
 ]);
+
+/// The core's failover drill, which moves a database by that workload's own switchover.
+pub type FailoverDrill = failover_drill::FailoverDrill<database_workload::Switchover>;
+
+/// Supplies that kind, which neither the core nor one workload can name.
+struct Drills;
+
+impl Workload for Drills {
+    fn kinds(&self) -> &'static [Reader] {
+        const KINDS: &[Reader] = &[Reader::of::<FailoverDrill>()];
+        KINDS
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -204,7 +204,7 @@ fn the_table_joins_nodes_and_services_that_fare_alike() {
         the witness is lost       stays up          stays up               stays up
         the nodes are split       stays up          recovered, expected    stays up
 
-        Expected: it has not yet started on the node that would take over. A planned move there tests that.
+        Expected: it has not yet started on the node that would take over. 'systole drill' tests that.
         (1) Because it cannot run on n2: banned by location constraint only.
             Allow another node to run it. For its constraints, run 'systole explain old'.
         (2) Because its BMC would be off too, and nothing else can prove that the node is down.

@@ -370,6 +370,15 @@ impl Driver for Daemon {
         }));
     }
 
+    fn cause_fault(&mut self, fault: crm_api::drill::Fault) {
+        match fault {
+            crm_api::drill::Fault::Kill { resource } => self.agents.crash(resource),
+            crm_api::drill::Fault::Cut { seconds } => {
+                self.ring.cut(std::time::Duration::from_secs(seconds))
+            }
+        }
+    }
+
     fn leave_ring(&mut self) {
         // `leave` waits for the ring's thread, which would deadlock if that thread were blocked on
         // the event queue.

@@ -72,8 +72,7 @@ impl Ban {
 const BAN_PREFIX: &str = "systole-not-ready-";
 
 /// What ends a doubt that no check can resolve. It names no service, so that one note stands for all.
-const HOW_TO_FIND_OUT: &str =
-    "no start has proved that node yet, so try one with 'systole resource move'";
+const HOW_TO_FIND_OUT: &str = "no start has proved that node yet, so run 'systole drill'";
 
 /// An address that a node needs in order to run a container.
 #[derive(Clone, Debug, PartialEq, Eq)]

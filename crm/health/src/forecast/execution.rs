@@ -7,9 +7,12 @@ use std::time::Duration;
 use cib_model::base_name;
 use crm_api::prospects::Throttle;
 use crm_graph::{Action, ActionKind, Transition};
+use crm_procedures::kinds::failover_drill::report::Report;
 use crm_scheduler::overview::Overview;
 
 use super::outcome::Delay;
+use crate::services;
+use crate::state::ClusterState;
 
 /// The longest measured run of each operation.
 #[derive(Clone, Debug, Default)]
@@ -56,6 +59,26 @@ impl Durations {
             }
         }
         all
+    }
+
+    /// Adds to each start the time for which clients were still not served after it in the last drill.
+    pub(super) fn with_last_drill(mut self, cluster: &ClusterState) -> Durations {
+        let subjects = Report::read(&cluster.cib).map(|report| report.subjects).unwrap_or_default();
+        for subject in subjects.iter().filter(|subject| subject.is_current(&cluster.cib)) {
+            let Some((service, lag_ms)) = &subject.lag else { continue };
+
+            // The operations of a bundle are those of its container.
+            let own = services::all(&cluster.view).into_iter().filter(|(name, _)| name == service);
+            let ids = BTreeSet::from_iter(own.map(|(_, ix)| &*cluster.view.resources[ix].def.id));
+            for id in ids {
+                let Some(times) = self.0.get_mut(id) else { continue };
+                let last = if times.contains_key("promote") { "promote" } else { "start" };
+                if let Some(time) = times.get_mut(last) {
+                    *time += Duration::from_millis(*lag_ms);
+                }
+            }
+        }
+        self
     }
 
     pub fn is_empty(&self) -> bool {

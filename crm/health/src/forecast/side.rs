@@ -290,6 +290,7 @@ impl Side {
                 None if self.planned.is_none() => Outcome::Unknown(causes::too_large()),
                 None => Outcome::StaysUp,
                 Some(_) if forecast.fences.is_reset(&self.partition, node) => continue,
+                Some(end) if forecast.assumes_starts => self.outcome_of_wait(forecast, *end),
                 Some(end) => {
                     let doubt = causes::doubt_about_node(forecast, at, node);
                     let outcome = self.outcome_of_wait(forecast, *end);
@@ -535,7 +536,7 @@ impl Side {
 
         let changes =
             self.planned.map_or_else(|| Rc::from([]), |planned| Rc::clone(&planned.changes));
-        Outlook { fates, unfenced, changes, unmeasured: self.unmeasured }
+        Outlook { fates, lost: self.partition.lost, unfenced, changes, unmeasured: self.unmeasured }
     }
 }
 

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use crm_procedures::kinds::failover_drill::report;
 use crm_scheduler::overview::NodeSort;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -20,6 +21,7 @@ use super::{Delay, Failure, Forecast, Kind, Need, Outcome, sites};
 use crate::failover::Evidence;
 use crate::names::joined;
 use crate::services::{Service, is_up, outermost};
+use crate::state::ClusterState;
 
 /// The text has at most so many columns side by side, and so many such tables.
 const COLUMNS_MAX: usize = 3;
@@ -30,7 +32,7 @@ const LINES_MAX: usize = 25;
 const NAMES_MAX: usize = 2;
 /// The names in a note, beyond which it names the exceptions if they are fewer.
 const LISTED_MAX: usize = 24;
-const EXPECTED: &str = "Expected: it has not yet started on the node that would take over. A planned move there tests that.";
+const EXPECTED: &str = "Expected: it has not yet started on the node that would take over. 'systole drill' tests that.";
 const HEADING: &str = "If this happened now";
 
 /// What each single failure would do to the running services.
@@ -44,6 +46,9 @@ pub struct Table {
     /// What the reader must know about the state that the forecast starts from.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub caveat: Option<String>,
+    /// What the last failover drill has shown, and whether that still holds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drill: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -249,7 +254,8 @@ impl Table {
 
         let caveat = caveat(forecast).or_else(|| sites::caveat(forecast, &sites));
         let columns = groups.iter().map(|group| names.column(group)).collect();
-        let mut table = Table { caveat, columns, ..Table::default() };
+        let drill = last_drill(forecast.cluster);
+        let mut table = Table { caveat, drill, columns, ..Table::default() };
 
         let mut drafts = Drafts::default();
         for line in &lines {
@@ -310,7 +316,10 @@ impl Table {
     pub fn shown_columns(&self) -> std::ops::Range<usize> {
         // Each table has a heading and an empty line, and there are at most two remarks.
         let table_lines = self.shown_rows().len() + 2;
-        let other_lines = 2 * self.causes.len() + 2 * usize::from(self.caveat.is_some()) + 2;
+        let other_lines = 2 * self.causes.len()
+            + 2 * usize::from(self.caveat.is_some())
+            + 2
+            + usize::from(self.drill.is_some());
         let tables = (LINES_MAX.saturating_sub(other_lines) / table_lines).clamp(1, TABLES_MAX);
         0..self.columns.len().min(COLUMNS_MAX * tables)
     }
@@ -321,6 +330,7 @@ impl Table {
         if self.rows.iter().flat_map(|row| &row.cells).any(Cell::is_only_expected) {
             remarks.push(EXPECTED.to_owned());
         }
+        remarks.extend(self.drill.clone());
 
         let omitted = self.columns[self.shown_columns().end..].iter();
         let count: usize = omitted.map(|column| column.services.len()).sum();
@@ -559,6 +569,33 @@ fn caveat(forecast: &Forecast<'_>) -> Option<String> {
         "Node {} has failed, and is not fenced yet. Its services may be down already: see 'systole health'.",
         node.name
     ))
+}
+
+fn last_drill(cluster: &ClusterState) -> Option<String> {
+    let report = report::Report::read(&cluster.cib)?;
+    let when = match cluster.now.seconds.saturating_sub(report.ended_s()) / 86_400 {
+        ..1 => "within the last day".to_owned(),
+        1 => "1 day ago".to_owned(),
+        days => format!("{days} days ago"),
+    };
+
+    let changes = report.changes_since(&cluster.cib);
+    let proved = Vec::from_iter(report.subjects.iter().map(|subject| subject.name.clone()));
+    Some(match report.verdict {
+        report::Verdict::Passed if changes.is_empty() => {
+            format!("Proven by a drill {when}: {}.", joined(&proved, "and"))
+        }
+        report::Verdict::Passed => {
+            format!(
+                "A drill passed {when}, but since then {}. Run 'systole drill' again.",
+                abridged(&changes, "and")
+            )
+        }
+        report::Verdict::Interrupted => {
+            format!("The last drill was interrupted {when}: see 'systole drill report'.")
+        }
+        _ => format!("The last drill FAILED {when}: see 'systole drill report'."),
+    })
 }
 
 /// The members, and the remote nodes that are up. A guest node fails with its host, or as a resource.

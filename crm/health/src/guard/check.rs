@@ -8,7 +8,9 @@ use cib_model::{Model, Role, base_name};
 use cib_store::{Operation, Version};
 use cib_xml::Doc;
 use crm_api::ChangeVerdict;
-use crm_procedures::guard::{Disruption, Guard, Interruption, Objection, Rule};
+use crm_procedures::guard::{
+    Disruption, Expectation, Guard, Interruption, Objection, Rule, Scenario,
+};
 use crm_procedures::kinds::NEVER;
 use crm_procedures::pause::Pause;
 use crm_procedures::{Facts, Workloads, edit};
@@ -17,7 +19,7 @@ use crm_scheduler::{Change, PlanFlags, disruption, schedule_model};
 use crm_service::{Mode, Service};
 use membership_base::mutant::{Mutant, mutant};
 
-use super::migrations;
+use super::{expectation, migrations};
 use crate::failover::Candidate;
 use crate::readiness::stranded;
 use crate::services;
@@ -126,6 +128,10 @@ impl Guard for Checker {
                 self.check_server(service, node, *interruption)
             }
         }
+    }
+
+    fn expectation(&self, scenario: &Scenario) -> Result<Expectation, String> {
+        expectation::of(self, scenario)
     }
 
     fn has_protections(&self) -> bool {

@@ -33,7 +33,7 @@ pub(super) struct Filter {
 impl Filter {
     pub(super) fn accepts(&self, event: &Event) -> bool {
         if let Kind::Operation(op) = &event.kind {
-            if is_of_loop(op) {
+            if is_of_loop(op) || op.marks_drill() {
                 return true;
             }
             // A failed stop ends a loop in another way, often with a fence.
@@ -69,6 +69,7 @@ impl Filter {
             *count += 1;
         }
         match &event.kind {
+            Kind::Operation(op) if op.marks_drill() => {}
             Kind::Operation(op) if is_of_loop(op) => self.note_loop(&event.author, op),
             Kind::Members { members, left, .. } => {
                 self.loops.retain(|_, counter| members.contains(counter));

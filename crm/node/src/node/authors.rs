@@ -209,6 +209,7 @@ impl Node {
             | Request::Objections
             | Request::Inquire(_)
             | Request::Starts
+            | Request::Drill(_)
             | Request::DetailedProspects
             | Request::Prospects => return None,
         })

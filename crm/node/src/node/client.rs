@@ -135,6 +135,10 @@ impl Node {
                 self.send(Message::ExpireWatchdog { target });
                 self.reply_when_delivered(id, Response::Done);
             }
+            Request::Drill(order) => {
+                self.send(Message::Drill(order));
+                self.reply_when_delivered(id, Response::Done);
+            }
             Request::Procedures => self.list_procedures(now, id, &who),
             Request::OrderProcedure(order) => self.order_procedure(now, id, who, &order),
             Request::StopWaitingForCib => self.order_store(now, id, cib_store::Input::StopWaiting),

@@ -3,7 +3,7 @@
 //! The node leaves the ring immediately; its peers fence it, or have already done so, and recover its
 //! resources. These must not keep running here, so all are stopped with their start parameters. The daemon
 //! then exits and is not restarted automatically: an operator must investigate. The exception is a node that
-//! counts as fenced by its watchdog, and was not reset because it ran nothing.
+//! counts as fenced by its watchdog, and was not reset because it ran nothing; or a drained one that has outlived a drill.
 
 use crm_api::exit;
 use crm_controller::Level;
@@ -95,7 +95,8 @@ impl Node {
 
     fn ended(&mut self, left: Vec<String>) {
         if self.self_fence.rejoins && left.is_empty() {
-            let text = "this host was not reset because it ran no resources: restarting the daemon to rejoin";
+            let text =
+                "this host was not reset, but runs no resources: restarting the daemon to rejoin";
             self.log(Level::Notice, text.to_owned());
             return self.effects.push_back(Effect::End(Exit::Rejoin));
         }

@@ -8,7 +8,7 @@ use crm_api::{ProcedureOrder, Request, Response, exit};
 use crm_controller::Level;
 use crm_procedures::job::{Job, Round, Timers, Write};
 use crm_procedures::replicated::Reports;
-use crm_procedures::{Facts, Progress, Workloads, orders, record, registry};
+use crm_procedures::{Facts, Progress, Workloads, demands, orders, record, registry};
 use membership_base::Instant;
 
 use super::{Node, Originator};
@@ -48,6 +48,7 @@ impl Node {
         self.note_update(now);
         self.note_trials(now);
         self.note_tasks(now);
+        self.note_drills();
         if record::blocks(self.cib()).next().is_some() {
             self.procedures.tick_at.get_or_insert(now);
         } else {
@@ -100,7 +101,11 @@ impl Node {
             return;
         }
 
-        let facts = self.facts(now);
+        let mut facts = self.facts(now);
+        if demands::has_drill(self.setup.workloads, self.cib()) {
+            facts.prospects = Some(self.prospects(now));
+        }
+
         self.procedures.asked_in = Some(self.view.id);
         self.procedures.latest = Some((self.store.version(), facts.reports.clone(), now));
         self.note_update_round(now);

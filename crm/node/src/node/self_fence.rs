@@ -245,7 +245,9 @@ impl Node {
             // The device was added or removed while this node was away.
             None => id == cib_model::WATCHDOG_DEVICE,
         };
-        self.self_fence.rejoins = is_self_fencing && !self.executor.holds_resources();
+        let is_disproved = self.report_outlived_drill(record, id);
+        self.self_fence.rejoins =
+            (is_self_fencing || is_disproved) && !self.executor.holds_resources();
     }
 
     /// Handles another member's request to reboot this host.

@@ -82,7 +82,7 @@ fn operation(call: &Call, resource: String, tag: String) -> Operation {
         interval_ms: 0,
         timeout_ms,
         start_delay_ms: 0,
-        agent: Agent { class: "ocf".to_owned(), provider, name: call.agent.to_owned() },
+        agent: Agent { class: "ocf".to_owned(), provider, name: call.agent.to_string() },
         params,
         tag,
     }

@@ -42,6 +42,18 @@ pub fn client() -> String {
 pub fn is_client(client: &str) -> bool {
     client.rsplit_once('.').is_some_and(|(_, tag)| tag == TAG)
 }
+
+/// Restarts a node in the name of a drill.
+pub(super) fn fence_request(node: &str) -> Request {
+    Request::Fence {
+        target: node.to_owned(),
+        action: "reboot".to_owned(),
+        timeout_ms: 60_000,
+        delay_ms: Some(0),
+        tag: Some(TAG.to_owned()),
+    }
+}
+
 /// The time limit for all devices and levels together.
 const FENCE_S: u64 = 900;
 /// How long the result waits for the resources to return, so that the next drill finds them running.
@@ -66,6 +78,9 @@ pub struct Drill {
     since_ms: u64,
     fenced_ms: u64,
     back_ms: u64,
+    /// The node's last result when the fence was requested. The node records a failure itself if it outlives the fence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    earlier_result: Option<String>,
     /// Set if the watchdog is tested, instead of the fence devices.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     watchdog: Option<watchdog::Expiry>,
@@ -100,13 +115,7 @@ impl Drill {
         if self.watchdog.is_some() {
             return Request::ExpireWatchdog { target: self.node.clone() };
         }
-        Request::Fence {
-            target: self.node.clone(),
-            action: "reboot".to_owned(),
-            timeout_ms: 60_000,
-            delay_ms: Some(0),
-            tag: Some(TAG.to_owned()),
-        }
+        fence_request(&self.node)
     }
 
     /// The fences of this node that belong to no earlier drill.
@@ -172,6 +181,8 @@ impl Drill {
 
         self.earlier_fences.clear();
         self.earlier_fences = self.fences(seen).map(|fence| fence.id.clone()).collect();
+        self.earlier_result =
+            edit::node_attribute(&seen.facts.cib, &node, ATTRIBUTE).map(str::to_owned);
         self.ring = seen.facts.ring;
         self.since_ms = seen.facts.now_ms;
         self.phase = Phase::Fencing;
@@ -206,7 +217,19 @@ impl Drill {
 
     fn await_return(&mut self, seen: &Observation<'_>) -> Result<Step, Failure> {
         // An unchanged ring means that the other nodes have not yet noticed the node's loss.
-        if seen.facts.ring != self.ring && seen.online.contains(&self.node) {
+        let is_back = seen.facts.ring != self.ring && seen.online.contains(&self.node);
+
+        // The daemon of a node that has outlived its fence restarts, and is worth a short wait.
+        if let Some(reason) = self.outlived(seen) {
+            let failure = Cause::Failed.because(format!("the drill failed: {reason}"));
+            return if is_back {
+                Err(failure)
+            } else {
+                Ok(Step::Wait { limit_s: LOSS_NOTICED_S, failure })
+            };
+        }
+
+        if is_back {
             self.back_ms = seen.facts.now_ms.saturating_sub(self.since_ms);
             return Ok(self.release(seen, Some(&self.passed())));
         }
@@ -223,6 +246,23 @@ impl Drill {
             self.timeout_s
         );
         Ok(Step::Wait { limit_s: self.timeout_s, failure: Cause::Failed.because(reason) })
+    }
+
+    fn outlived(&self, seen: &Observation<'_>) -> Option<String> {
+        let value = edit::node_attribute(&seen.facts.cib, &self.node, ATTRIBUTE)?;
+        let is_new = self.watchdog.is_none() && self.earlier_result.as_deref() != Some(value);
+
+        // A record of release 0.5.0 has no earlier result, and an old failure must not count for it.
+        match DrillResult::split(value)? {
+            (_, DrillResult::Failed(reason))
+                if is_new
+                    && edit::node_attribute(&seen.facts.cib, &self.node, REFUSED_ATTRIBUTE)
+                        .is_some() =>
+            {
+                Some(reason)
+            }
+            _ => None,
+        }
     }
 
     fn passed(&self) -> DrillResult {

@@ -69,7 +69,7 @@ impl Image {
     /// The pull on each node.
     pub fn tasks(&self, key: &str, timeout_ms: u32) -> Vec<Task> {
         let call = Call {
-            agent: "container",
+            agent: "container".into(),
             action: PULL,
             parameters: self.pull_params(),
             timeout_s: timeout_ms.div_ceil(1000).into(),

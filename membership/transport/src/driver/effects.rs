@@ -21,6 +21,7 @@ impl Driver {
     pub(super) fn drain_effects(&mut self) {
         while let Some(effect) = self.machine.poll_effect() {
             match effect {
+                Effect::Transmit { .. } | Effect::Probe { .. } if self.is_cut() => {}
                 Effect::Transmit { to, link, bytes } => self.transmit(to, link, bytes),
                 Effect::Probe { to, link, bytes } => {
                     let socket = self.sockets.iter().find(|socket| socket.link == link);

@@ -44,3 +44,41 @@ fn readiness_page_follows_a_repair() {
         assert_eq!(served, cluster.json("node2", "readiness").unwrap());
     }
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn the_last_drill_has_a_page_with_the_timeline_of_each_step() {
+    let cluster = start();
+    cluster.make_fence_devices();
+    cluster.must("node1", "resource create web ocf:systole:dummy op monitor interval=5s --wait=60");
+    let browser = Browser::start(&cluster);
+    let fetch = |path: &str| {
+        let script = format!("return fetch('{path}').then(r => r.text())");
+        browser.script(&script).as_str().unwrap().to_owned()
+    };
+    browser.open("/login");
+    browser.log_in(PASSWORD);
+    browser.open("/readiness");
+    browser.click("link text", "Last drill");
+    browser.wait_text("There has been no drill");
+    assert!(!fetch("/metrics").contains("systole_drill"));
+
+    cluster.must("node2", "drill --yes --force --service web");
+    for text in
+        ["The drill has passed all 3 steps", "web returns to", "Moving web to", "Begun by root"]
+    {
+        browser.wait_text(text);
+    }
+    assert!(
+        browser.script("return document.querySelectorAll('#steps svg.bar').length").as_u64()
+            > Some(8)
+    );
+    browser.picture("drill", 1100, "light");
+
+    let served: Value = serde_json::from_str(&fetch("/api/v1/drill")).unwrap();
+    assert_eq!(served, cluster.json("node3", "drill report").unwrap());
+    cluster.wait("the metrics have the drill", || {
+        fetch("/metrics").contains("systole_drill_passed 1")
+    });
+    assert!(fetch("/metrics").contains("systole_drill_age_seconds "));
+}

@@ -142,6 +142,8 @@ impl Driver for Surroundings<'_> {
 
     fn leave_ring(&mut self) {}
 
+    fn cause_fault(&mut self, _fault: crm_api::drill::Fault) {}
+
     // The model has no remote nodes, alerts or queries.
 
     fn run_remotely(&mut self, node: &str, _run: crm_executor::RunId, _operation: Operation) {

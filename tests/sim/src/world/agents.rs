@@ -68,7 +68,9 @@ impl World {
         if operation.action == "pull" {
             return self.pull_image(id, incarnation, run, operation);
         }
-        if self.run_recorder((id, incarnation), run, operation) {
+        if self.run_drill_client(id, incarnation, run, operation)
+            || self.run_recorder((id, incarnation), run, operation)
+        {
             return;
         }
         if volumes::is_own(operation)

@@ -4,6 +4,7 @@
 //! agents have done, and not what the CIB says.
 
 mod checks;
+mod drills;
 mod operator;
 mod supervisors;
 mod verdicts;
@@ -24,6 +25,7 @@ use super::randomness::Luck;
 use super::resources::{self, Workload};
 use super::{Fault, Report, Scenario, What, World, ms};
 
+pub use self::drills::drills;
 pub use self::verdicts::verdicts;
 
 const TICK_MS: u64 = 100;
@@ -52,6 +54,7 @@ struct Trial {
     clone: &'static str,
     /// The XML of the database, if an adoption is to create it in place of `temp`.
     to_adopt: Option<String>,
+    may_adopt: bool,
     /// A resource with a hold on all nodes, and its number of starts at that time.
     held: Option<(&'static str, u32)>,
     servers: BTreeMap<NodeId, Server>,
@@ -134,6 +137,7 @@ impl Trial {
             rng,
             clone,
             to_adopt: None,
+            may_adopt: true,
             held: None,
             servers: BTreeMap::new(),
             system: 1,
@@ -194,6 +198,12 @@ impl Trial {
     }
 
     fn start(&mut self) {
+        self.start_cluster();
+        self.set_conditions();
+        self.run_for(300);
+    }
+
+    fn start_cluster(&mut self) {
         for id in self.nodes() {
             self.world.after(0, 100, What::Boot(id));
         }
@@ -208,8 +218,6 @@ impl Trial {
 
         let has_started = self.run_until(20_000, |trial| trial.defect().is_none());
         self.world.checker.require(has_started, || "the cluster did not start".to_owned());
-        self.set_conditions();
-        self.run_for(300);
     }
 
     /// Removes the resources that this run does not need, because each makes it slower.
@@ -217,7 +225,7 @@ impl Trial {
         let mut doc = Doc::parse(configuration).expect("it is XML");
         let mut unused = vec!["temp"];
         if self.clone == "pg" {
-            if self.rng.chance(120) {
+            if self.may_adopt && self.rng.chance(120) {
                 self.to_adopt =
                     doc.root().find_id("pg-clone").map(|clone| clone.to_xml(Style::Compact));
                 self.world.hooks.has_unusable_data = self.rng.chance(500);
@@ -318,6 +326,7 @@ impl Trial {
 
             self.check();
             self.supervise();
+            self.world.advance_drill_clients();
             if tick_ms.is_multiple_of(500) {
                 self.work_on_reboot();
                 self.attend_to_paused();

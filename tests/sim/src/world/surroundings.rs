@@ -333,6 +333,10 @@ impl Driver for Surroundings<'_> {
         self.world.read_log(self.id, span)
     }
 
+    fn cause_fault(&mut self, fault: crm_api::drill::Fault) {
+        self.world.cause_fault(self.id, self.incarnation, fault);
+    }
+
     fn leave_ring(&mut self) {
         let now = self.world.now;
         if self.world.on_corosync {

@@ -1,6 +1,7 @@
-//! The forecast, as `systole check --json` prints it.
+//! The forecast, as `systole check --json` prints it, and the drill that has tested it.
 
 use admin_ops::judge::forecast::{self, Effort, Table};
+use admin_ops::recovery::failover_drill::{self, Report};
 
 use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
@@ -14,4 +15,12 @@ use crate::problem::Problem;
 )]
 pub(crate) async fn show(caller: Caller) -> Reply<Table> {
     caller.reply(|cluster| forecast::table(cluster, Effort::QUICK)).await
+}
+
+/// The report of the last failover drill, as `systole drill report --json` prints it.
+#[utoipa::path(get, path = "/api/v1/drill", operation_id = "show_failover_drill", tag = "status",
+    responses((status = 200, description = "The report; `null` if there has been no drill", body = Option<Report>))
+)]
+pub(crate) async fn last_drill(caller: Caller) -> Reply<Option<Report>> {
+    caller.reply(failover_drill::last).await
 }

@@ -1,9 +1,11 @@
 //! Failover readiness metrics.
 
 use admin_ops::judge::readiness::{NodeState, Report, State};
+use admin_ops::recovery::failover_drill::{self, Verdict};
+use admin_ops::state::status::ClusterState;
 use prometheus_client::registry::Registry;
 
-use super::many;
+use super::{flag, many, one};
 
 pub(super) fn register(to: &mut Registry, report: &Report) {
     let states = report.resources.iter().map(|resource| {
@@ -25,4 +27,24 @@ pub(super) fn register(to: &mut Registry, report: &Report) {
     });
     let help = "The nodes that could not take over a resource because of a defect; always 1";
     many(to, "systole_resource_node_not_ready", help, defects);
+}
+
+/// These metrics are absent until there has been a failover drill.
+pub(super) fn register_drill(to: &mut Registry, cluster: &ClusterState) {
+    let Some(report) = failover_drill::summary_of(&cluster.cib) else { return };
+
+    let age_s = u32::try_from(cluster.now.seconds.saturating_sub(report.ended_s()).max(0))
+        .unwrap_or(u32::MAX);
+    one(
+        to,
+        "systole_drill_age_seconds",
+        "The time since the last failover drill ended",
+        age_s.into(),
+    );
+
+    let has_passed = flag(report.verdict == Verdict::Passed);
+    one(to, "systole_drill_passed", "Whether the last failover drill has passed", has_passed);
+
+    let help = "Whether a service, the fencing or the set of nodes has changed since the last failover drill";
+    one(to, "systole_drill_outdated", help, flag(!report.outdated_by.is_empty()));
 }

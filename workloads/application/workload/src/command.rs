@@ -51,7 +51,7 @@ impl Order {
 
     fn task(&self) -> Task {
         let call = Call {
-            agent: "container",
+            agent: "container".into(),
             action: COMMAND,
             parameters: self.params.clone(),
             timeout_s: self.agent_timeout_s(),

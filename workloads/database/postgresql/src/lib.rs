@@ -18,6 +18,7 @@ mod config;
 mod control;
 mod diagnosis;
 mod directory;
+mod drill_client;
 mod feedback;
 mod former;
 mod histories;
@@ -56,6 +57,7 @@ mod untrusted;
 mod wal;
 mod watchdog;
 
+use cib_model::drill_client::WATCH;
 use cib_model::not_ready::CHECK;
 use database_replication::names;
 use metadata::METADATA;
@@ -64,7 +66,7 @@ use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 /// `ocf:systole:postgresql`.
 pub const AGENT: Agent =
-    Agent { metadata: &METADATA, internal: &["supervise", "survey", CHECK], act };
+    Agent { metadata: &METADATA, internal: &["supervise", "survey", WATCH, CHECK], act };
 
 fn act(context: &Context, action: &str) -> Result<(), Failure> {
     match action {
@@ -77,6 +79,7 @@ fn act(context: &Context, action: &str) -> Result<(), Failure> {
         CHECK => actions::check_host(context),
         "validate-all" => actions::validate(context),
         "supervise" => supervisor::run().map_err(|error| Failure::generic(format!("{error:#}"))),
+        WATCH => drill_client::watch(context),
         "survey" => {
             match context.variable(&format!("OCF_RESKEY_{}", names::QUESTION)) {
                 Some(names::ACCOUNT) => questions::renew_account(context)?,

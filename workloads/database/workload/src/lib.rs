@@ -19,11 +19,13 @@ mod sites;
 mod switchover;
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use cib_store::Requester;
 use cib_xml::Doc;
 use crm_api::secret::{Change, Place};
 use crm_procedures::kinds::Reader;
+use crm_procedures::kinds::failover_drill::Writer;
 use crm_procedures::needs::Needs;
 use crm_procedures::replicated::Replicated;
 use crm_procedures::workload::{Access, AccountSurvey, Preflight, Replication, Workload};
@@ -111,6 +113,35 @@ impl Replication for Postgresql {
 
     fn foresee(&self, cib: &Doc, service: &Replicated, survivors: &BTreeSet<&str>) -> Survival {
         database::read(cib, service).foresee(survivors)
+    }
+
+    fn has_switchover(&self) -> bool {
+        true
+    }
+
+    fn writer(&self, cib: &Doc, service: &Replicated, address: Option<IpAddr>) -> Option<Writer> {
+        let database = database::read(cib, service);
+        if service.parameters.get("follow").is_some() {
+            return None;
+        }
+
+        let hosts = match address {
+            Some(address) => vec![address.to_string()],
+            None => database.reports.values().map(|report| report.details.host.clone()).collect(),
+        };
+        let given =
+            service.parameters.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+        // This names the resource, and gives the call its secrets.
+        let owner = (cib_model::container::BUNDLE.to_owned(), service.id.clone());
+
+        Some(Writer {
+            agent: "postgresql".to_owned(),
+            parameters: given.chain([owner]).collect(),
+            hosts,
+            nodes: service.running.clone(),
+            place: "the large objects of the role systole_replication in the database postgres"
+                .to_owned(),
+        })
     }
 
     fn interrupted_by<'a>(&self, attribute: &'a str, value: &str) -> Option<&'a str> {

@@ -112,7 +112,7 @@ impl Replication for Volumes {
         let unknown = names.keys().map(|id| ((*id).to_owned(), unreadable.clone())).collect();
         let names = serde_json::to_string(&names).expect("it consists of strings");
         let call = Call {
-            agent: AGENT,
+            agent: AGENT.into(),
             action: OBSERVE,
             parameters: vec![(OBSERVED.to_owned(), names)],
             timeout_s: OBSERVE_TIMEOUT_S,

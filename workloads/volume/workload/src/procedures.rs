@@ -76,7 +76,7 @@ impl Jobs {
         let task = |(node, job): (&str, Job)| {
             let json = serde_json::to_string(&job).expect("all keys are strings");
             let call = Call {
-                agent: crate::AGENT,
+                agent: crate::AGENT.into(),
                 action: job::ACTION,
                 parameters: vec![(job::PARAMETER.to_owned(), json)],
                 timeout_s: limit_s(&job),

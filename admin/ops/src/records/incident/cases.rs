@@ -6,8 +6,8 @@ use cib_model::base_name;
 use cib_model::crash_loop::CrashLoop;
 use crm_history::Reason;
 use crm_history::incident::{
-    Active, CRASH_LOOP, CRASH_LOOP_END, Event, HOST, Kind, Operation, SECOND_COPY, SERVE,
-    UncleanExit,
+    Active, CRASH_LOOP, CRASH_LOOP_END, DRILL_STEP, Event, HOST, Kind, Operation, SECOND_COPY,
+    SERVE, UncleanExit,
 };
 use crm_procedures::kinds::drill;
 
@@ -19,6 +19,9 @@ use super::{Interruption, LogExcerpt, Role};
 const STALLED_MS: u64 = 300_000;
 /// A resource that fails again within this time continues its incident.
 const RELAPSE_MS: u64 = 60_000;
+/// The fault of a drill's step comes within this time, even if a person causes it. The mark of the step's end is lost if
+/// the DC fails at that moment.
+const DRILL_STEP_MAX_MS: u64 = 900_000;
 
 /// The facts of one incident.
 #[derive(Default)]
@@ -27,6 +30,8 @@ pub(super) struct Case<'a> {
     pub(super) last_ms: u64,
     /// Whether the first of `failures` is the cause, rather than the first of `nodes`.
     pub(super) is_of_resource: bool,
+    /// Whether it began in a step of a failover drill, on a node that the step was about.
+    pub(super) is_in_drill: bool,
     pub(super) nodes: Vec<NodeFault<'a>>,
     /// Failed operations with their end times.
     pub(super) failures: Vec<(u64, &'a Operation)>,
@@ -256,10 +261,19 @@ pub(super) fn of<'a>(events: &'a [Event], services: &Services<'_>) -> Vec<Case<'
     let mut cases = Cases::default();
     let mut losses = losses::of(events).into_iter().peekable();
     for (ix, event) in events.iter().enumerate() {
+        if let Kind::Operation(op) = &event.kind
+            && op.marks_drill()
+        {
+            cases.drill_step = (op.action == DRILL_STEP).then_some((event.at_ms, &*op.node));
+            continue;
+        }
+
+        let known = cases.all.len();
         while let Some(loss) = losses.next_if(|loss| loss.event == ix) {
             cases.lost(loss);
         }
         cases.add(event, services);
+        cases.mark_as_drill(known, event.at_ms);
         cases.note_sign_of_life(event);
     }
     events.iter().for_each(|event| cases.add_output(event));
@@ -275,9 +289,22 @@ struct Cases<'a> {
     worked_ms: Option<u64>,
     /// The time and node of each resource's stop outside of an incident, until its next start.
     planned_stops: BTreeMap<&'a str, (u64, &'a str)>,
+    /// The time and the nodes of the drill's step in progress.
+    drill_step: Option<(u64, &'a str)>,
 }
 
 impl<'a> Cases<'a> {
+    /// Marks those of the cases from the position `first` on that the drill's step explains.
+    fn mark_as_drill(&mut self, first: usize, at_ms: u64) {
+        let Some((began_ms, nodes)) = self.drill_step else { return };
+        if at_ms.abs_diff(began_ms) > DRILL_STEP_MAX_MS {
+            return;
+        }
+        for case in &mut self.all[first..] {
+            case.is_in_drill = nodes.split(' ').any(|node| case.involves(node));
+        }
+    }
+
     fn note_sign_of_life(&mut self, event: &Event) {
         let is_of_member = !matches!(event.kind, Kind::Restarted { .. } | Kind::Output { .. });
         if is_of_member && !self.inquorate.contains(&&event.author) {

@@ -40,7 +40,8 @@ pub(super) fn of(
         state,
         summary: summary(case, &cause.text, &resources, downtime),
         cause,
-        is_drill: !case.is_of_resource && case.nodes.first().is_some_and(NodeFault::is_drill),
+        is_drill: case.is_in_drill
+            || (!case.is_of_resource && case.nodes.first().is_some_and(NodeFault::is_drill)),
         downtime_ms: total_ms(&noticed),
         downtime_min_ms,
         downtime_max_ms,

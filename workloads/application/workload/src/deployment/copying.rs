@@ -112,7 +112,7 @@ impl Copying {
         };
         let json = serde_json::to_string(&job).expect("all keys are strings");
         let call = Call {
-            agent: "container",
+            agent: "container".into(),
             action: copy::ACTION,
             parameters: vec![(copy::PARAMETER.to_owned(), json)],
             timeout_s: if step == copy::Step::Copy { COPY_S } else { JOB_S },

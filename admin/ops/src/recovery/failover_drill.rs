@@ -1,0 +1,398 @@
+//! `systole drill`: previews a failover drill, has the cluster carry it out, and reads its report.
+
+mod html;
+mod report;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use common_text::{command, single_line};
+use crm_api::inquiry::HostQuestion;
+use crm_health::ClusterState;
+use crm_health::drill::NoPlan;
+use crm_health::status::Status;
+use crm_procedures::guard::Objection;
+use crm_procedures::kinds::failover_drill::{self, Event, Method, Plan, STEPS_MAX, foresight};
+use crm_procedures::kinds::{Work, drill};
+use crm_procedures::observation::Observation;
+use crm_procedures::{Progress, edit};
+use crm_service::{Code, Severity};
+use serde::Serialize;
+use workloads_list::FailoverDrill;
+
+pub use self::report::{Client, Entry, Report, Step, Verdict, last, summary_of};
+use crate::judge::readiness;
+use crate::records::incident::duration;
+use crate::shared::edit::no_such;
+use crate::state::{inquiry, procedure_list};
+use crate::writing::disruption::{self, DisruptionPolicy};
+use crate::writing::procedure::{self, Follower};
+use crate::{Cluster, ErrorKind};
+
+pub use crm_health::drill::Scope;
+
+/// A server with much memory needs minutes to boot.
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(900);
+pub const TIMEOUT_MAX: Duration = Duration::from_secs(failover_drill::TIMEOUT_MAX_S);
+
+/// The start of the clients, their steady end, and the writes of the record.
+const STEP_OVERHEAD_MS: u64 = 5000;
+/// For a node that has had no drill. The estimate says so.
+const ASSUMED_BOOT_MS: u64 = 120_000;
+
+/// The problems that a drill reports as the result of the step that they concern.
+const FINDINGS: [Code; 7] = [
+    Code::NoFailover,
+    Code::NoSuccessor,
+    Code::HostNotReady,
+    Code::CannotFence,
+    Code::FencingReduced,
+    Code::FencingUnchecked,
+    Code::FailoverRestricted,
+];
+
+/// What a drill would do.
+#[derive(Clone, Debug, Serialize)]
+pub struct Preview {
+    pub steps: Vec<PlannedStep>,
+    /// How the services are used, as sentences.
+    pub clients: Vec<String>,
+    /// What the drill leaves out.
+    pub remarks: Vec<String>,
+    /// The sum over all steps, of which most interrupt only one service.
+    pub downtime_ms: u64,
+    /// Whether some operation has never been measured, so that the downtime is longer.
+    pub is_minimum: bool,
+    /// An estimate for the whole drill.
+    pub duration_ms: u64,
+    /// The nodes that are restarted.
+    pub restarts: Vec<String>,
+    #[serde(skip)]
+    plan: Plan,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct PlannedStep {
+    pub title: String,
+    /// The downtime by the forecast; `None` if the step would not be caused.
+    pub forecast_ms: Option<u64>,
+    pub is_minimum: bool,
+    /// Why it would not be caused.
+    pub reason: Option<String>,
+}
+
+/// Checks that a drill may begin, and draws up its plan.
+///
+/// # Errors
+/// If the cluster is not healthy, if holds or limits speak against a step, or if there is nothing to try.
+pub fn preview(
+    cluster: &mut Cluster,
+    scope: &Scope,
+    policy: DisruptionPolicy,
+) -> anyhow::Result<Preview> {
+    cluster.ensure_live()?;
+    cluster.require_protocol(crm_api::inquiry::SINCE)?;
+    let state = readiness::read(cluster)?;
+    ensure_healthy(&state, policy)?;
+
+    let hosts =
+        inquiry::hosts(cluster, HostQuestion { wants_listeners: true, ..HostQuestion::default() })?;
+    if hosts.silent.iter().any(|(_, silence)| *silence == crm_api::inquiry::Silence::EarlierRelease)
+    {
+        return Err(ErrorKind::Refused
+            .error("a drill needs this release on all nodes: finish the upgrade first"));
+    }
+    let listeners = BTreeMap::from_iter(
+        hosts.answers.into_iter().map(|(node, answer)| (node, answer.listeners)),
+    );
+
+    let plan =
+        crm_health::drill::plan(&state, scope, &listeners).map_err(|why| no_plan(scope, &why))?;
+    if plan.events.is_empty() {
+        let why = if plan.remarks.is_empty() {
+            "No service runs on a single node.".to_owned()
+        } else {
+            plan.remarks.join(" ")
+        };
+        return Err(ErrorKind::Refused.error(format!("there is nothing to try. {why}")));
+    }
+
+    let seen = crm_health::guard::observe(workloads_list::ALL, &state.facts);
+    let preview = Preview::of(plan, &seen);
+    ensure_unguarded(&preview, &seen, policy)?;
+    Ok(preview)
+}
+
+fn ensure_healthy(state: &ClusterState, policy: DisruptionPolicy) -> anyhow::Result<()> {
+    let health = Status::of(state).health;
+    let stands_in_the_way = |severity: Severity| match severity {
+        Severity::Critical => true,
+        Severity::Unknown | Severity::Warning => !policy.is_forced(),
+        Severity::Notice => false,
+    };
+
+    let mut problems = health.problems.iter().filter(|problem| !FINDINGS.contains(&problem.code));
+    let Some(problem) = problems.find(|problem| stands_in_the_way(problem.severity)) else {
+        return Ok(());
+    };
+
+    let is_forceable = problem.severity != Severity::Critical;
+    let force = if is_forceable { ", or use --force" } else { "" };
+    Err(ErrorKind::Refused.error(format!(
+        "a drill needs a healthy cluster. {} {} See 'systole health' for all problems{force}",
+        problem.cause, problem.remedy
+    )))
+}
+
+/// The DC asks the guard before each step. Asking now keeps the drill from stopping halfway for a hold that exists already.
+fn ensure_unguarded(
+    preview: &Preview,
+    seen: &Observation<'_>,
+    policy: DisruptionPolicy,
+) -> anyhow::Result<()> {
+    let plan = &preview.plan;
+    let mut objections = Vec::new();
+    for (event, step) in plan.events.iter().zip(&preview.steps) {
+        if step.reason.is_none()
+            && let Some(disruption) = foresight::disruption(plan, seen, event)
+        {
+            objections.extend(seen.guard.objections(&disruption));
+        }
+
+        objections.retain(|objection: &Objection| {
+            let is_overridden = policy.is_forced() && objection.yields_to_force();
+            !objection.is_brief() && !is_overridden
+        });
+        if !objections.is_empty() {
+            return Err(disruption::refusal(&objections)
+                .context(format!("the drill has a step in which {}", step.title)));
+        }
+    }
+    Ok(())
+}
+
+fn no_plan(scope: &Scope, why: &NoPlan) -> anyhow::Error {
+    match why {
+        NoPlan::NoSuchService => no_such(format!(
+            "there is no managed service '{}' that runs on a single node; see 'systole status'",
+            scope.service.as_deref().unwrap_or_default()
+        )),
+        NoPlan::NoSuchNode => no_such(format!(
+            "there is no node '{}'; see 'systole node list'",
+            scope.node.as_deref().unwrap_or_default()
+        )),
+        NoPlan::TooLarge(count) => ErrorKind::Refused.error(format!(
+            "the drill would have {count} steps, but the limit is {STEPS_MAX}: limit it with --service or --node"
+        )),
+    }
+}
+
+impl Preview {
+    fn of(plan: Plan, seen: &Observation<'_>) -> Preview {
+        let mut steps: Vec<PlannedStep> = Vec::new();
+        let mut duration_ms = 0;
+        let mut restarts = Vec::new();
+
+        for (position, event) in plan.events.iter().enumerate() {
+            let mut step = PlannedStep {
+                title: plan.title(event),
+                forecast_ms: None,
+                is_minimum: false,
+                reason: None,
+            };
+            match expectation(&plan, seen, position) {
+                Some(Ok(expected)) => {
+                    step.forecast_ms = Some(expected.downtime_ms);
+                    step.is_minimum = expected.is_minimum;
+                    duration_ms += expected.downtime_ms + STEP_OVERHEAD_MS;
+                    for node in expected.lost {
+                        duration_ms += boot_ms(seen, &node);
+                        if !restarts.contains(&node) {
+                            restarts.push(node);
+                        }
+                    }
+                }
+                Some(Err(reason)) => step.reason = Some(reason),
+                None => step.reason = Some("it will not have left".to_owned()),
+            }
+            steps.push(step);
+        }
+
+        Preview {
+            clients: clients(&plan),
+            remarks: plan.remarks.clone(),
+            downtime_ms: steps.iter().filter_map(|step| step.forecast_ms).sum(),
+            is_minimum: steps.iter().any(|step| step.is_minimum),
+            duration_ms,
+            restarts,
+            steps,
+            plan,
+        }
+    }
+
+    /// The question before the drill begins.
+    pub fn question(&self) -> String {
+        let restarts = if self.restarts.is_empty() {
+            String::new()
+        } else {
+            format!(", and restart {}", self.restarts.join(" and "))
+        };
+        format!(
+            "Interrupt the services for {} in all{restarts}?",
+            report::forecast_text(self.downtime_ms, self.is_minimum)
+        )
+    }
+}
+
+/// The forecast for the event at this position. A return is taken to last as long as the way there; `None` if there is
+/// no such way.
+fn expectation(
+    plan: &Plan,
+    seen: &Observation<'_>,
+    position: usize,
+) -> Option<Result<crm_procedures::guard::Expectation, String>> {
+    let event = &plan.events[position];
+    let is_return =
+        |service: &str, to: &String| plan.unit(service).is_some_and(|unit| unit.home == *to);
+    let Event::Move { service, to } = event else {
+        return Some(foresight::expectation(plan, seen, event));
+    };
+    if !is_return(service, to) {
+        return Some(foresight::expectation(plan, seen, event));
+    }
+
+    let is_way_there = |other: &&Event| matches!(other, Event::Move { service: own, to } if own == service && !is_return(own, to));
+    let ways = plan.events[..position].iter().filter(is_way_there);
+    ways.map(|way| foresight::expectation(plan, seen, way)).find(Result::is_ok)
+}
+
+/// The time from a fence until the node has rejoined.
+fn boot_ms(seen: &Observation<'_>, node: &str) -> u64 {
+    let last = edit::node_attribute(&seen.facts.cib, node, drill::ATTRIBUTE)
+        .and_then(drill::DrillResult::split);
+    match last {
+        Some((_, drill::DrillResult::Passed { fenced_after, back_after })) => {
+            u64::try_from((fenced_after + back_after).as_millis()).unwrap_or(ASSUMED_BOOT_MS)
+        }
+        _ => ASSUMED_BOOT_MS,
+    }
+}
+
+fn clients(plan: &Plan) -> Vec<String> {
+    let is_moved = |name: &String| {
+        plan.events
+            .iter()
+            .any(|event| matches!(event, Event::Move { service, .. } if service == name))
+    };
+
+    let mut sentences = Vec::new();
+    for name in plan.units.iter().map(|unit| &unit.name).filter(|name| is_moved(name)) {
+        let methods = Vec::from_iter(
+            plan.probes
+                .iter()
+                .filter(|probe| probe.service.as_ref() == Some(name))
+                .map(|probe| &probe.method),
+        );
+        if methods.is_empty() {
+            sentences.push(format!(
+                "{name} has no address or published port, so only its agent is asked."
+            ));
+            continue;
+        }
+
+        let titles = Vec::from_iter(methods.iter().map(|method| method.title()));
+        sentences.push(format!("{name} is measured by {}.", titles.join(" and ")));
+        for method in methods {
+            if let Method::Commits(writer) = method {
+                sentences.push(format!(
+                    "They write only {}, which are removed afterwards.",
+                    writer.place
+                ));
+            }
+        }
+    }
+
+    if plan.probes.iter().any(|probe| probe.service.is_none()) {
+        sentences.push(
+            "Your command is run again and again during each step, as root on one of the nodes."
+                .to_owned(),
+        );
+    }
+    sentences
+}
+
+impl fmt::Display for Preview {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let width = self.steps.iter().map(|step| step.title.chars().count()).max().unwrap_or(0);
+        writeln!(f, "{:width$}    forecast", "step")?;
+        for step in &self.steps {
+            let forecast = match (step.forecast_ms, &step.reason) {
+                (Some(ms), _) => report::forecast_text(ms, step.is_minimum),
+                (None, reason) => format!("NOT CAUSED: {}", reason.as_deref().unwrap_or_default()),
+            };
+            writeln!(f, "{}", single_line(&format!("{:width$}    {forecast}", step.title)))?;
+        }
+
+        writeln!(f)?;
+        for sentence in self.clients.iter().chain(&self.remarks) {
+            writeln!(f, "{}", single_line(sentence))?;
+        }
+        if !self.restarts.is_empty() {
+            writeln!(
+                f,
+                "The drill goes on if this command's node is restarted. For the result, then run {}.",
+                command!("systole drill report")
+            )?;
+        }
+        write!(
+            f,
+            "The downtime adds up to {}, and the drill takes about {}.",
+            report::forecast_text(self.downtime_ms, self.is_minimum),
+            duration(self.duration_ms.next_multiple_of(1000)).replace(".0 s", " s")
+        )
+    }
+}
+
+/// Carries the drill out, and returns its report. A drill that has not passed is no error.
+///
+/// # Errors
+/// If it is refused or ends before its first step, or if the connection is lost, in which case it continues.
+pub fn run(
+    cluster: &mut Cluster,
+    preview: Preview,
+    policy: DisruptionPolicy,
+    mut on_step: impl FnMut(&str),
+) -> anyhow::Result<Report> {
+    let earlier = failover_drill::report::Report::read(&cluster.cib()?);
+
+    // A person may take ten minutes for a step, on top of its own time limit.
+    let timeout = Duration::from_secs(preview.plan.timeout_s) * 2;
+    let follower = Follower { timeout, ..Follower::to_the_end(&mut on_step) };
+    let ended =
+        procedure::run(cluster, Work::new(FailoverDrill::new(preview.plan)), policy, follower);
+
+    let Ok(cib) = cluster.cib() else { return Err(ended.err().unwrap_or_else(no_report)) };
+    if failover_drill::report::Report::read(&cib) == earlier {
+        return Err(ended.err().unwrap_or_else(no_report));
+    }
+    last(cluster)?.ok_or_else(no_report)
+}
+
+fn no_report() -> anyhow::Error {
+    anyhow::anyhow!("the drill has ended without a report; see 'systole procedure list'")
+}
+
+/// Makes the drill in progress stop and put the services back. Returns whether there was one.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn cancel(cluster: &mut Cluster) -> anyhow::Result<bool> {
+    let is_it =
+        |progress: &Progress| progress.kind == failover_drill::KIND && !progress.state.has_ended();
+    let Some(progress) = procedure_list::all(cluster)?.into_iter().find(is_it) else {
+        return Ok(false);
+    };
+    procedure::order(cluster, &crm_api::ProcedureOrder::Cancel(progress.id))?;
+    Ok(true)
+}

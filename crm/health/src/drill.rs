@@ -1,0 +1,365 @@
+//! Draws up the plan of a failover drill. The DC carries it out: see [`crm_procedures::kinds::failover_drill`].
+//!
+//! The gentle steps come first, and take each service to each node that may have to run it, and back. A hard drill goes
+//! on with kills, with a test of each node's fencing while it is drained, and with the failures of the active nodes.
+
+mod probes;
+mod units;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_model::known_agents::{self, AgentKind};
+use crm_api::inquiry::Listener;
+use crm_procedures::edit;
+use crm_procedures::guard::{Loss, Scenario};
+use crm_procedures::kinds::drill::{DrillResult, WATCHDOG_ATTRIBUTE};
+use crm_procedures::kinds::failover_drill::{
+    Event, Method, PROBES_MAX, Plan, Probe, STEPS_MAX, Unit,
+};
+use crm_scheduler::overview::{NodeSort, RscView};
+
+use self::units::Members;
+use crate::failover::{Candidate, Survey};
+use crate::guard::expectation;
+use crate::names::joined;
+use crate::state::ClusterState;
+
+/// What the user has asked for.
+#[derive(Clone, Debug, Default)]
+pub struct Scope {
+    /// The id of a resource or the name of a service. The drill is then about all that runs together with it.
+    pub service: Option<String>,
+    /// Only moves from and to this node, and only its failure.
+    pub node: Option<String>,
+    pub is_hard: bool,
+    /// Adds the steps that need a person.
+    pub is_guided: bool,
+    /// The user's own test.
+    pub command: Option<String>,
+    pub timeout_s: u64,
+}
+
+/// Why there is no plan.
+#[derive(Debug, PartialEq, Eq)]
+pub enum NoPlan {
+    /// The service of the scope does not exist, is not running, or runs on several nodes.
+    NoSuchService,
+    NoSuchNode,
+    /// With the number of steps.
+    TooLarge(usize),
+}
+
+/// `listeners` has the listening sockets of each node that has answered.
+///
+/// # Errors
+/// See [`NoPlan`].
+pub fn plan(
+    cluster: &ClusterState,
+    scope: &Scope,
+    listeners: &BTreeMap<String, Vec<Listener>>,
+) -> Result<Plan, NoPlan> {
+    static NO_RESULTS: crm_readiness::Results = crm_readiness::Results::new();
+    let survey = Survey::new(&cluster.view, cluster.checks.as_ref().unwrap_or(&NO_RESULTS));
+    let all = units::of(cluster, &survey);
+
+    if scope
+        .node
+        .as_ref()
+        .is_some_and(|name| !cluster.view.nodes.iter().any(|node| *node.name == **name))
+    {
+        return Err(NoPlan::NoSuchNode);
+    }
+    let is_named = |members: &&Members| {
+        scope.service.as_ref().is_none_or(|name| members.is_called(&survey, name))
+    };
+    let chosen = Vec::from_iter(all.iter().filter(is_named));
+    if scope.service.is_some() && chosen.is_empty() {
+        return Err(NoPlan::NoSuchService);
+    }
+
+    let mut planner = Planner { cluster, survey: &survey, scope, all: &all, plan: Plan::default() };
+    let victims = planner.victims(&chosen);
+
+    // The failure of a node also hits the services that the user has not named.
+    let displaced = displaced(cluster, &victims);
+    let is_hit = |members: &Members| {
+        let Unit { home, services, .. } = &members.unit;
+        victims.contains(home) || services.iter().any(|service| displaced.contains(service))
+    };
+    let is_chosen = |members: &Members| chosen.iter().any(|own| own.unit == members.unit);
+    let tested = Vec::from_iter(all.iter().filter(|members| is_chosen(members) || is_hit(members)));
+
+    for members in &tested {
+        planner.add_moves(members);
+    }
+    if scope.is_hard {
+        for members in &chosen {
+            planner.add_kills(members);
+        }
+    }
+    if !victims.is_empty() {
+        planner.add_node_failures(&victims);
+    }
+    planner.add_probes(&tested, listeners);
+
+    let mut plan = planner.plan;
+    if plan.events.len() > STEPS_MAX {
+        return Err(NoPlan::TooLarge(plan.events.len()));
+    }
+    plan.units = all.into_iter().map(|members| members.unit).collect();
+    plan.timeout_s = scope.timeout_s;
+    Ok(plan)
+}
+
+/// The services that move when one of these nodes goes down. Those of other nodes may make room for its own.
+fn displaced(cluster: &ClusterState, victims: &BTreeSet<String>) -> BTreeSet<String> {
+    let mut services = BTreeSet::new();
+    for node in victims {
+        let drain = Scenario::Change(edit::standby(&cluster.cib, node, true));
+        let loss = Scenario::Loss { node: node.clone(), loss: Loss::SwitchedOff };
+
+        for scenario in [drain, loss] {
+            let expectation = expectation::of(cluster, &scenario).unwrap_or_default();
+            services.extend(expectation.successors.into_keys());
+        }
+    }
+    services
+}
+
+struct Planner<'a> {
+    cluster: &'a ClusterState,
+    survey: &'a Survey<'a>,
+    scope: &'a Scope,
+    all: &'a [Members],
+    plan: Plan,
+}
+
+impl Planner<'_> {
+    fn is_in_scope(&self, node: &str) -> bool {
+        self.scope.node.as_ref().is_none_or(|own| own == node)
+    }
+
+    fn cluster_nodes(&self) -> Vec<String> {
+        let nodes = self.cluster.view.nodes.iter().filter(|node| self.cluster.is_online(node));
+        nodes.map(|node| node.name.to_string()).collect()
+    }
+
+    /// The cluster nodes that are to fail.
+    fn victims(&self, chosen: &[&Members]) -> BTreeSet<String> {
+        if !self.scope.is_hard && !self.scope.is_guided {
+            return BTreeSet::new();
+        }
+
+        let is_active = |node: &String| chosen.iter().any(|members| members.unit.home == *node);
+        let nodes = self.cluster_nodes().into_iter();
+        nodes
+            .filter(|node| self.is_in_scope(node) && (is_active(node) || self.scope.node.is_some()))
+            .collect()
+    }
+
+    /// The other nodes that the configuration allows for all of a unit. One that has a defect is among them.
+    fn targets(&self, members: &Members) -> Vec<String> {
+        let (view, survey) = (&self.cluster.view, self.survey);
+        let barred = members.unit.switches.as_ref().map(|id| {
+            crate::failover::promotion::barred(
+                view,
+                id,
+                crate::failover::promotion::Occasion::Switchover,
+            )
+        });
+
+        let mut targets = Vec::new();
+        for node in survey.nodes() {
+            let name = &*view.nodes[node].name;
+            let is_allowed = |at: &usize| {
+                let service = &survey.services[*at];
+                let has_instance =
+                    !view.resources[service.top].promotable || service.nodes.contains(&node);
+                has_instance && !matches!(survey.candidate(*at, node), Candidate::Excluded(_))
+            };
+            let is_replica_barred = members.unit.switches.as_ref().is_some_and(|id| {
+                self.cluster.service(id).is_some_and(|service| !service.may_lead(name))
+                    || barred.as_ref().is_some_and(|barred| barred.contains_key(name))
+            });
+
+            let is_other_guest =
+                view.nodes[node].sort == NodeSort::Guest && !members.is_on_guest(survey);
+            if name != members.unit.home
+                && !view.nodes[node].standby
+                && !is_replica_barred
+                && !is_other_guest
+                && members.services.iter().all(is_allowed)
+            {
+                targets.push(name.to_owned());
+            }
+        }
+        targets
+    }
+
+    fn add_moves(&mut self, members: &Members) {
+        let Unit { name, home, .. } = &members.unit;
+        let mut targets = self.targets(members);
+        if targets.is_empty() {
+            self.plan
+                .remarks
+                .push(format!("{name} is not moved, because no other node may run it."));
+        }
+
+        targets.retain(|node| self.is_in_scope(node) || self.is_in_scope(home));
+        if !targets.is_empty() {
+            targets.push(home.clone());
+        }
+        self.plan
+            .events
+            .extend(targets.into_iter().map(|to| Event::Move { service: name.clone(), to }));
+    }
+
+    fn add_return(&mut self, node: &str) {
+        for Unit { name, home, .. } in self.all.iter().map(|members| &members.unit) {
+            if home == node {
+                self.plan.events.push(Event::Move { service: name.clone(), to: home.clone() });
+            }
+        }
+    }
+
+    fn add_kills(&mut self, members: &Members) {
+        let Unit { name: service, home, .. } = &members.unit;
+        if !self.is_in_scope(home) || !self.cluster_nodes().contains(home) {
+            return;
+        }
+
+        let mut unkillable = Vec::new();
+        for at in &members.services {
+            let own = &self.survey.services[*at];
+            let rsc = &self.cluster.view.resources[own.placed[0]];
+            if self.cluster.view.resources[own.top].promotable {
+                continue;
+            }
+
+            match has_main_process(rsc) {
+                Some(true) => {
+                    self.plan.events.push(Event::Kill {
+                        service: service.clone(),
+                        name: own.name.to_owned(),
+                        resource: rsc.id.to_string(),
+                        node: home.clone(),
+                    });
+                    // With a migration-threshold of 1, it comes back elsewhere.
+                    if rsc.ban_after == 1 {
+                        self.plan
+                            .events
+                            .push(Event::Move { service: service.clone(), to: home.clone() });
+                    }
+                }
+                Some(false) => {}
+                None => unkillable.push(own.name.to_owned()),
+            }
+        }
+
+        if !unkillable.is_empty() {
+            let names = joined(&unkillable, "or");
+            self.plan.remarks.push(format!(
+                "The drill does not kill {names}: the agent does not name a process."
+            ));
+        }
+    }
+
+    fn add_node_failures(&mut self, victims: &BTreeSet<String>) {
+        let nodes = self.cluster_nodes();
+        let devices = self.cluster.view.top.iter().map(|ix| &self.cluster.view.resources[*ix].def);
+        let devices = devices.filter(|def| def.class.as_deref() == Some("stonith"));
+        self.plan.devices = devices.map(|def| def.id.to_string()).collect();
+
+        // In a pair, the node that is cut off may be the one that fences. The nodes without services come first, so
+        // that a broken device is found at no cost.
+        let is_whole = self.scope.service.is_none() && self.scope.node.is_none();
+        let mut tested = Vec::from_iter(
+            nodes.iter().filter(|node| is_whole || nodes.len() == 2 || victims.contains(*node)),
+        );
+        tested.sort_by_key(|node| victims.contains(*node));
+
+        for node in tested {
+            self.plan.events.push(Event::FenceTest { node: node.clone() });
+            if self.needs_watchdog_test(node) {
+                self.plan.events.push(Event::WatchdogTest { node: node.clone() });
+            }
+            self.add_return(node);
+        }
+
+        for node in victims {
+            let mut failures = Vec::new();
+            if self.scope.is_hard {
+                failures.push(Event::PowerOff { node: node.clone() });
+                if !self.cluster.is_on_corosync {
+                    failures.push(Event::CutOff { node: node.clone() });
+                }
+            }
+            if self.scope.is_guided {
+                failures.push(Event::PullCables { node: node.clone() });
+                failures.push(Event::PullCords { node: node.clone() });
+            }
+
+            for failure in failures {
+                self.plan.events.push(failure);
+                self.add_return(node);
+            }
+        }
+
+        if self.cluster.model.unfencing {
+            let remark = "A node that is fenced by its storage does not restart by itself. The drill waits until you restart it.";
+            self.plan.remarks.push(remark.to_owned());
+        }
+        if self.scope.is_hard && self.cluster.is_on_corosync {
+            let remark = "No node is cut off, because Corosync carries the cluster's traffic. Pull a cable with --guided.";
+            self.plan.remarks.push(remark.to_owned());
+        }
+    }
+
+    /// A watchdog has one drill. Its hardware does not change as a BMC's address or password does.
+    fn needs_watchdog_test(&self, node: &String) -> bool {
+        let is_armed = self
+            .cluster
+            .prospects
+            .as_ref()
+            .is_some_and(|prospects| prospects.with_watchdog.contains(node));
+        let last = edit::node_attribute(&self.cluster.cib, node, WATCHDOG_ATTRIBUTE)
+            .and_then(DrillResult::split);
+        is_armed && last.is_none_or(|(_, result)| matches!(result, DrillResult::Failed(_)))
+    }
+
+    fn add_probes(&mut self, tested: &[&Members], listeners: &BTreeMap<String, Vec<Listener>>) {
+        if let Some(command) = &self.scope.command {
+            self.plan
+                .probes
+                .push(Probe { service: None, method: Method::Command(command.clone()) });
+        }
+
+        for members in tested {
+            let name = &members.unit.name;
+            let methods = probes::of(self.cluster, self.survey, members, listeners);
+            if self.plan.probes.len() + methods.len() > PROBES_MAX {
+                self.plan.remarks.push(format!(
+                    "{name} has no client, because a drill has at most {PROBES_MAX}."
+                ));
+                continue;
+            }
+            self.plan.probes.extend(
+                methods.into_iter().map(|method| Probe { service: Some(name.clone()), method }),
+            );
+        }
+    }
+}
+
+/// Whether the daemon watches a process of this resource; `None` if it may have one that the daemon does not know.
+fn has_main_process(rsc: &RscView) -> Option<bool> {
+    let agent = rsc.def.agent.as_deref().unwrap_or_default();
+    if rsc.def.class.as_deref() == Some("systemd") {
+        return Some(cib_model::unit_name(agent).ends_with(".service"));
+    }
+
+    match known_agents::of(&rsc.def).kind {
+        AgentKind::Container(_) | AgentKind::Process(_) => Some(true),
+        AgentKind::Other | AgentKind::Server | AgentKind::VirtualMachine => None,
+        _ => Some(false),
+    }
+}

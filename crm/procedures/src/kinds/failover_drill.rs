@@ -1,0 +1,360 @@
+//! A failover drill: for each step it takes the forecast, causes the event, measures what clients see, and waits until
+//! the cluster is redundant again.
+//!
+//! ```text
+//!  New ─► TryingClients ─► Choosing ─► StartingClients ─► Noticing ─► Recovering ─► Measuring ─► Settling
+//!                           │   ▲                                                                   │
+//!             no step left  │   └───────────────────────────────────────────────────────────────────┘
+//!                           ▼
+//!       any surprise ─► Returning ─► Collecting ─► Confirming ─► Ended
+//! ```
+//!
+//! `steps` has the first row, and `ending` the second.
+//!
+//! Invariants:
+//! - no event is caused for which the forecast says that a service stays down or loses data, or does not know;
+//! - a node fails only after a fence has really restarted it, and each of its services has run on its successor;
+//! - every way to the end removes the constraints and the standby, and clears the failures that the drill has caused;
+//! - the ending never fails or exceeds a time limit, because the engine would then drop the record with work left to do.
+
+mod clients;
+mod ending;
+pub mod foresight;
+mod pins;
+mod plan;
+pub mod report;
+mod steps;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cib_store::{Operation, Target};
+use cib_xml::Doc;
+use crm_api::Request;
+use membership_base::Feature;
+use serde::{Deserialize, Serialize};
+
+use self::clients::Round;
+pub use self::plan::{Event, Method, PROBES_MAX, Placed, Plan, Probe, STEPS_MAX, Unit, Writer};
+use self::report::{Report, StepResult};
+use super::{Drill, Stored, write};
+use crate::claims::Claims;
+use crate::edit;
+use crate::guard::Expectation;
+use crate::observation::Observation;
+use crate::pause::Pause;
+use crate::redundancy::Redundancy;
+use crate::step::{Action, Age, Cause, Failure, Kind, Step};
+use crate::task::Task;
+
+/// The name and the tag of this kind.
+pub const KIND: &str = "failover-drill";
+/// The longest time limit of a plan. A DC takes a record that has not advanced for an hour to be abandoned.
+pub const TIMEOUT_MAX_S: u64 = 1800;
+/// Maximum number of entries in the timeline of a step.
+const TIMELINE_MAX: usize = 16;
+
+/// A workload's own way to change the primary of a replicated service.
+pub trait Switch: Stored {
+    fn to(service: &str, node: &str) -> Self;
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FailoverDrill<S> {
+    plan: Plan,
+    phase: Phase,
+    /// The position in the plan of the next event.
+    next: usize,
+    /// The step in progress, whose result is the last one of the report.
+    course: Option<Course>,
+    /// Another kind that is doing a part of the work.
+    part: Option<Part<S>>,
+    round: Option<Round>,
+    /// The positions of the probes whose clients were served before the first step.
+    usable: BTreeSet<usize>,
+    report: Report,
+    before: Before,
+    /// The names of the units that a step has interrupted.
+    touched: BTreeSet<String>,
+    /// How often each resource has been cleaned up on each node since the step began.
+    cleanups: BTreeMap<String, u8>,
+    /// The DC's wall clock at the latest action. The report has the time that the drill has taken until then.
+    acted_ms: u64,
+}
+
+/// The cluster as the drill has found it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Before {
+    online: BTreeSet<String>,
+    redundancy: Redundancy,
+    failures: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Phase {
+    New,
+    TryingClients,
+    Choosing,
+    StartingClients,
+    /// The fault is on its way, or a person is.
+    Noticing,
+    Recovering,
+    Measuring,
+    Settling,
+    Returning(ending::Way),
+    /// Waits for the clients of a step that has not passed.
+    Collecting,
+    /// All clients try once more, and remove what they have written.
+    Confirming,
+    Ended,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Course {
+    event: Event,
+    expectation: Expectation,
+    /// The ring, and the time since the drill began, when the event was caused or noticed.
+    ring: u64,
+    caused_at_ms: u64,
+    earlier_fences: Vec<crm_fencer::OperationId>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Part<S> {
+    Switch(S),
+    Fence(Box<Drill>),
+}
+
+impl<S: Switch> Part<S> {
+    fn kind(&mut self) -> &mut dyn Kind {
+        match self {
+            Part::Switch(switch) => switch,
+            Part::Fence(drill) => &mut **drill,
+        }
+    }
+}
+
+impl<S: Switch> FailoverDrill<S> {
+    pub fn new(plan: Plan) -> FailoverDrill<S> {
+        FailoverDrill {
+            plan,
+            phase: Phase::New,
+            next: 0,
+            course: None,
+            part: None,
+            round: None,
+            usable: BTreeSet::new(),
+            report: Report::default(),
+            before: Before::default(),
+            touched: BTreeSet::new(),
+            cleanups: BTreeMap::new(),
+            acted_ms: 0,
+        }
+    }
+
+    /// Advances the drill's clock. Call before any action.
+    ///
+    /// The age misses the time in which there was no DC, so the wall clock is preferred while it is plausible.
+    fn tick(&mut self, seen: &Observation<'_>, age: Age) {
+        let aged_ms = u64::try_from(age.elapsed.as_millis()).unwrap_or(u64::MAX);
+        let by_wall_ms = seen.facts.now_ms.saturating_sub(self.acted_ms);
+        let do_clocks_agree = cib_model::clock_offset::spread_s(seen.facts.cib.root()) == 0;
+        let is_plausible = by_wall_ms <= aged_ms.saturating_add(self.plan.timeout_s * 1000);
+
+        let elapsed_ms =
+            if do_clocks_agree && is_plausible { by_wall_ms.max(aged_ms) } else { aged_ms };
+        self.report.took_ms = self.report.took_ms.saturating_add(elapsed_ms);
+        self.acted_ms = seen.facts.now_ms;
+    }
+
+    /// Adds the note of an action to the timeline of the step.
+    fn log(&mut self, step: &Step) {
+        let at_ms = self.report.took_ms;
+        if let Step::Act(action) = step
+            && let Some(result) = self.result()
+            && result.timeline.len() < TIMELINE_MAX
+        {
+            result.timeline.push((at_ms, action.note.clone()));
+        }
+    }
+
+    /// The result of the step in progress.
+    fn result(&mut self) -> Option<&mut StepResult> {
+        self.course.as_ref().and(self.report.steps.last_mut())
+    }
+
+    /// The id for the next round of clients. Each has an action of its own, and so another time.
+    fn round_id(&self) -> String {
+        format!("{}-{}", self.report.began_s, self.report.took_ms)
+    }
+
+    /// A round in which each of these clients tries once, from another node than that of its service if possible.
+    fn single_round(&self, seen: &Observation<'_>, slots: impl Iterator<Item = usize>) -> Round {
+        let mut clients = BTreeMap::new();
+        for slot in slots {
+            let probe = &self.plan.probes[slot];
+            let unit = probe.service.as_deref().and_then(|name| self.plan.unit(name));
+            let avoided = [unit.and_then(|unit| unit.node(seen)), None];
+            if let Some(node) = clients::node_for(seen, &probe.method, &BTreeSet::new(), avoided) {
+                clients.insert(slot, node);
+            }
+        }
+        Round::once(self.round_id(), clients)
+    }
+
+    /// Puts the clients' measurements into the result of the step.
+    fn record_measurements(&mut self, seen: &Observation<'_>) {
+        let Some(round) = self.round.take() else { return };
+        let mut clients = Vec::new();
+        for (slot, finding) in round.findings(seen) {
+            if let (Some(probe), Ok(measurement)) = (self.plan.probes.get(slot), finding) {
+                clients.push(report::ClientResult {
+                    service: probe.service.clone(),
+                    title: probe.method.title(),
+                    node: round.clients[&slot].clone(),
+                    measurement,
+                });
+            }
+        }
+
+        let longest = clients.iter().map(|client| client.measurement.downtime_ms()).max();
+        if let Some(result) = self.result() {
+            result.downtime_ms = longest.or(result.downtime_ms);
+            result.clients = clients;
+        }
+    }
+
+    /// The next cleanup of a failure that the drill may have caused, or a wait for the effect of the last one.
+    ///
+    /// Each gets two tries: a request is lost with its DC, but a resource that keeps failing must keep its fail count.
+    fn clean_up(&mut self, seen: &Observation<'_>, age: Age) -> Option<Step> {
+        const TRIES_MAX: u8 = 2;
+        const EFFECT_S: u64 = 10;
+
+        let touched = Vec::from_iter(self.touched.iter().filter_map(|name| self.plan.unit(name)));
+        let lost = self.course.as_ref().map(|course| &course.expectation.lost);
+        let is_node_down = lost.is_some_and(|lost| !lost.is_empty());
+
+        for failure in &seen.failures {
+            let is_own = is_node_down || touched.iter().any(|unit| unit.contains(&failure.lineage));
+            if !is_own || self.before.failures.contains(&failure.id) {
+                continue;
+            }
+
+            let tries =
+                self.cleanups.entry(format!("{} {}", failure.resource, failure.node)).or_default();
+            if *tries > 0 && age.elapsed.as_secs() < EFFECT_S {
+                return Some(Step::wait(2 * EFFECT_S, "a failure was not cleared"));
+            }
+            if *tries < TRIES_MAX {
+                *tries += 1;
+                let note =
+                    format!("Clearing the failure of {} on {}", failure.resource, failure.node);
+                let node = Some(failure.node.clone());
+                let request =
+                    Request::ForgetResource { node, resource: Some(failure.resource.clone()) };
+                return Some(Action::new(note).request(request).into());
+            }
+        }
+        None
+    }
+
+    fn has_root_programs(&self) -> bool {
+        let mut methods = self.plan.probes.iter().map(|probe| &probe.method);
+        methods.any(|method| matches!(method, Method::Commits(_) | Method::Command(_)))
+    }
+}
+
+impl<S: Switch> Stored for FailoverDrill<S> {
+    const TAG: &'static str = KIND;
+}
+
+impl<S: Switch> Kind for FailoverDrill<S> {
+    fn name(&self) -> &'static str {
+        KIND
+    }
+
+    fn title(&self) -> String {
+        "failover drill".to_owned()
+    }
+
+    fn claims(&self) -> Claims {
+        let taken_down = self.plan.events.iter().filter(|event| event.takes_node_down());
+        Claims {
+            nodes: taken_down.map(|event| event.node().to_owned()).collect(),
+            ..Claims::exclusive()
+        }
+    }
+
+    /// Even a gentle step can end in a fence, if a stop fails.
+    fn rights(&self, cib: &Doc) -> Result<Vec<Request>, Failure> {
+        let mut requests = Vec::new();
+        for (_, node) in cib_model::node_names(cib.root()) {
+            requests.extend(Drill::new(node, 0).rights(cib)?);
+        }
+
+        for unit in &self.plan.units {
+            for resource in &unit.resources {
+                requests.push(write(Pause::on_node(&resource.id, &unit.home, super::NEVER).begin));
+            }
+            if let Some(id) = &unit.switches {
+                requests.extend(S::to(id, &unit.home).rights(cib)?);
+            }
+        }
+
+        // Whoever may add a resource can have any program run as root anyway.
+        if self.has_root_programs() {
+            let id = edit::free_id(cib, "systole-drill-client");
+            let agent =
+                [("id", &*id), ("class", "ocf"), ("provider", "systole"), ("type", "process")];
+            let xml = Doc::with_attrs("primitive", &agent).to_compact_xml();
+            requests.push(write(Operation::Create {
+                target: Target::Section("resources".to_owned()),
+                xml,
+            }));
+        }
+        Ok(requests)
+    }
+
+    fn feature(&self) -> Option<Feature> {
+        Some(Feature::FAILOVER_DRILLS)
+    }
+
+    fn is_new(&self) -> bool {
+        self.phase == Phase::New
+    }
+
+    fn ordered_by(&mut self, user: &str) {
+        // A client must not supply any state of its own.
+        *self = FailoverDrill::new(std::mem::take(&mut self.plan));
+        self.report.user = user.to_owned();
+    }
+
+    fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+        let Plan { events, probes, timeout_s, .. } = &self.plan;
+        if events.len() > STEPS_MAX || probes.len() > PROBES_MAX || *timeout_s > TIMEOUT_MAX_S {
+            return Err(Cause::Invalid.because("the plan of the drill is too large"));
+        }
+
+        self.tick(seen, age);
+        let step = self.advance(seen, age)?;
+        self.log(&step);
+        Ok(step)
+    }
+
+    fn undo(
+        &mut self,
+        seen: &Observation<'_>,
+        age: Age,
+        failure: &Failure,
+    ) -> Result<Step, Failure> {
+        let idle_ms = seen.facts.now_ms.saturating_sub(self.acted_ms);
+        self.tick(seen, age);
+        let step = self.end(seen, age, Some(failure), idle_ms);
+        self.log(&step);
+        Ok(step)
+    }
+
+    fn tasks(&self) -> Vec<Task> {
+        self.round.iter().flat_map(|round| round.tasks(&self.plan)).collect()
+    }
+}

@@ -1,0 +1,419 @@
+//! The way back, after the last step or after a surprise: the original placement, and nothing left behind.
+//!
+//! Each wait here gives up by itself and goes on. The engine's own time limits and its guard would end the procedure
+//! instead, and leave the constraints in place.
+
+use std::collections::BTreeSet;
+
+use crm_api::Request;
+use crm_api::drill::Order;
+use serde::{Deserialize, Serialize};
+
+use super::clients::FIRST_ANSWERS_S;
+use super::plan::{Event, Method, Unit};
+use super::report::{StepResult, Verdict};
+use super::{FailoverDrill, Part, Phase, Switch, foresight, pins};
+use crate::edit;
+use crate::guard::BRIEF_WAIT_S;
+use crate::guard::Objection;
+use crate::observation::Observation;
+use crate::step::{Action, Age, Cause, Failure, Step};
+
+/// How long a fault that has been ordered may take to show.
+const EFFECT_S: u64 = 10;
+/// How long the ending waits while a node is missing that the drill has not taken down. Its recovery is not ours to
+/// wait for, and the drill's claim keeps the operator from other planned work.
+const FOREIGN_FAULT_S: u64 = 60;
+/// How long clients may need once their services are back where they worked before.
+const GRACE_S: u64 = 10;
+/// After so long without an action, as in a restored backup, the placement of that time means nothing any more.
+const ABANDONED_MS: u64 = 3_600_000;
+
+/// The state of the return.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Way {
+    /// A fault may be on its way.
+    expects_fault: bool,
+    /// The nodes that the drill has taken down, and that should come back.
+    awaited: BTreeSet<String>,
+    /// The units whose move home has been tried.
+    tried: BTreeSet<String>,
+    /// The unit that is being moved.
+    moving: Option<String>,
+    /// The part has failed, or belongs to the step that has.
+    undoes_part: Option<Failure>,
+}
+
+/// A wait that never fails; `None` once its time is up.
+fn patiently(age: Age, limit_s: u64) -> Option<Step> {
+    (age.elapsed.as_secs() < limit_s).then(|| Step::wait(u64::MAX, "it did not end"))
+}
+
+impl<S: Switch> FailoverDrill<S> {
+    /// `idle_ms` is the time since the latest action.
+    pub(super) fn end(
+        &mut self,
+        seen: &Observation<'_>,
+        age: Age,
+        failure: Option<&Failure>,
+        idle_ms: u64,
+    ) -> Step {
+        match self.phase.clone() {
+            Phase::Returning(way) => self.return_home(seen, age, way),
+            Phase::Collecting => self.collect(seen, age),
+            Phase::Confirming => self.conclude(seen, age),
+            Phase::Ended => {
+                let wait = patiently(age, BRIEF_WAIT_S).filter(|_| !seen.is_idle());
+                wait.unwrap_or_else(|| Step::Done(self.whereabouts(seen)))
+            }
+            _ => self.turn_back(seen, failure, idle_ms),
+        }
+    }
+
+    /// Records the failure, and lifts the ban at once: it may be all that keeps a service from running.
+    fn turn_back(
+        &mut self,
+        seen: &Observation<'_>,
+        failure: Option<&Failure>,
+        idle_ms: u64,
+    ) -> Step {
+        let mut way = Way { expects_fault: self.phase == Phase::Noticing, ..Way::default() };
+        self.report.verdict = Verdict::Passed;
+        if let Some(failure) = failure {
+            self.record_failure(seen, failure);
+            way.undoes_part = Some(failure.clone());
+        }
+
+        // A node that has had its time, or whose fence has failed its test, is not waited for again.
+        let is_cancelled = failure.is_some_and(|failure| failure.cause == Cause::Cancelled);
+        let has_timed_out = failure.is_some_and(|failure| failure.cause == Cause::Timeout);
+        if let Some(course) = &self.course
+            && (is_cancelled || (course.event.is_node_failure() && !has_timed_out))
+        {
+            way.awaited.clone_from(&course.expectation.lost);
+        }
+        if idle_ms > ABANDONED_MS {
+            way.tried = self.plan.units.iter().map(|unit| unit.name.clone()).collect();
+            self.touched.clear();
+        }
+
+        self.phase = Phase::Returning(way);
+        let action =
+            Action::new(if failure.is_some() { "Stopping the drill" } else { "Ending the drill" });
+        if pins::exist(&seen.facts.cib) && idle_ms <= ABANDONED_MS {
+            return action.edit(self.gentle_pins(seen)).into();
+        }
+        action.edit(pins::remove()).into()
+    }
+
+    fn record_failure(&mut self, seen: &Observation<'_>, failure: &Failure) {
+        let verdict =
+            if failure.cause == Cause::Cancelled { Verdict::Interrupted } else { Verdict::Failed };
+        self.report.verdict = verdict;
+        self.report.reason = Some(failure.reason.clone());
+
+        let culprit = self
+            .unexpected_failure(seen)
+            .map(|failure| (failure.resource.clone(), failure.node.clone()));
+        let is_measured = self.phase == Phase::Measuring
+            && self.round.as_ref().is_some_and(|round| round.has_ended(seen));
+        if is_measured {
+            self.record_measurements(seen);
+        }
+        if self.course.is_none() {
+            self.round = None;
+        }
+
+        if let Some(result) = self.result() {
+            result.verdict = verdict;
+            result.reason =
+                Some(failure.reason.trim_start_matches("the drill failed: ").to_owned());
+            result.culprit = culprit;
+        }
+    }
+
+    /// Keeps what runs where it is. What does not run goes home, unless it has failed there.
+    fn gentle_pins(&self, seen: &Observation<'_>) -> cib_store::Operation {
+        pins::keeping(&self.plan, seen, |unit| {
+            let mut failures =
+                seen.failures.iter().filter(|failure| unit.contains(&failure.lineage));
+            let has_failed_at_home = failures.any(|failure| failure.node == unit.home);
+            unit.node(seen).or((!has_failed_at_home).then_some(&unit.home))
+        })
+    }
+
+    fn return_home(&mut self, seen: &Observation<'_>, age: Age, mut way: Way) -> Step {
+        let step = self
+            .follow_part(seen, age, &mut way)
+            .or_else(|| self.end_move(seen, age, &mut way))
+            .or_else(|| self.await_rest(seen, age, &way))
+            .or_else(|| self.clean_up(seen, age))
+            .or_else(|| self.await_nodes(seen, age, &way))
+            .or_else(|| self.move_home(seen, age, &mut way));
+        if let Some(step) = step {
+            way.expects_fault &= !matches!(step, Step::Act(_));
+            self.phase = Phase::Returning(way);
+            return step;
+        }
+
+        let whereabouts = self.whereabouts(seen);
+        let (took_ms, caused_at_ms) =
+            (self.report.took_ms, self.course.as_ref().map(|course| course.caused_at_ms));
+        if let Some(result) = self.result() {
+            result.aftermath = Some(whereabouts);
+
+            // The clients have ended unserved, or there are none.
+            if result.clients.is_empty()
+                || result.clients.iter().any(|client| client.measurement.unserved.is_some())
+            {
+                let is_outage = result.forecast.is_some()
+                    && result.verdict == Verdict::Failed
+                    && !result.event.takes_node_down();
+                result.downtime_ms =
+                    caused_at_ms.filter(|_| is_outage).map(|at_ms| took_ms.saturating_sub(at_ms));
+            }
+        }
+
+        if let Some(round) = &mut self.round {
+            round.finish(GRACE_S);
+        }
+        self.phase = Phase::Collecting;
+        Action::new("The cluster is at rest").request(Request::Drill(Order::StepEnds)).into()
+    }
+
+    /// Lets a switchover or a test of the fencing finish, or undoes it.
+    fn follow_part(&mut self, seen: &Observation<'_>, age: Age, way: &mut Way) -> Option<Step> {
+        let kind = self.part.as_mut()?.kind();
+        let step = match &way.undoes_part {
+            Some(_) if kind.is_new() => Ok(Step::Done(String::new())),
+            Some(failure) => kind.undo(seen, age, failure),
+            None => kind.step(seen, age),
+        };
+
+        let failure = match step {
+            Ok(Step::Act(mut action)) => {
+                match action.disruption.take().map(|what| seen.guard.objections(&what)) {
+                    Some(objections) if !objections.is_empty() => {
+                        if let Some(wait) = await_objections(age, &objections) {
+                            return Some(wait);
+                        }
+                        Some(Cause::Refused.because(crate::guard::listed(&objections)))
+                    }
+                    _ => return Some(Step::Act(action)),
+                }
+            }
+            Ok(Step::Wait { limit_s, failure } | Step::Stalled { limit_s, failure }) => {
+                if let Some(wait) = patiently(age, limit_s.max(BRIEF_WAIT_S)) {
+                    return Some(wait);
+                }
+                Some(failure)
+            }
+            Ok(Step::Done(_)) => None,
+            Err(failure) => Some(failure),
+        };
+
+        if let (Some(failure), None) = (failure, &way.undoes_part) {
+            let note = format!("The switchover has failed: {}", failure.reason);
+            way.undoes_part = Some(failure);
+            return Some(Action::new(note).into());
+        }
+
+        let note = match self.part.take() {
+            Some(Part::Fence(_)) => "The test of the fencing has ended",
+            _ => "The switchover has ended",
+        };
+        Some(Action::new(note).into())
+    }
+
+    /// Lifts the ban of a move home as soon as that has ended, has failed, or has lost its node.
+    fn end_move(&mut self, seen: &Observation<'_>, age: Age, way: &mut Way) -> Option<Step> {
+        let unit = self.plan.unit(way.moving.as_deref()?)?;
+        let is_working = unit.resources.iter().any(|resource| seen.busy.contains(&resource.id));
+        if is_working
+            && !seen.is_in_flux
+            && let Some(wait) = patiently(age, self.plan.timeout_s)
+        {
+            return Some(wait);
+        }
+
+        // An instance may become promotable only some seconds after the demotion.
+        let has_failed = seen
+            .failures
+            .iter()
+            .any(|failure| failure.node == unit.home && unit.contains(&failure.lineage));
+        if unit.node(seen).is_none()
+            && !has_failed
+            && seen.online.contains(&unit.home)
+            && let Some(wait) = patiently(age, BRIEF_WAIT_S)
+        {
+            return Some(wait);
+        }
+
+        let note = format!("The move of {} has ended", unit.name);
+        way.moving = None;
+        Some(Action::new(note).edit(self.gentle_pins(seen)).into())
+    }
+
+    fn await_rest(&self, seen: &Observation<'_>, age: Age, way: &Way) -> Option<Step> {
+        let is_unnoticed =
+            self.course.as_ref().is_some_and(|course| course.ring == seen.facts.ring);
+        if way.expects_fault
+            && is_unnoticed
+            && let Some(wait) = patiently(age, EFFECT_S)
+        {
+            return Some(wait);
+        }
+
+        let is_fencing =
+            seen.facts.fences.iter().any(|fence| fence.state == crm_fencer::State::Pending);
+        if seen.is_idle() && !is_fencing {
+            return None;
+        }
+        let has_foreign_fault =
+            self.before.online.difference(&seen.online).any(|node| !way.awaited.contains(node));
+        patiently(age, if has_foreign_fault { FOREIGN_FAULT_S } else { self.plan.timeout_s })
+    }
+
+    /// Waits for the nodes that the drill has taken down, and for the standbys on which a switchover depends.
+    fn await_nodes(&self, seen: &Observation<'_>, age: Age, way: &Way) -> Option<Step> {
+        if !way.awaited.is_subset(&seen.online) {
+            return patiently(age, self.plan.timeout_s);
+        }
+
+        let is_whole = self.before.online.is_subset(&seen.online);
+        let is_redundant = self.before.redundancy.missing_in(&seen.redundancy).is_none();
+        let has_work_left = self
+            .plan
+            .units
+            .iter()
+            .any(|unit| unit.switches.is_some() && Self::is_astray(seen, unit, way));
+        if is_whole && !is_redundant && has_work_left {
+            return patiently(age, self.plan.timeout_s);
+        }
+        None
+    }
+
+    /// Whether a unit runs away from a home that could take it.
+    fn is_astray(seen: &Observation<'_>, unit: &Unit, way: &Way) -> bool {
+        let is_elsewhere = unit.node(seen).is_some_and(|node| node != unit.home);
+        is_elsewhere && !way.tried.contains(&unit.name) && !seen.in_standby.contains(&unit.home)
+    }
+
+    fn move_home(&mut self, seen: &Observation<'_>, age: Age, way: &mut Way) -> Option<Step> {
+        if !seen.is_idle() {
+            return None;
+        }
+
+        for unit in self.plan.units.clone() {
+            let event = Event::Move { service: unit.name.clone(), to: unit.home.clone() };
+            if !self.touched.contains(&unit.name)
+                || !Self::is_astray(seen, &unit, way)
+                || foresight::expectation(&self.plan, seen, &event).is_err()
+            {
+                continue;
+            }
+
+            let disruption = foresight::disruption(&self.plan, seen, &event)?;
+            let objections = seen.guard.objections(&disruption);
+            if !objections.is_empty() {
+                match await_objections(age, &objections) {
+                    Some(wait) => return Some(wait),
+                    None => continue,
+                }
+            }
+
+            way.tried.insert(unit.name.clone());
+            way.moving = Some(unit.name.clone());
+            way.undoes_part = None;
+            return Some(self.move_unit(seen, &unit.name, &unit.home).into());
+        }
+        None
+    }
+
+    fn collect(&mut self, seen: &Observation<'_>, age: Age) -> Step {
+        if let Some(round) = &mut self.round
+            && !round.has_ended(seen)
+            && let Some(wait) = patiently(age, round.finish(GRACE_S))
+        {
+            return wait;
+        }
+
+        self.record_measurements(seen);
+        self.course = None;
+        self.round = Some(self.single_round(seen, self.usable.iter().copied()));
+        self.phase = Phase::Confirming;
+        Action::new("Trying the clients once more").into()
+    }
+
+    /// Stores the report, and removes the constraints.
+    fn conclude(&mut self, seen: &Observation<'_>, age: Age) -> Step {
+        if self.round.as_ref().is_some_and(|round| !round.has_ended(seen))
+            && let Some(wait) = patiently(age, FIRST_ANSWERS_S)
+        {
+            return wait;
+        }
+
+        let findings = self.round.take().map(|round| round.findings(seen)).unwrap_or_default();
+        for slot in &self.usable {
+            let method = &self.plan.probes[*slot].method;
+            let error = match findings.get(slot) {
+                Some(Ok(_)) => continue,
+                Some(Err(error)) => error.as_str(),
+                None => "its node did not answer",
+            };
+            self.report
+                .remarks
+                .push(format!("After the drill, {} failed: {error}.", method.title()));
+            if let Method::Commits(writer) = method {
+                self.report
+                    .remarks
+                    .push(format!("The next drill removes what is left of {}.", writer.place));
+            }
+        }
+
+        for event in self.plan.events.iter().skip(self.next) {
+            self.report.steps.push(StepResult::new(event, self.plan.title(event)));
+        }
+        self.phase = Phase::Ended;
+
+        // A drill that was refused or cancelled before it has done anything leaves the last result standing.
+        let has_result =
+            |step: &StepResult| step.forecast.is_some() || step.verdict == Verdict::NotCaused;
+        let report = if self.report.steps.iter().any(has_result) {
+            self.report.write()
+        } else {
+            edit::NOTHING
+        };
+        Action::new("Storing the result").edit(edit::all([pins::remove(), report])).into()
+    }
+
+    /// Where the units are that the drill has interrupted, as a clause.
+    fn whereabouts(&self, seen: &Observation<'_>) -> String {
+        let mut at_home = Vec::new();
+        let mut others = Vec::new();
+        for unit in self.plan.units.iter().filter(|unit| self.touched.contains(&unit.name)) {
+            let Unit { name, home, .. } = unit;
+            match unit.node(seen) {
+                Some(node) if node == home => at_home.push(format!("{name} is back on {home}")),
+                Some(node) => others.push(format!("{name} runs on {node}, and not on {home}")),
+                None => others.push(format!("{name} is not running")),
+            }
+        }
+        others.extend(
+            self.before.online.difference(&seen.online).map(|node| format!("{node} is not online")),
+        );
+
+        if !others.is_empty() {
+            others.join("; ")
+        } else if at_home.len() == 1 {
+            at_home.remove(0)
+        } else {
+            "all services run where they ran before".to_owned()
+        }
+    }
+}
+
+/// Waits for objections that usually pass within seconds; `None` if they stand.
+fn await_objections(age: Age, objections: &[Objection]) -> Option<Step> {
+    patiently(age, BRIEF_WAIT_S).filter(|_| objections.iter().all(Objection::is_brief))
+}

@@ -1,0 +1,61 @@
+//! Whether a step may be caused, and what it is expected to do. The client's preview and the DC both ask this.
+
+use super::pins;
+use super::plan::{Event, Plan};
+use crate::edit;
+use crate::guard::{Disruption, Expectation, Interruption, Loss, Scenario};
+use crate::kinds::NEVER;
+use crate::observation::Observation;
+use crate::pause::Pause;
+
+/// # Errors
+/// The reason why the event must not be caused: a service would stay down or lose data, or nobody can tell.
+pub fn expectation(
+    plan: &Plan,
+    seen: &Observation<'_>,
+    event: &Event,
+) -> Result<Expectation, String> {
+    let node = event.node().to_owned();
+    let scenario = match event {
+        Event::Move { service, to } => {
+            let unit = plan.unit(service).ok_or_else(|| format!("{service} is not known"))?;
+            Scenario::Change(pins::moving(plan, seen, unit, to))
+        }
+        Event::Kill { resource, .. } => Scenario::Crash { resource: resource.clone(), node },
+        Event::FenceTest { .. } | Event::WatchdogTest { .. } => {
+            Scenario::Change(edit::standby(&seen.facts.cib, &node, true))
+        }
+        Event::PowerOff { .. } => Scenario::Loss { node, loss: Loss::SwitchedOff },
+        Event::CutOff { .. } | Event::PullCables { .. } => {
+            Scenario::Loss { node, loss: Loss::CutOff }
+        }
+        Event::PullCords { .. } => Scenario::Loss { node, loss: Loss::LostPower },
+    };
+
+    let mut expectation = seen.guard.expectation(&scenario)?;
+    if matches!(event, Event::FenceTest { .. } | Event::WatchdogTest { .. }) {
+        expectation.lost.insert(event.node().to_owned());
+    }
+    Ok(expectation)
+}
+
+/// The planned work whose guards apply to an event.
+pub fn disruption(plan: &Plan, seen: &Observation<'_>, event: &Event) -> Option<Disruption> {
+    Some(match event {
+        Event::Move { service, to } => {
+            let unit = plan.unit(service)?;
+            match &unit.switches {
+                Some(id) => Disruption::Server {
+                    service: id.clone(),
+                    node: unit.node(seen)?.to_owned(),
+                    interruption: Interruption::Switchover,
+                },
+                None => Disruption::Change(pins::moving(plan, seen, unit, to)),
+            }
+        }
+        Event::Kill { name, .. } => {
+            Disruption::Change(Pause::of(edit::resource(&seen.facts.cib, name)?, NEVER).begin)
+        }
+        _ => Disruption::Drain { node: event.node().to_owned() },
+    })
+}

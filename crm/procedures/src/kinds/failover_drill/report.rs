@@ -1,0 +1,211 @@
+//! The result of the last failover drill, and its place in the CIB.
+//!
+//! It is a block of cluster options, so it survives the loss of all daemons, and is part of every backup. A field that is
+//! added after a release needs a default.
+
+use std::collections::BTreeSet;
+
+use cib_model::drill_client::Measurement;
+use cib_store::{Operation, Target};
+use cib_xml::{Doc, Node};
+use crm_readiness::Fingerprint;
+use serde::{Deserialize, Serialize};
+
+use super::plan::Event;
+use crate::edit;
+
+/// The id of the block.
+pub const BLOCK: &str = "systole-drill-report";
+const PAIR: &str = "systole-drill-report-result";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    pub user: String,
+    /// In seconds since the epoch.
+    pub began_s: i64,
+    pub took_ms: u64,
+    /// `Passed`, `Failed` or `Interrupted`.
+    pub verdict: Verdict,
+    /// Why it has not passed.
+    pub reason: Option<String>,
+    pub steps: Vec<StepResult>,
+    /// What it has left out, and what it could not put back, as sentences.
+    pub remarks: Vec<String>,
+    /// What the result depends on.
+    pub subjects: Vec<Subject>,
+    /// The cluster nodes at that time.
+    pub nodes: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Verdict {
+    Passed,
+    Failed,
+    /// The forecast spoke against the step.
+    NotCaused,
+    /// A user has cancelled it.
+    Interrupted,
+    /// The drill ended before the step.
+    #[default]
+    #[serde(other)]
+    NotReached,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepResult {
+    pub event: Event,
+    /// See [`Plan::title`](super::Plan::title).
+    pub title: String,
+    pub verdict: Verdict,
+    /// The downtime that the forecast gave just before the step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forecast: Option<Forecast>,
+    /// The longest interruption that a client saw. Without any `clients`, the time until the agents had done their work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub downtime_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clients: Vec<ClientResult>,
+    /// Why it has not passed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The resource and the node of a failed operation, whose log may say more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub culprit: Option<(String, String)>,
+    /// Where the services ran after a step that has not passed, as a clause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aftermath: Option<String>,
+    /// What the drill did and saw, each with the milliseconds since the drill began.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub timeline: Vec<(u64, String)>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forecast {
+    pub downtime_ms: u64,
+    /// Some operation has never been measured.
+    pub is_minimum: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientResult {
+    /// See [`Probe::service`](super::Probe::service).
+    pub service: Option<String>,
+    /// See [`Method::title`](super::Method::title).
+    pub title: String,
+    pub node: String,
+    pub measurement: Measurement,
+}
+
+/// A service or the fencing, as it was during the drill.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Subject {
+    pub name: String,
+    /// Top-level resources.
+    pub resources: Vec<String>,
+    definition: u64,
+    /// The primitive or bundle that clients use, and the longest time for which they were still not served after it had
+    /// started.
+    pub lag: Option<(String, u64)>,
+}
+
+impl StepResult {
+    pub(super) fn new(event: &Event, title: String) -> StepResult {
+        StepResult {
+            event: event.clone(),
+            title,
+            verdict: Verdict::NotReached,
+            forecast: None,
+            downtime_ms: None,
+            clients: Vec::new(),
+            reason: None,
+            culprit: None,
+            aftermath: None,
+            timeline: Vec::new(),
+        }
+    }
+}
+
+impl Subject {
+    pub(super) fn new(cib: &Doc, name: &str, resources: Vec<String>) -> Subject {
+        let definition = definition(cib, &resources);
+        Subject { name: name.to_owned(), resources, definition, lag: None }
+    }
+
+    /// Whether its resources are still configured as they were.
+    pub fn is_current(&self, cib: &Doc) -> bool {
+        definition(cib, &self.resources) == self.definition
+    }
+}
+
+/// Covers agents, parameters, members, images and ports. Meta-attributes change with every `resource disable`, and
+/// operations only set timers.
+fn definition(cib: &Doc, resources: &[String]) -> u64 {
+    let mut fingerprint = Fingerprint::new();
+    let mut left: Vec<Node<'_>> =
+        resources.iter().filter_map(|id| edit::resource(cib, id)).collect();
+
+    while let Some(element) = left.pop() {
+        if matches!(element.name(), "meta_attributes" | "operations") {
+            continue;
+        }
+
+        let attributes = element.attrs().filter(|(name, _)| !matches!(*name, "id" | "description"));
+        fingerprint.add(&[element.name()]);
+        for (name, value) in BTreeSet::from_iter(attributes) {
+            fingerprint.add(&[name, value]);
+        }
+        left.extend(element.children());
+    }
+    fingerprint.finish()
+}
+
+impl Report {
+    /// `None` if there was no drill, or if ACLs hide its report.
+    pub fn read(cib: &Doc) -> Option<Report> {
+        let options = cib_model::section(cib.root(), "crm_config")?;
+        let block = options.children().find(|block| block.attr("id") == Some(BLOCK))?;
+        serde_json::from_str(block.find_id(PAIR)?.attr("value")?).ok()
+    }
+
+    /// Replaces the previous report.
+    pub(super) fn write(&self) -> Operation {
+        let json = serde_json::to_string(self).expect("all keys are strings");
+        let mut doc = Doc::with_attrs("cluster_property_set", &[("id", BLOCK)]);
+        doc.append_with(doc.root_id(), "nvpair", &[("id", PAIR), ("name", PAIR), ("value", &json)]);
+
+        let xpath = format!("/cib/configuration/crm_config/*[@id='{BLOCK}']");
+        let target = Target::Section("crm_config".to_owned());
+        edit::all([
+            Operation::DeleteAll { xpath },
+            Operation::Create { target, xml: doc.to_compact_xml() },
+        ])
+    }
+
+    /// In seconds since the epoch.
+    pub fn ended_s(&self) -> i64 {
+        self.began_s.saturating_add((self.took_ms / 1000).cast_signed())
+    }
+
+    /// The changes since the drill that it has not tested, as clauses.
+    pub fn changes_since(&self, cib: &Doc) -> Vec<String> {
+        let mut changes = Vec::new();
+        for subject in self.subjects.iter().filter(|subject| !subject.is_current(cib)) {
+            if subject.resources.iter().any(|id| edit::resource(cib, id).is_some()) {
+                changes.push(format!("{} has changed", subject.name));
+            }
+        }
+        for node in cluster_nodes(cib).difference(&self.nodes) {
+            changes.push(format!("{node} was added"));
+        }
+        changes
+    }
+}
+
+pub(super) fn cluster_nodes(cib: &Doc) -> BTreeSet<String> {
+    let nodes = cib_model::section(cib.root(), "nodes").into_iter().flat_map(Node::children);
+    let members = nodes.filter(|node| node.attr("type") != Some("remote"));
+    members.filter_map(|node| node.attr("uname")).map(str::to_owned).collect()
+}
