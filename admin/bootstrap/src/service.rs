@@ -48,9 +48,6 @@ pub fn control(action: Action, quiet: bool) -> anyhow::Result<()> {
         Action::Enable => "enable",
         Action::Disable => "disable",
     };
-    if action != Action::Disable {
-        refuse_masks()?;
-    }
     if action == Action::Start {
         // After several failures in a row, systemd refuses even a start that would now succeed.
         let _ = Command::new("systemctl").args(["reset-failed", UNIT]).output();
@@ -66,18 +63,6 @@ pub fn control(action: Action, quiet: bool) -> anyhow::Result<()> {
          as a missing {CONF} or the kernel parameter 'nocluster'"
     );
     record_choice(action).with_context(|| format!("cannot update {CHOICE_FILE}"))
-}
-
-/// The daemon does not start while a unit with one of its old names is masked, but systemd would still enable it.
-fn refuse_masks() -> anyhow::Result<()> {
-    for unit in ["pacemaker.service", "corosync.service"] {
-        let state = Command::new("systemctl").args(["is-enabled", unit]).output();
-        ensure!(
-            !state.is_ok_and(|state| state.stdout.starts_with(b"masked")),
-            "the daemon cannot start while {unit} is masked; run 'systemctl unmask {unit}'"
-        );
-    }
-    Ok(())
 }
 
 /// Health reports a disabled unit, unless it was disabled with this command.

@@ -1,5 +1,4 @@
 //! Publishes as a node attribute that the daemon's unit does not start at boot, unless the operator has chosen that.
-//! Its value is the name of the unit whose mask prevents the start, or else `true`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,8 +12,6 @@ use crm_node::{Input, Observed};
 use crm_runner::Inputs;
 
 const UNIT: &str = "systole.service";
-/// The drop-ins of [`UNIT`] keep it from starting while one of these is masked.
-const OLD_UNITS: [&str; 2] = ["pacemaker.service", "corosync.service"];
 
 /// These change when the unit is enabled, disabled or masked in the usual way.
 const WATCHED: [&str; 3] =
@@ -29,7 +26,7 @@ pub(super) fn watch(inputs: Inputs) -> io::Result<()> {
     let poll = move || {
         // How another service manager starts the daemon is unknown.
         if !runs_as_unit() {
-            inputs.send_from_thread(observed(None));
+            inputs.send_from_thread(observed(false));
             return;
         }
 
@@ -40,8 +37,7 @@ pub(super) fn watch(inputs: Inputs) -> io::Result<()> {
             if seen != Some(changed) || read_at.elapsed() >= REREAD {
                 seen = Some(changed);
                 read_at = Instant::now();
-                let forgotten = is_forgotten().then_some("true");
-                inputs.send_from_thread(observed(masked_unit().or(forgotten)));
+                inputs.send_from_thread(observed(is_forgotten()));
             }
             thread::sleep(POLL);
         }
@@ -52,10 +48,6 @@ pub(super) fn watch(inputs: Inputs) -> io::Result<()> {
 fn runs_as_unit() -> bool {
     let groups = common_fs::read("/proc/self/cgroup").unwrap_or_default();
     groups.lines().any(|line| line.rsplit('/').next() == Some(UNIT))
-}
-
-fn masked_unit() -> Option<&'static str> {
-    OLD_UNITS.into_iter().find(|unit| Path::new("/etc/systemd/system").join(unit).is_symlink())
 }
 
 fn is_forgotten() -> bool {
@@ -70,11 +62,11 @@ fn is_forgotten() -> bool {
     !starts && !is_chosen
 }
 
-fn observed(value: Option<&str>) -> Input {
+fn observed(is_forgotten: bool) -> Input {
     // The prefix is the attribute's whole name.
     let mut values = BTreeMap::new();
-    if let Some(value) = value {
-        values.insert(String::new(), value.to_owned());
+    if is_forgotten {
+        values.insert(String::new(), "true".to_owned());
     }
     Input::Observed(vec![Observed { prefix: ATTRIBUTE, private: false, values }])
 }

@@ -86,13 +86,11 @@ fn each_name_controls_the_daemon_and_tells_its_state() {
 
 #[test]
 #[ignore = "needs root and packages"]
-fn a_mask_keeps_the_daemon_from_starting_but_not_from_being_upgraded() {
+fn a_masked_old_name_prevents_neither_an_upgrade_nor_a_start() {
     let cluster = configured("masked");
     run(&cluster, "systemctl enable --now pacemaker && systemctl mask pacemaker");
     let before = daemon(&cluster, "node1");
     let remedy = "systemctl unmask pacemaker.service";
-    cluster.wait("health reports it", || run(&cluster, "systole health; true").contains(remedy));
-    assert!(cluster.must_fail("node1", "cluster enable").contains(remedy));
 
     let said = run(&cluster, &format!("dpkg -i {}/systole_1.1-1_*.deb", debs().display()));
     assert!(said.contains(remedy), "{said}");
@@ -103,10 +101,9 @@ fn a_mask_keeps_the_daemon_from_starting_but_not_from_being_upgraded() {
     wait_all_are(&cluster, "active");
     run(&cluster, "systemctl stop pacemaker && ! systemctl is-active systole");
 
-    for name in ["pacemaker", "corosync", "--runtime pacemaker"] {
-        run(&cluster, &format!("systemctl mask {name} && ! systemctl start systole"));
-        run(&cluster, &format!("! systemctl is-active systole && systemctl unmask {name}"));
-    }
+    // Sites mask these names to keep the old stack down.
+    run(&cluster, "systemctl mask pacemaker corosync && systemctl start systole");
+    cluster.wait_formed();
 }
 
 #[test]

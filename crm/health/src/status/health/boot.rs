@@ -9,15 +9,11 @@ use super::{Code, Problem, Remedy};
 pub(super) fn problems(view: &Overview) -> Vec<Problem> {
     let mut found = Vec::new();
     for node in view.nodes.iter().filter(|node| node.online) {
-        let attribute = node.attrs.iter().find(|(name, _)| **name == *at_boot::ATTRIBUTE);
-        let Some((_, value)) = attribute else { continue };
-
-        let name = &node.name;
-        if value.ends_with(".service") {
-            found.push(masked(name, value));
+        if !node.attrs.iter().any(|(name, _)| **name == *at_boot::ATTRIBUTE) {
             continue;
         }
 
+        let name = &node.name;
         let cause =
             format!("The cluster does not start when {name} boots, such as after a power cut");
         let enable = command!("systole cluster enable");
@@ -27,11 +23,4 @@ pub(super) fn problems(view: &Overview) -> Vec<Problem> {
         found.push(Problem::new(Code::NotStartedAtBoot, cause, remedy).on(name));
     }
     found
-}
-
-fn masked(node: &str, unit: &str) -> Problem {
-    let cause = format!("The cluster cannot start or restart on {node}, because {unit} is masked");
-    let unmask = command!("systemctl unmask {}", unit);
-    let remedy = Remedy::repair(format!("Run {unmask} on {node}"));
-    Problem::new(Code::NotStartedAtBoot, cause, remedy).on(node)
 }
