@@ -401,6 +401,7 @@ impl Fencer {
         // A member is neither off nor missing.
         self.off.retain(|(node, _)| !members.contains(node));
         self.rivalries.retain(|node, _| !members.contains(node));
+        self.outdate_probes(|node| members.contains(node));
         self.commands.forget_queries(|node| members.contains(node));
         self.withdraw_for_missing(|record| members.contains(&record.target));
         self.recall(|record| members.contains(&record.target), Target::MayHaveRebooted);

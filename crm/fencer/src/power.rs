@@ -105,9 +105,14 @@ impl Fencer {
         self.running.retain(
             |_, purpose| !matches!(purpose, RunFor::Power { target, .. } if nodes.contains(target)),
         );
+        self.outdate_probes(|node| nodes.contains(node));
+    }
+
+    /// The probes of a race that has ended must not prolong the next one.
+    pub(crate) fn outdate_probes(&mut self, has_returned: impl Fn(&String) -> bool) {
         for purpose in self.running.values_mut() {
             if let RunFor::Contact { target, is_outdated, .. } = purpose {
-                *is_outdated |= nodes.contains(target);
+                *is_outdated |= has_returned(target);
             }
         }
     }
