@@ -84,7 +84,7 @@ fn starts_and_their_failures_outlast_cleanups_and_restarts() {
     cluster.sh("node1", "touch /run/app.conf").unwrap();
     start_on_first(&cluster, "app", "ocf:site:own port=80");
     wait_for_forecast(&cluster, "app", "unknown", None);
-    assert!(said(&cluster, "check").contains("systole resource move"));
+    assert!(said(&cluster, "check").contains("so run 'systole drill'"));
     cluster.must("node1", "readiness");
 
     try_on_second(&cluster);
