@@ -107,7 +107,8 @@ fn after_crash(cluster: &ClusterState, resource: &str, node: &str) -> Result<Mod
 
 /// What the DC would do about a model in which no node is lost.
 fn of_plan(forecast: &Forecast<'_>, model: Model) -> Result<Expectation, String> {
-    let (cluster, survey) = (forecast.cluster, &forecast.survey);
+    let cluster = forecast.cluster;
+    let survey = &forecast.survey;
     let plan = schedule_model(Arc::new(model), cluster.now, PlanFlags::for_live_cluster(), 0);
     let changes = plan.summary().to_vec();
     let transition = plan.into_transition();

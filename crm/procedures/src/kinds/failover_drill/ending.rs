@@ -415,5 +415,8 @@ impl<S: Switch> FailoverDrill<S> {
 
 /// Waits for objections that usually pass within seconds; `None` if they stand.
 fn await_objections(age: Age, objections: &[Objection]) -> Option<Step> {
-    patiently(age, BRIEF_WAIT_S).filter(|_| objections.iter().all(Objection::is_brief))
+    if !objections.iter().all(Objection::is_brief) {
+        return None;
+    }
+    patiently(age, BRIEF_WAIT_S)
 }

@@ -108,7 +108,7 @@ impl<S: Switch> FailoverDrill<S> {
     }
 
     fn ensure_no_surprise(&self, seen: &Observation<'_>) -> Result<(), Failure> {
-        let caused = self.course.as_ref().filter(|_| self.phase != Phase::StartingClients);
+        let caused = if self.phase == Phase::StartingClients { None } else { self.course.as_ref() };
         let is_expected =
             |node: &String| caused.is_some_and(|course| course.expectation.lost.contains(node));
         if let Some(node) =
