@@ -1,13 +1,21 @@
 //! `systole cluster start`, `enable` and `disable`.
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use admin_bootstrap::files::local_node_name;
 use admin_bootstrap::service::{self, Action};
+use admin_ops::state::status;
+use admin_ops::state::status::health::Code;
 use anyhow::{Context, ensure};
 use clap::Args;
 
+use crate::session::Session;
 use crate::{note, print_done};
+
+/// A running daemon looks at its unit every two seconds. The rest is for a busy host.
+const NOTICE_TIME: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args)]
 pub(crate) struct Service {
@@ -24,6 +32,12 @@ fn refuse_all(all: bool) -> anyhow::Result<()> {
 pub(super) fn run(action: Action, args: &Service, json: bool) -> anyhow::Result<()> {
     refuse_all(args.all)?;
     service::control(action, json)?;
+    if action != Action::Start
+        && let Ok(mut session) = Session::connect(json)
+    {
+        wait_until_choice_is_noticed(&mut session);
+    }
+
     let (keyword, text) = outcome(action);
     print_done(json, keyword, &[&local_node_name()], text);
     Ok(())
@@ -49,6 +63,24 @@ pub(super) fn apply(action: Action, json: bool) -> anyhow::Result<()> {
     service::control(action, json)?;
     progress!(json, "{}", outcome(action).1);
     Ok(())
+}
+
+/// Waits until the local daemon knows that its unit was enabled or disabled. Until then, health would ask for the
+/// command that has just been run.
+pub(super) fn wait_until_choice_is_noticed(session: &mut Session) {
+    let node = local_node_name();
+    let until = Instant::now() + NOTICE_TIME;
+
+    while Instant::now() < until {
+        let Ok(status) = status::of(session) else { return };
+        let is_reported = status.health.problems.iter().any(|problem| {
+            problem.code == Code::NotStartedAtBoot && problem.subject.nodes.contains(&node)
+        });
+        if !is_reported {
+            return;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }
 
 pub(super) fn check_host(json: bool) -> anyhow::Result<()> {

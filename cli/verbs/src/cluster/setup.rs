@@ -178,6 +178,7 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     test_devices(&mut session)?;
     watchdog::warn_of_power_loss(&mut session);
     pair::state_recovery_time(&mut session);
+    service::wait_until_choice_is_noticed(&mut session);
     report_health(&mut session, &verb.name, local_node)?;
     offer_drills(&mut session, local_node)?;
     pair::offer_margin(&mut session, can_ask(json))?;

@@ -129,6 +129,10 @@ fn health_reports_a_node_that_does_not_start_at_boot_unless_that_is_chosen() {
     cluster.wait("the choice is revoked", || cluster.sh("node1", is_revoked).is_ok());
     run(&cluster, "systemctl disable systole");
     cluster.wait("it is reported again", is_reported);
+
+    // The remedy has taken effect when its command returns.
+    let said = run(&cluster, "systole cluster enable; systole health --json; true");
+    assert!(!said.contains("not-started-at-boot"), "{said}");
 }
 
 /// Turns the package into one with the units of release 0.5.0, whose old names were aliases.
