@@ -4,7 +4,7 @@ use cib_model::{INFINITY, Role};
 use crm_graph::{NodeSet, Stake, Stakes};
 
 use super::Assigned;
-use crate::base::{NodeIx, NodeKind, RscFlags, RscIx, Variant};
+use crate::base::{ActionFlags, ActionIx, NodeIx, NodeKind, Rsc, RscFlags, RscIx, Variant, task};
 
 impl Assigned {
     /// The nodes that could take each service. Call this before the assignment, which narrows them to the chosen ones.
@@ -21,6 +21,7 @@ impl Assigned {
         all
     }
 
+    /// Call this once the actions are ordered, so that it is known which starts are blocked.
     pub(crate) fn stakes(&self) -> Stakes {
         let members = self.members();
         let name = |node: &NodeIx| (self[*node].name.to_string(), 0);
@@ -35,7 +36,7 @@ impl Assigned {
             let leader = self.leading_primitive(top);
             let serves = |node: NodeIx| match self[top].variant {
                 Variant::Clone => is_promotable && self.is_promoted_on(top, node),
-                _ => self[leader].assigned_node() == Some(node),
+                _ => self.final_node(&self[leader]) == Some(node),
             };
 
             let promotable = is_promotable.then(|| self[leader].def.id.to_string());
@@ -45,13 +46,28 @@ impl Assigned {
 
         // As for `priority-fencing-delay`, a promoted instance counts one more.
         for rsc in self.rscs.iter().filter(|rsc| rsc.children.is_empty() && rsc.priority != 0) {
-            let host = members.iter().position(|node| rsc.assigned_node() == Some(*node));
+            let host = members.iter().position(|node| self.final_node(rsc) == Some(*node));
             if let Some((_, sum)) = host.map(|position| &mut stakes.nodes[position]) {
                 let bonus = i32::from(rsc.next_role == Role::Promoted);
                 *sum = sum.saturating_add(rsc.priority).saturating_add(bonus);
             }
         }
         stakes
+    }
+
+    /// Where a primitive runs once the plan is complete. One whose start is blocked runs nowhere, and the next plan may
+    /// assign it to another node.
+    fn final_node(&self, primitive: &Rsc) -> Option<NodeIx> {
+        let is_blocked_start = |action: &ActionIx| {
+            let action = &self[*action];
+            action.task == task::START
+                && !action.is(ActionFlags::OPTIONAL)
+                && !action.is(ActionFlags::RUNNABLE)
+        };
+        if primitive.actions.iter().any(is_blocked_start) {
+            return None;
+        }
+        primitive.assigned_node()
     }
 
     fn members(&self) -> Vec<NodeIx> {
