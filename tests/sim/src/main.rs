@@ -299,7 +299,8 @@ fn run() -> Result<ExitCode, String> {
         seeds(&jobs, options.record.as_deref())
     } else {
         println!("seeds {} to {}", options.from, options.from + options.seeds.saturating_sub(1));
-        seeds(&scenarios(&options), options.record.as_deref())
+        let have_passed = seeds(&scenarios(&options), options.record.as_deref());
+        are_forecasts_definite() && have_passed
     };
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -375,7 +376,18 @@ fn seeds(jobs: &[Job], list: Option<&str>) -> bool {
         println!("{forecasts}");
     }
     println!("{passed} passed, {failed} failed");
-    !forecasts.has_too_many_unknown() && failed == 0 && passed == jobs.len() as u64
+    failed == 0 && passed == jobs.len() as u64
+}
+
+/// Only a range of seeds is a fair sample. A list keeps the hard cases, for many of which "unknown" is the right forecast.
+fn are_forecasts_definite() -> bool {
+    let has_too_many_unknown = tests_sim::Tally::so_far().has_too_many_unknown();
+    if has_too_many_unknown {
+        println!(
+            "failed: more than 2 % of the forecasts were unknown; --trace shows their reasons"
+        );
+    }
+    !has_too_many_unknown
 }
 
 /// Tries each mutant; returns whether the checkers have detected all of them.
