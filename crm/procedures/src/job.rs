@@ -43,6 +43,8 @@ pub struct Write {
     pub operation: Operation,
     /// To be sent once the write is acknowledged.
     pub request: Option<Request>,
+    /// An earlier write has recorded the failure that this one helps to undo.
+    pub is_undo_step: bool,
 }
 
 impl Job {
@@ -63,7 +65,8 @@ impl Job {
                 }
                 Decision::End(result) => (record.end(&result), *result, None),
             };
-            round.writes.push(Write { progress, operation, request });
+            let is_undo_step = record.failure.is_some() && !progress.state.has_ended();
+            round.writes.push(Write { progress, operation, request, is_undo_step });
         }
         round
     }

@@ -59,6 +59,15 @@ impl State {
 impl Progress {
     /// One line for the status and the log.
     pub fn line(&self) -> String {
+        self.titled(&self.summary)
+    }
+
+    /// As [`Progress::line`], with the latest step instead of the summary.
+    pub fn latest_step(&self) -> String {
+        self.titled(self.notes.last().unwrap_or(&self.summary))
+    }
+
+    fn titled(&self, text: &str) -> String {
         let mut title = self.title.clone();
         if let Some(initial) = title.get_mut(..1) {
             initial.make_ascii_uppercase();
@@ -67,7 +76,7 @@ impl Progress {
             State::Failed => " failed",
             _ => "",
         };
-        format!("{title}{state}: {}.", self.summary.trim_end_matches('.'))
+        format!("{title}{state}: {}.", text.trim_end_matches('.'))
     }
 
     pub fn encode(&self) -> String {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin_base::dates::Date;
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use cib_xml::Doc;
 use crm_procedures::edit::node_attribute;
 use crm_procedures::guard::{Rule, listed};
@@ -14,6 +14,7 @@ use crm_procedures::kinds::drill::{
     ATTRIBUTE, BACK_MS, DrillResult, FAILED_WATCHDOG, FENCED_MS, WATCHDOG_ATTRIBUTE,
 };
 use crm_procedures::kinds::{Drill, Work};
+use crm_procedures::step::Cause;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -195,7 +196,12 @@ fn run_to_completion(
 ) -> anyhow::Result<DrillTimings> {
     let work = Work::new(drill);
     let follower = Follower { timeout: max_wait, ..Follower::to_the_end(&mut on_step) };
-    let result = procedure::run(cluster, work, consent, follower)?;
+    let result = procedure::attempt(cluster, work, consent, follower)?;
+    match result.cause {
+        Some(Cause::Failed) => bail!("the drill failed: {}", result.summary),
+        Some(cause) => return Err(procedure::error(cause.because(result.summary))),
+        None => {}
+    }
 
     let time = |name| Duration::from_millis(result.figures.get(name).copied().unwrap_or(0));
     Ok(DrillTimings { fenced: time(FENCED_MS), back: time(BACK_MS) })

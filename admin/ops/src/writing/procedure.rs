@@ -76,15 +76,25 @@ pub(crate) fn run(
     cluster: &mut Cluster,
     work: Work,
     policy: DisruptionPolicy,
-    mut follower: Follower<'_>,
+    follower: Follower<'_>,
 ) -> anyhow::Result<Progress> {
-    let progress = match begin(cluster, &work, policy)? {
-        Some(begun) => follow(cluster, begun, policy, &mut follower)?,
-        None => local::run(cluster, intent(work, policy), policy, &mut follower)?,
-    };
+    let progress = attempt(cluster, work, policy, follower)?;
     match progress.cause {
         Some(cause) => Err(error(cause.because(progress.summary))),
         None => Ok(progress),
+    }
+}
+
+/// As [`run`], but also returns the progress of a procedure that has begun and then failed.
+pub(crate) fn attempt(
+    cluster: &mut Cluster,
+    work: Work,
+    policy: DisruptionPolicy,
+    mut follower: Follower<'_>,
+) -> anyhow::Result<Progress> {
+    match begin(cluster, &work, policy)? {
+        Some(begun) => follow(cluster, begun, policy, &mut follower),
+        None => local::run(cluster, intent(work, policy), policy, &mut follower),
     }
 }
 

@@ -40,6 +40,7 @@ pub(super) struct Procedures {
 pub(super) struct PendingStep {
     progress: Progress,
     request: Option<Request>,
+    is_undo_step: bool,
 }
 
 impl Node {
@@ -165,7 +166,7 @@ impl Node {
             return;
         }
         self.procedures.timers = timers;
-        for Write { progress, operation, request } in writes {
+        for Write { progress, operation, request, is_undo_step } in writes {
             // The history attributes each step to the user who began the procedure.
             let user = progress.user.clone().unwrap_or_default();
             let who = Requester {
@@ -173,7 +174,7 @@ impl Node {
                 command: progress.title.clone(),
                 ..cib::internal(cib::CONTROLLER)
             };
-            let step = Box::new(PendingStep { progress, request });
+            let step = Box::new(PendingStep { progress, request, is_undo_step });
             self.submit_to_store(now, Originator::Step(step), who, operation, true);
         }
     }
@@ -185,6 +186,7 @@ impl Node {
         result: Result<(), StoreError>,
     ) {
         match result {
+            Ok(()) if step.is_undo_step => self.log(Level::Notice, step.progress.latest_step()),
             Ok(()) if step.progress.cause.is_some() => {
                 self.log(Level::Warning, step.progress.line())
             }

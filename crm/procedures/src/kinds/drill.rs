@@ -196,7 +196,7 @@ impl Drill {
         match self.fences(seen).last().map(|fence| &fence.state) {
             Some(State::Done) => {}
             Some(State::Failed(reason)) => {
-                return Err(Cause::Failed.because(format!("the drill failed: {reason}")));
+                return Err(Cause::Failed.because(reason));
             }
             // It is not repeated, because the node may have been fenced without a trace.
             None if age.suggests_lost_request() => {
@@ -221,7 +221,7 @@ impl Drill {
 
         // The daemon of a node that has outlived its fence restarts, and is worth a short wait.
         if let Some(reason) = self.outlived(seen) {
-            let failure = Cause::Failed.because(format!("the drill failed: {reason}"));
+            let failure = Cause::Failed.because(reason);
             return if is_back {
                 Err(failure)
             } else {
@@ -236,12 +236,10 @@ impl Drill {
 
         let last = seen.facts.fences.iter().rfind(|fence| fence.target == self.node);
         if let Some(text) = last.and_then(crm_fencer::Record::left_off) {
-            return Err(
-                Cause::Failed.because(format!("the drill failed: {}", text.trim_end_matches('.')))
-            );
+            return Err(Cause::Failed.because(text.trim_end_matches('.')));
         }
         let reason = format!(
-            "the drill failed: the node was fenced after {:.1} s, but did not rejoin within {} s",
+            "the node was fenced after {:.1} s, but did not rejoin within {} s",
             seconds(self.fenced_ms),
             self.timeout_s
         );
@@ -359,8 +357,7 @@ impl Kind for Drill {
             if self.phase == Phase::Draining || failure.cause == Cause::Cancelled {
                 return Ok(self.release(seen, None));
             }
-            let reason = failure.reason.trim_start_matches("the drill failed: ");
-            return Ok(self.release(seen, Some(&DrillResult::Failed(reason.to_owned()))));
+            return Ok(self.release(seen, Some(&DrillResult::Failed(failure.reason.clone()))));
         };
 
         if is_settling(seen, age) {

@@ -81,7 +81,7 @@ impl Drill {
 
     fn ensure_not_outlived(&self, seen: &Observation<'_>) -> Result<(), Failure> {
         match self.reported_failure(seen) {
-            Some(reason) => Err(Cause::Failed.because(format!("the drill failed: {reason}"))),
+            Some(reason) => Err(Cause::Failed.because(reason)),
             None => Ok(()),
         }
     }

@@ -62,10 +62,10 @@ impl<S: Switch> FailoverDrill<S> {
             Phase::Returning(way) => self.return_home(seen, age, way),
             Phase::Collecting => self.collect(seen, age),
             Phase::Confirming => self.conclude(seen, age),
-            Phase::Ended => {
-                let wait = patiently(age, BRIEF_WAIT_S).filter(|_| !seen.is_idle());
-                wait.unwrap_or_else(|| Step::Done(self.whereabouts(seen)))
-            }
+            Phase::Ended => match patiently(age, BRIEF_WAIT_S) {
+                Some(wait) if !seen.is_idle() => wait,
+                _ => Step::Done(self.whereabouts(seen)),
+            },
             _ => self.turn_back(seen, failure, idle_ms),
         }
     }
@@ -126,8 +126,7 @@ impl<S: Switch> FailoverDrill<S> {
 
         if let Some(result) = self.result() {
             result.verdict = verdict;
-            result.reason =
-                Some(failure.reason.trim_start_matches("the drill failed: ").to_owned());
+            result.reason = Some(failure.reason.clone());
             result.culprit = culprit;
         }
     }
@@ -157,8 +156,9 @@ impl<S: Switch> FailoverDrill<S> {
         }
 
         let whereabouts = self.whereabouts(seen);
-        let (took_ms, caused_at_ms) =
-            (self.report.took_ms, self.course.as_ref().map(|course| course.caused_at_ms));
+        let now_ms = self.report.took_ms;
+        let since_cause_ms =
+            self.course.as_ref().map(|course| now_ms.saturating_sub(course.caused_at_ms));
         if let Some(result) = self.result() {
             result.aftermath = Some(whereabouts);
 
@@ -169,8 +169,7 @@ impl<S: Switch> FailoverDrill<S> {
                 let is_outage = result.forecast.is_some()
                     && result.verdict == Verdict::Failed
                     && !result.event.takes_node_down();
-                result.downtime_ms =
-                    caused_at_ms.filter(|_| is_outage).map(|at_ms| took_ms.saturating_sub(at_ms));
+                result.downtime_ms = if is_outage { since_cause_ms } else { None };
             }
         }
 

@@ -28,7 +28,8 @@ pub(super) fn remove() -> Operation {
 
 /// Bans a unit from all nodes but one. A preference would lose against the user's own, or against stickiness.
 pub(super) fn moving(plan: &Plan, seen: &Observation<'_>, moved: &Unit, to: &str) -> Operation {
-    let mut edits = vec![keeping(plan, seen, |unit| unit.node(seen).filter(|_| unit != moved))];
+    let others = keeping(plan, seen, |unit| if unit == moved { None } else { unit.node(seen) });
+    let mut edits = vec![others];
     for resource in &moved.resources {
         edits.extend(location(plan, seen, resource, ("ne", to), "-INFINITY"));
     }

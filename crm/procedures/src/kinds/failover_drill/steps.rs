@@ -208,9 +208,11 @@ impl<S: Switch> FailoverDrill<S> {
         }
 
         // A device that controls nothing would confirm the fence of a node that still runs its services.
-        for node in expectation.lost.iter().filter(|_| event.is_node_failure()) {
-            if !self.has_passed(&Event::FenceTest { node: node.clone() }) {
-                return Err(format!("no step has shown that {node} can be fenced"));
+        if event.is_node_failure() {
+            for node in &expectation.lost {
+                if !self.has_passed(&Event::FenceTest { node: node.clone() }) {
+                    return Err(format!("no step has shown that {node} can be fenced"));
+                }
             }
         }
         Ok(expectation)
