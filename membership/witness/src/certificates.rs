@@ -187,8 +187,8 @@ pub(crate) fn of_node(
     let build = |files: &Certificates| {
         seen.note(Holder::Node, files.own.display(), validity::of_chain(&files.own));
         // In a single file, the CA's certificate is part of the chain.
-        let authority =
-            validity::of_roots(&files.authority).filter(|_| files.authority != files.own);
+        let is_single_file = files.authority == files.own;
+        let authority = if is_single_file { None } else { validity::of_roots(&files.authority) };
         seen.note(Holder::Authority, files.authority.display(), authority);
 
         let verifier = WitnessVerifier { roots: files.roots()?, host, provider: provider(), seen };

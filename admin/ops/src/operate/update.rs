@@ -49,7 +49,8 @@ pub struct Settings {
 fn duration_ms(what: &str, text: Option<&str>, default: u32) -> anyhow::Result<u32> {
     let Some(text) = text else { return Ok(default) };
     let ms = match cib_model::parse_ms(text) {
-        Some(ms) => u32::try_from(ms).ok().filter(|_| cib_model::misread_duration(text).is_none()),
+        Some(_) if cib_model::misread_duration(text).is_some() => None,
+        Some(ms) => u32::try_from(ms).ok(),
         // Pacemaker's syntax has no days.
         None => crate::configure::resource::words::sum_of_parts(text)
             .and_then(|ms| u32::try_from(ms).ok()),

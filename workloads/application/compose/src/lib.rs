@@ -114,7 +114,9 @@ pub fn translate(
     source.outsiders = plan::outsiders::describe(&project, &services, source.relocation.as_ref());
     source.services = definition.ids();
     plan::images::keep(&project, &services, &definition, &mut source, notes);
-    if let Some(has_tag_moved) = options.has_tag_moved.filter(|_| cluster.local_node.is_some()) {
+    if let Some(has_tag_moved) = options.has_tag_moved
+        && cluster.local_node.is_some()
+    {
         plan::images::preview_pulls(&project, &definition, has_tag_moved, &mut source);
     }
 

@@ -265,10 +265,10 @@ impl Step {
 
     /// The time of a step that has failed is that of its aftermath.
     pub fn measured(&self) -> String {
-        match self.measured_ms.filter(|_| self.verdict == Verdict::Passed) {
-            Some(0) => "0 s".to_owned(),
-            Some(ms) => duration(ms.max(100)),
-            None => "-".to_owned(),
+        match (self.verdict, self.measured_ms) {
+            (Verdict::Passed, Some(0)) => "0 s".to_owned(),
+            (Verdict::Passed, Some(ms)) => duration(ms.max(100)),
+            _ => "-".to_owned(),
         }
     }
 

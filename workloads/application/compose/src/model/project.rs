@@ -75,7 +75,10 @@ impl<'a> Project<'a> {
 
     /// What a service has run before it was removed.
     pub(crate) fn removed_image(&self, id: &str) -> Option<&String> {
-        self.history.removed_images.get(id).filter(|_| !self.runs_under_compose())
+        if self.runs_under_compose() {
+            return None;
+        }
+        self.history.removed_images.get(id)
     }
 
     /// Whether a path is in the directory of the Compose file. `docker compose config` makes such paths absolute.

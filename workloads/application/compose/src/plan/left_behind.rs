@@ -213,6 +213,8 @@ impl Takeover<'_> {
 
 /// The name of a volume is not a path in the working directory.
 fn real(path: &Path) -> PathBuf {
-    let resolved = path.canonicalize().ok().filter(|_| path.is_absolute());
-    resolved.unwrap_or_else(|| path.to_owned())
+    match path.canonicalize() {
+        Ok(resolved) if path.is_absolute() => resolved,
+        _ => path.to_owned(),
+    }
 }

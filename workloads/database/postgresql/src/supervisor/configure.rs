@@ -82,9 +82,12 @@ impl Supervisor {
     pub(super) fn note_start(&mut self, role: Role) {
         let accepted = settings::accepted(&self.config, "settings");
         let pending = &self.checked.pending_restart;
-        let fallback = restarts::without_pending(&accepted, &self.starts.latest, pending);
-        self.starts =
-            Starts { latest: accepted, fallback: fallback.filter(|_| role == Role::Primary) };
+        let fallback = if role == Role::Primary {
+            restarts::without_pending(&accepted, &self.starts.latest, pending)
+        } else {
+            None
+        };
+        self.starts = Starts { latest: accepted, fallback };
     }
 
     /// Lets a primary that has not started with new settings start as before. Further failed starts would end in a failover,
