@@ -23,5 +23,6 @@ jobs:
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: ./.github/actions/pacemaker-source
       - run: rustup component add clippy rustfmt
       - run: .ci/run

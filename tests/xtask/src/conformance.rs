@@ -324,6 +324,14 @@ sys.exit(1)
     }
 
     #[test]
+    fn the_workflows_fetch_the_commit_that_the_readme_names() {
+        let read = |file| std::fs::read_to_string(root().join(file)).unwrap();
+        let action = read(".github/actions/pacemaker-source/action.yml");
+        let commit = action.lines().find_map(|line| line.trim().strip_prefix("COMMIT: ")).unwrap();
+        assert!(read(README).contains(&format!("checkout {commit}\n")), "{commit}");
+    }
+
+    #[test]
     fn missing_suites_are_reported_with_their_path() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path().join("repository");
