@@ -10,16 +10,30 @@ permissions:
 jobs:
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    # Programs that are built on Debian 12 also load on Debian 13 and RHEL 9, which the build checks.
-    container: rust:1.95-bookworm
+    # The release run has two hours, without the installation of its packages and the packaging afterwards.
+    timeout-minutes: 210
+    container:
+      # Programs that are built on Debian 12 also load on Debian 13 and RHEL 9, which the build checks.
+      image: rust:1.95-bookworm
+      # For the end-to-end tests, as in ci.yml.
+      options: --privileged --init --volume /dev:/dev --volume /tmp
+    env:
+      # Nothing is built twice, so the state for that would only fill the disk.
+      CARGO_INCREMENTAL: 0
     steps:
       - uses: actions/checkout@v5
+        with:
+          # The upgrade tests build the previous release.
+          fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: ./.github/actions/pacemaker-source
+      - run: rustup component add clippy rustfmt
       - run: cargo xtask setup --release
+      # The next step packages the programs that this one has built and tested.
+      - run: cargo xtask test --release-run
       - run: cargo xtask release "$GITHUB_REF_NAME"
       - uses: actions/upload-artifact@v4
         with:

@@ -1,454 +1,197 @@
-//! `cargo xtask test --full`: all tests, in groups.
+//! `cargo xtask test --full` and `--release-run`: all repeatable tests. Random searches are in `soak.rs`.
 //!
-//! Only repeatable tests belong here: random searches are in `soak.rs`. A result stays valid when the source
-//! changes, so whoever makes a fix decides which groups run again.
+//! Every test belongs to a group, and runs either in the release run or in one shard. The release run counts only
+//! results of the present commit. Elsewhere a result stays valid when the source changes, so whoever makes a fix
+//! decides which groups run again.
 
-use std::path::PathBuf;
-use std::process::Command;
+mod checks;
+mod commit;
+mod durations;
+mod groups;
+mod plan;
+mod record;
+mod report;
+mod runner;
+mod slots;
 
-use anyhow::{Context, bail};
+use std::fs;
 
-use crate::debian::{self, DEBIAN_12, DEBIAN_13};
-use crate::record::Record;
-use crate::steps::{Missing, Steps};
-use crate::{ALL_CASES, RELEASE, built, cargo, in_repository, output, root, run, target};
-use crate::{architectures, conformance, gate, nextest, package, packages, previous, selection};
+use anyhow::{Context, anyhow, bail, ensure};
 
-/// The end-to-end tests that need a system in which Pacemaker is installed.
-const WITH_PACEMAKER: &str = "test(/^debian::/)";
+use self::durations::Durations;
+use self::plan::{Job, Plan};
+use self::record::{Record, Results};
+use self::runner::Runner;
+use crate::steps::Missing;
+use crate::{PROFILE, RELEASE, USAGE, conformance, root};
 
-/// A part of the run that can be selected by name.
-struct Group {
-    name: &'static str,
-    contents: &'static str,
-    tests: Tests,
-}
-
-enum Tests {
-    /// Installs and builds what it needs.
-    Plain(fn(&Run) -> anyhow::Result<()>),
-    /// Needs root, all packages and the programs, as the following do.
-    Installed(fn(&Run, &Group) -> anyhow::Result<()>),
-    /// These conformance suites.
-    Suites(&'static [&'static str]),
-    /// The end-to-end tests in these modules of `tests/lab/tests`.
-    Modules(&'static [&'static str]),
-    /// The end-to-end tests of no other group, so that a new module is never left out.
-    OtherModules,
-}
-
-const GROUPS: &[Group] = &[
-    Group {
-        name: "gate",
-        contents: "'cargo xtask test'",
-        tests: Tests::Plain(|run| gate::test(run.options.missing)),
-    },
-    Group {
-        name: "docs",
-        contents: "'cargo doc' without warnings",
-        tests: Tests::Plain(|_| documentation()),
-    },
-    Group {
-        name: "mutants",
-        contents: "deliberate defects that the simulator must detect",
-        tests: Tests::Plain(|_| mutants()),
-    },
-    Group {
-        name: "model",
-        contents: "the model check of fencing, with all pairs of faults",
-        tests: Tests::Plain(|_| model()),
-    },
-    Group {
-        name: "architectures",
-        contents: "wire and disk formats on emulated s390x and aarch64",
-        tests: Tests::Plain(|_| architectures::test()),
-    },
-    Group {
-        name: "conformance",
-        contents: "the suites for the scheduler, the tools and schema upgrades",
-        tests: Tests::Suites(&conformance::OFFLINE),
-    },
-    Group {
-        name: "daemons",
-        contents: "the conformance suites for the executor, fencer and attribute daemons",
-        tests: Tests::Suites(&[conformance::DAEMONS]),
-    },
-    Group {
-        name: "components",
-        contents: "tests of single crates that need root or packages",
-        tests: Tests::Installed(components),
-    },
-    Group {
-        name: "cluster",
-        contents: "membership, fencing, resources, tools and the web server",
-        tests: Tests::OtherModules,
-    },
-    Group {
-        name: "workloads",
-        contents: "Debian's agents, containers, databases and the manual's recipes",
-        tests: Tests::Modules(&["agents", "container", "postgresql", "recipes", "routed_ip"]),
-    },
-    Group {
-        name: "database",
-        contents: "'systole database' with PostgreSQL 15 to 18",
-        tests: Tests::Modules(&["database"]),
-    },
-    Group {
-        name: "life-cycle",
-        contents: "PostgreSQL with two agents, Redis and DRBD, from creation to deletion",
-        tests: Tests::Modules(&["life_cycle"]),
-    },
-    Group {
-        name: "volumes",
-        contents: "replicated volumes and their recipes, with DRBD in guests",
-        tests: Tests::Modules(&["volumes"]),
-    },
-    Group {
-        name: "partners",
-        contents: "Pacemaker, Corosync and its libraries, pcs, crmsh, booth and qnetd",
-        tests: Tests::Modules(&[
-            "booth",
-            "libraries",
-            "on_corosync",
-            "peers",
-            "remote_of_pacemaker",
-            "takeover",
-            "verbs",
-            "witness",
-            "witness_server",
-        ]),
-    },
-    Group {
-        name: "on-corosync",
-        contents: "the end-to-end tests of the gate again, with the daemons on Corosync",
-        tests: Tests::Installed(on_corosync),
-    },
-    Group {
-        name: "oracle",
-        contents: "the calls of agents, compared with those recorded under Pacemaker",
-        tests: Tests::Modules(&["oracle"]),
-    },
-    Group {
-        name: "storage",
-        contents: "SBD, SCSI reservations, DLM and cluster file systems",
-        tests: Tests::Modules(&["locks", "san", "sbd", "storage"]),
-    },
-    Group {
-        name: "packages",
-        contents: "the .deb and .rpm packages",
-        tests: Tests::Modules(&["package"]),
-    },
-    Group {
-        name: "site",
-        contents: "the tutorial and the four uses on the reference site",
-        tests: Tests::Modules(&["site"]),
-    },
-    Group {
-        name: "debian-12",
-        contents: "takeover from Pacemaker 2.1",
-        tests: Tests::Installed(on_debian_12),
-    },
-    Group {
-        name: "debian-13",
-        contents: "takeover from Pacemaker 3 and its calls of agents, Ansible, pcs, crmsh and Podman",
-        tests: Tests::Installed(on_debian_13),
-    },
-    Group {
-        name: "upgrade",
-        contents: "a cluster of the previous release, node by node",
-        tests: Tests::Installed(upgrade),
-    },
-    Group {
-        name: "install",
-        contents: "the README's commands in a fresh clone, and the demo after 'cargo install'",
-        tests: Tests::Plain(|_| install()),
-    },
+const OPTIONS: [&str; 7] = [
+    "--full",
+    "--list",
+    "--no-skip",
+    "--release-run",
+    "--resume",
+    "--save-durations",
+    "--test-build",
 ];
 
-#[derive(Clone, Copy)]
-pub(crate) struct Options {
+struct Options<'a> {
+    /// The selected groups and shards.
+    names: Vec<&'a str>,
     /// The build profile of the programs under test. Each has a record of its own.
-    pub(crate) profile: &'static str,
-    pub(crate) missing: Missing,
+    profile: &'static str,
+    missing: Missing,
     /// Leave out what has passed.
-    pub(crate) resumes: bool,
+    resumes: bool,
 }
 
-struct Run {
-    options: Options,
-    programs: PathBuf,
-    record: Record,
-}
-
-pub(crate) fn list(profile: &str) -> anyhow::Result<()> {
-    let record = record(profile);
-    for group in GROUPS {
-        println!("{:15}{}", group.name, group.contents);
-
-        let passed = record.of(group.name)?;
-        if passed.is_complete {
-            println!("{:15}passed on {}", "", passed.commits());
-        } else if !passed.tests.is_empty() {
-            println!("{:15}unfinished: {} passed on {}", "", passed.tests.len(), passed.commits());
-        }
-    }
-    Ok(())
-}
-
-/// Runs the named groups, or all.
-pub(crate) fn test(names: &[&str], options: Options) -> anyhow::Result<()> {
-    let run = Run { options, programs: built(options.profile), record: record(options.profile) };
-    let mut steps = Steps::new();
-
-    let mut open = Vec::new();
-    for group in select(names)? {
-        if !options.resumes {
-            run.record.forget(group.name)?;
-        }
-        match run.record.of(group.name)? {
-            passed if passed.is_complete => steps.passed_earlier(group.name, &passed.commits()),
-            _ => open.push(group),
-        }
+/// `words` are those after `cargo xtask test`.
+pub(crate) fn command(words: &[&str]) -> anyhow::Result<()> {
+    let (flags, names): (Vec<&str>, Vec<&str>) = words.iter().partition(|w| w.starts_with('-'));
+    if let Some(unknown) = flags.iter().find(|flag| !OPTIONS.contains(flag)) {
+        bail!("unknown option {unknown}\n{USAGE}");
     }
 
-    if !open.is_empty() && steps.run("preparation", || run.prepare(&open)) {
-        run.groups(&open, &mut steps)?;
-    }
-    steps.finish().context("add --resume to run only the tests that have not passed")
-}
-
-fn record(profile: &str) -> Record {
-    let described =
-        output(in_repository("git").args(["describe", "--always", "--dirty", "--abbrev=8"]));
-    let commit = described.as_deref().map_or("unknown", str::trim).to_owned();
-    Record { file: target().join(format!("full-test-{profile}.txt")), commit }
-}
-
-fn select(names: &[&str]) -> anyhow::Result<Vec<&'static Group>> {
-    let all: Vec<&str> = GROUPS.iter().map(|group| group.name).collect();
-    if let Some(unknown) = names.iter().find(|name| !all.contains(name)) {
-        bail!("there is no group '{unknown}'; the groups are {}", all.join(", "));
-    }
-    Ok(GROUPS.iter().filter(|group| names.is_empty() || names.contains(&group.name)).collect())
-}
-
-impl Run {
-    fn prepare(&self, groups: &[&Group]) -> anyhow::Result<()> {
-        if groups.iter().any(|group| !matches!(group.tests, Tests::Plain(_))) {
-            packages::setup_full()?;
-            if self.options.profile == RELEASE {
-                package::build()?;
-            }
-        }
-        nextest::prepare()
+    let options = Options {
+        names,
+        profile: if flags.contains(&"--test-build") { PROFILE } else { RELEASE },
+        missing: if flags.contains(&"--no-skip") { Missing::Fail } else { Missing::Skip },
+        resumes: flags.contains(&"--resume"),
+    };
+    let is_release_run = flags.contains(&"--release-run");
+    if is_release_run && (!options.names.is_empty() || options.profile != RELEASE) {
+        bail!("--release-run has fixed contents, and takes neither a name nor --test-build");
     }
 
-    fn groups(&self, groups: &[&Group], steps: &mut Steps) -> anyhow::Result<()> {
-        // These share one run, so that no group waits for the slowest test of another.
-        let mut shared = Vec::new();
+    let plan = Plan::read()?;
+    let record = Record::of_profile(options.profile);
+    let jobs = if is_release_run { plan.release_run() } else { plan.select(&options.names)? };
 
-        for group in groups {
-            let has_passed = match group.tests {
-                Tests::Plain(tests) => steps.run(group.name, || tests(self)),
-                Tests::Installed(tests) => steps.run(group.name, || tests(self, group)),
-                Tests::Suites(names) => {
-                    let suites = conformance::suites(&root(), names);
-                    steps.run_with(group.name, self.options.missing, suites, |suites| {
-                        conformance::check(&suites, &self.programs.join("systole"))
-                    })
-                }
-                Tests::Modules(_) | Tests::OtherModules => {
-                    shared.push(*group);
-                    continue;
-                }
-            };
-            if has_passed {
-                self.record.add_group(group.name)?;
-            }
-        }
-
-        if !shared.is_empty() {
-            steps.run("end-to-end tests", || self.modules(&shared));
-        }
-        Ok(())
-    }
-
-    fn modules(&self, groups: &[&Group]) -> anyhow::Result<()> {
-        let filter_of = |group: &&Group| match group.tests {
-            Tests::Modules(modules) => format!("({} - {})", in_modules(modules), previous::TESTS),
-            _ => format!(
-                "not ({} | {WITH_PACEMAKER} | {})",
-                in_modules(&listed_modules()),
-                previous::TESTS
-            ),
+    if flags.contains(&"--save-durations") {
+        save_durations(&plan, &record)
+    } else if !flags.contains(&"--list") {
+        let outcome = if is_release_run {
+            release_run(jobs, &record, &options)
+        } else {
+            full_run(jobs, &record, &options)
         };
-        let filter = Vec::from_iter(groups.iter().map(filter_of)).join(" | ");
-        self.remaining(groups, &filter, |filter| Ok(self.end_to_end(filter)))?;
-
-        for group in groups {
-            self.record.add_group(group.name)?;
-        }
-        Ok(())
-    }
-
-    fn end_to_end(&self, filter: &str) -> Command {
-        nextest::end_to_end("full", filter, &self.programs)
-    }
-
-    /// Runs and records the tests that match `filter`, and have not passed in these groups.
-    fn remaining(
-        &self,
-        groups: &[&Group],
-        filter: &str,
-        command_for: impl FnOnce(&str) -> anyhow::Result<Command>,
-    ) -> anyhow::Result<()> {
-        let mut passed = vec!["none()".to_owned()];
-        for group in groups {
-            passed.extend(self.record.of(group.name)?.tests);
-        }
-
-        let mut command = command_for(&format!("({filter}) - ({})", passed.join(" | ")))?;
-        if passed.len() > 1 {
-            command.env("NEXTEST_NO_TESTS", "pass");
-        }
-        nextest::follow(&mut command, |program, test| {
-            self.record.add_test(group_of(test, groups)?.name, program, test)
-        })
+        println!();
+        report::print_shards(&plan, &record)?;
+        outcome
+    } else if is_release_run || !options.names.is_empty() {
+        report::print_jobs(&jobs, &record)
+    } else {
+        report::print_groups(&plan, &record)
     }
 }
 
-/// Of the groups in one run, at most one does not list its modules.
-fn group_of<'a>(test: &str, groups: &[&'a Group]) -> anyhow::Result<&'a Group> {
-    let module = test.split("::").next().unwrap_or_default();
-    let listing = groups.iter().find(|group| group.modules().contains(&module));
-    let group = listing.or_else(|| groups.iter().find(|group| group.modules().is_empty()));
-    group.copied().with_context(|| format!("{test} belongs to none of the groups"))
+/// Fails unless the tree is a commit that has passed its release run.
+pub(crate) fn ensure_release_run_passed() -> anyhow::Result<()> {
+    let plan = Plan::read()?;
+    let record = Record::of_profile(RELEASE);
+    ensure_passed_on(&commit::clean(&root())?, plan.release_run(), &record.results()?)?;
+    report::print_shards(&plan, &record)
 }
 
-impl Group {
-    fn modules(&self) -> &'static [&'static str] {
-        match self.tests {
-            Tests::Modules(modules) => modules,
-            _ => &[],
-        }
+fn full_run(mut jobs: Vec<&Job>, record: &Record, options: &Options<'_>) -> anyhow::Result<()> {
+    if options.resumes {
+        let results = record.results()?;
+        jobs.retain(|job| !results.contains_key(&job.id()));
     }
+
+    let runner = Runner::new(record, options.profile, options.missing);
+    runner.run(&jobs).context("add --resume to run only the tests that have not passed")
 }
 
-fn listed_modules() -> Vec<&'static str> {
-    GROUPS.iter().flat_map(Group::modules).copied().collect()
-}
+fn release_run(jobs: Vec<&Job>, record: &Record, options: &Options<'_>) -> anyhow::Result<()> {
+    let commit = commit::clean(&root())?;
+    // Fail before anything is built.
+    conformance::suites(&root(), &[conformance::SCHEDULER])
+        .map_err(|reason| anyhow!("a release run needs the scheduler's cases: {reason}"))?;
 
-fn in_modules(modules: &[&str]) -> String {
-    format!("test(/^({})::/)", modules.join("|"))
-}
-
-fn on_corosync(run: &Run, group: &Group) -> anyhow::Result<()> {
-    let names = selection::for_corosync()?;
-    let filter = Vec::from_iter(names.iter().map(|name| format!("test(={name})"))).join(" | ");
-    run.remaining(&[group], &filter, |filter| {
-        let mut tests = run.end_to_end(filter);
-        tests.envs([selection::ON_COROSYNC]);
-        Ok(tests)
-    })
-}
-
-fn on_debian_12(run: &Run, group: &Group) -> anyhow::Result<()> {
-    let filter = "test(/^debian::(automation|takeover)::/)";
-    run.remaining(&[group], filter, |filter| debian::inside(DEBIAN_12, &run.end_to_end(filter)))
-}
-
-fn on_debian_13(run: &Run, group: &Group) -> anyhow::Result<()> {
-    let shared = debian::SHARED_TESTS.map(|name| format!(" | test(={name})")).concat();
-    let filter = format!("{WITH_PACEMAKER}{shared}");
-    run.remaining(&[group], &filter, |filter| debian::inside(DEBIAN_13, &run.end_to_end(filter)))
-}
-
-fn upgrade(run: &Run, group: &Group) -> anyhow::Result<()> {
-    previous::upgrade_from(previous::LAST_RELEASE, |earlier| {
-        run.remaining(&[group], previous::TESTS, |filter| {
-            let mut tests = run.end_to_end(filter);
-            tests.envs([earlier]);
-            Ok(tests)
-        })
-    })
-}
-
-/// The gate runs the tests that need the conformance suites, or only time.
-fn components(run: &Run, group: &Group) -> anyhow::Result<()> {
-    debian::install(DEBIAN_13)?;
-    let filter = format!("not ({} | ({}))", gate::NEEDS_SUITES, gate::NEEDS_TIME);
-    run.remaining(&[group], &filter, |filter| {
-        Ok(nextest::components("full", filter, &run.programs))
-    })
-}
-
-fn documentation() -> anyhow::Result<()> {
-    let mut doc = cargo(&["doc", "--no-deps", "--keep-going"]);
-    run(doc.args(nextest::WORKSPACE).env("RUSTDOCFLAGS", "--deny warnings"))
-}
-
-fn model() -> anyhow::Result<()> {
-    let mut test = cargo(&["test", "--lib", "--quiet", "fates"]);
-    run(test.args(nextest::WORKSPACE).env("MODEL", "large"))
-}
-
-fn mutants() -> anyhow::Result<()> {
-    // Always the same seeds, so that a mutant only goes undetected because of a change.
-    run(gate::simulator().args(["--mutants", "--from", "1"]))
-}
-
-/// The build is not optimized, because the other groups test the release profile.
-fn install() -> anyhow::Result<()> {
-    packages::setup()?;
-    plain_commands()?;
-
-    let to = target().join("installed");
-    let mut install =
-        cargo(&["install", "--locked", "--debug", "--force", "--path", "cli/systole"]);
-    run(install.arg("--root").arg(&to))?;
-
-    // This test runs a copy of the program outside of the checkout.
-    let filter = "test(=demo::an_ordinary_user_can_try_it)";
-    run(&mut nextest::end_to_end("full", filter, &to.join("bin")))
-}
-
-/// Runs the README's two commands on the last commit, as a newcomer would: without the gate's profile and settings.
-fn plain_commands() -> anyhow::Result<()> {
-    let clone = tempfile::tempdir_in(target())?;
-    run(in_repository("git").args(["clone", "--quiet", "."]).arg(clone.path()))?;
-
-    for words in [&["run", "--", "demo", "--once"][..], &["test"]] {
-        let mut command = cargo(words);
-        command.current_dir(clone.path()).env_remove(ALL_CASES.0).env_remove("CARGO_TARGET_DIR");
-        run(&mut command)?;
+    let mut open = jobs.clone();
+    if options.resumes {
+        open = not_passed_on(&commit, open, &record.results()?);
     }
+
+    let runner = Runner::new(record, options.profile, options.missing).only_on_one_commit();
+    runner.run(&open).context("add --resume to run only what has not passed on this commit")?;
+
+    ensure_passed_on(&commit, jobs, &record.results()?)?;
+    println!("The release run has passed on {commit}");
     Ok(())
+}
+
+fn not_passed_on<'a>(commit: &str, mut jobs: Vec<&'a Job>, results: &Results) -> Vec<&'a Job> {
+    jobs.retain(|job| results.get(&job.id()).is_none_or(|pass| pass.commit != commit));
+    jobs
+}
+
+fn ensure_passed_on(commit: &str, jobs: Vec<&Job>, results: &Results) -> anyhow::Result<()> {
+    let total = jobs.len();
+    let open = not_passed_on(commit, jobs, results);
+    ensure!(
+        open.is_empty(),
+        "commit {commit} has not passed its release run: {} of {total} tests and steps are open, such as \
+         '{}'. Run 'cargo xtask test --release-run --resume'",
+        open.len(),
+        open[0].id()
+    );
+    Ok(())
+}
+
+fn save_durations(plan: &Plan, record: &Record) -> anyhow::Result<()> {
+    let mut durations = Durations::read()?;
+    durations.refresh(&plan.all(), &record.passes()?);
+
+    fs::write(root().join(durations::FILE), durations.to_string())
+        .with_context(|| format!("cannot write {}", durations::FILE))?;
+    report::print_shards(plan, record)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use super::record::Pass;
     use super::*;
 
-    #[test]
-    fn groups_are_selected_by_name() {
-        assert_eq!(select(&[]).unwrap().len(), GROUPS.len());
-        let names: Vec<_> = select(&["mutants", "gate"]).unwrap().iter().map(|g| g.name).collect();
-        assert_eq!(names, ["gate", "mutants"]);
-        let error = select(&["mutant"]).err().unwrap().to_string();
-        assert!(error.contains("no group 'mutant'") && error.contains("mutants"), "{error}");
+    fn all_passed_on(commit: &str, jobs: &[&Job]) -> Results {
+        jobs.iter().map(|job| (job.id(), Pass::now(&job.id(), commit, Duration::ZERO))).collect()
     }
 
     #[test]
-    fn a_test_of_a_shared_run_is_recorded_for_its_own_group() {
-        let groups = select(&["cluster", "storage"]).unwrap();
-        assert_eq!(group_of("sbd::fences", &groups).unwrap().name, "storage");
-        assert_eq!(group_of("vip::moves", &groups).unwrap().name, "cluster");
+    fn a_release_needs_every_result_on_its_own_commit() {
+        let plan = Plan::read().unwrap();
+        let jobs = plan.release_run();
+        let mut results = all_passed_on("1111", &jobs);
+        ensure_passed_on("1111", jobs.clone(), &results).unwrap();
+
+        let error = ensure_passed_on("2222", jobs.clone(), &results).unwrap_err().to_string();
+        assert!(error.contains("2222 has not passed") && error.contains("--resume"), "{error}");
+
+        results.remove("conformance");
+        let error = ensure_passed_on("1111", jobs, &results).unwrap_err().to_string();
+        assert!(error.contains(": 1 of ") && error.contains("'conformance'"), "{error}");
     }
 
     #[test]
-    fn every_listed_module_exists() {
-        for module in listed_modules() {
-            assert!(root().join(format!("tests/lab/tests/{module}.rs")).exists(), "{module}");
+    fn a_resumed_release_run_repeats_results_of_other_commits_and_of_changed_trees() {
+        let plan = Plan::read().unwrap();
+        let jobs = plan.release_run();
+        let mut results = all_passed_on("2222", &jobs);
+        results.extend(all_passed_on("1111", &jobs[..1]));
+        results.extend(all_passed_on("2222-dirty", &jobs[1..2]));
+
+        let open = not_passed_on("2222", jobs.clone(), &results);
+        assert_eq!(Vec::from_iter(open.iter().map(|job| job.id())), [jobs[0].id(), jobs[1].id()]);
+    }
+
+    #[test]
+    fn the_release_run_cannot_be_narrowed() {
+        for word in ["database", "--test-build"] {
+            let error = command(&["--release-run", "--list", word]).unwrap_err().to_string();
+            assert!(error.contains("fixed contents"), "{error}");
         }
     }
 }

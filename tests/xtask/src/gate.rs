@@ -3,6 +3,7 @@
 //! All seeds are fixed, and no test is retried. The steps run one after another, so that tests with real daemons
 //! never compete with the compiler or the simulator for processors.
 
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::anyhow;
@@ -32,10 +33,7 @@ pub(crate) fn test(missing: Missing) -> anyhow::Result<()> {
     }
 
     let mut steps = Steps::new();
-    steps.run_with("setup", missing, as_root(missing), |()| packages::setup());
-    steps.run("unit tests", || {
-        run(cargo(&["test", "--no-fail-fast", "--quiet"]).args(nextest::WORKSPACE))
-    });
+    set_up_and_run_unit_tests(&mut steps, missing);
     after_unit_tests(steps, missing)
 }
 
@@ -44,27 +42,57 @@ pub(crate) fn ci(missing: Missing) -> anyhow::Result<()> {
     after_unit_tests(Steps::new(), missing)
 }
 
+/// The steps before the conformance suites, none of which may be skipped. The full run takes the rest of the gate to
+/// the release build.
+pub(crate) fn check_source() -> anyhow::Result<()> {
+    let mut steps = Steps::new();
+    set_up_and_run_unit_tests(&mut steps, Missing::Fail);
+    lint::run_all(&mut steps, Missing::Fail);
+    if steps.run("build", nextest::build) {
+        run_simulations(&mut steps);
+    }
+    steps.finish()
+}
+
+fn set_up_and_run_unit_tests(steps: &mut Steps, missing: Missing) {
+    steps.run_with("setup", missing, as_root(missing), |()| packages::setup());
+    steps.run("unit tests", || {
+        run(cargo(&["test", "--no-fail-fast", "--quiet"]).args(nextest::WORKSPACE))
+    });
+}
+
 fn after_unit_tests(mut steps: Steps, missing: Missing) -> anyhow::Result<()> {
     lint::run_all(&mut steps, missing);
     if !steps.run("build", nextest::build) {
         return steps.finish();
     }
 
+    run_simulations(&mut steps);
+    run_suites(&mut steps, missing, &built(PROFILE));
+
+    let lab = as_root(missing).and_then(|()| packages::is_set_up());
+    steps.run_with("end-to-end tests", missing, lab, |()| selection::command(&[]));
+    steps.finish()
+}
+
+fn run_simulations(steps: &mut Steps) {
     steps.run("simulator", || run(simulator().args(["--list", SEEDS])));
 
     steps.run("model of the CIB", || {
         nextest::install()?;
         run(&mut nextest::components("default", NEEDS_TIME, &built(PROFILE)))
     });
+}
 
+/// Runs the offline conformance suites with the programs in that directory.
+pub(crate) fn run_suites(steps: &mut Steps, missing: Missing, programs: &Path) {
     let scheduler = conformance::suites(&root(), &[conformance::SCHEDULER]);
-    steps.run_with("scheduler cases", missing, scheduler, |suites| scheduler_cases(&suites));
-    let tools = conformance::suites(&root(), &conformance::TOOLS);
-    steps.run_with("tool cases", missing, tools, |suites| check_suites(&suites));
+    steps.run_with("scheduler cases", missing, scheduler, |suites| {
+        scheduler_cases(&suites, programs)
+    });
 
-    let lab = as_root(missing).and_then(|()| packages::is_set_up());
-    steps.run_with("end-to-end tests", missing, lab, |()| selection::command(&[]));
-    steps.finish()
+    let tools = conformance::suites(&root(), &conformance::TOOLS);
+    steps.run_with("tool cases", missing, tools, |suites| check_suites(&suites, programs));
 }
 
 fn as_root(missing: Missing) -> Result<(), String> {
@@ -78,15 +106,15 @@ pub(crate) fn simulator() -> Command {
     in_repository(built(PROFILE).join("tests-sim"))
 }
 
-fn check_suites(suites: &[Suite]) -> anyhow::Result<()> {
-    conformance::check(suites, &built(PROFILE).join("systole"))
+pub(crate) fn check_suites(suites: &[Suite], programs: &Path) -> anyhow::Result<()> {
+    conformance::check(suites, &programs.join("systole"))
 }
 
-fn scheduler_cases(suites: &[Suite]) -> anyhow::Result<()> {
-    check_suites(suites)?;
+fn scheduler_cases(suites: &[Suite], programs: &Path) -> anyhow::Result<()> {
+    check_suites(suites, programs)?;
 
     nextest::install()?;
-    let mut tests = nextest::components("default", NEEDS_SUITES, &built(PROFILE));
+    let mut tests = nextest::components("default", NEEDS_SUITES, programs);
     conformance::provide_inputs(&mut tests)?;
     run(&mut tests)
 }

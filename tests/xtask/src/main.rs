@@ -17,7 +17,6 @@ mod nextest;
 mod package;
 mod packages;
 mod previous;
-mod record;
 mod release;
 mod selection;
 mod site;
@@ -44,10 +43,14 @@ usage: cargo xtask COMMAND
   test                    the gate: 'setup', 'cargo test' and 'ci'; reports steps that cannot run here as skipped
   test --no-skip          the same, but fails instead of skipping
   quick                   the gate without the steps that need root
-  test --full [GROUP]...  all tests or these groups, against the release build
+  test --release-run      what a release must pass on its own commit, in two hours; needs a clean tree
+      --resume            leaves out the tests that have passed on this commit
+      --list              lists its tests, with their durations and results
+  test --full [NAME]...   all tests, or these shards and groups, against the release build
       --resume            leaves out the tests that have passed, on whichever commit
       --test-build        tests the build of the gate instead
-      --list              lists the groups, and the commits on which they have passed
+      --list              lists the shards and groups with the commit and age of their results, or a NAME's tests
+      --save-durations    copies the recorded durations to tests/xtask/durations.txt, and runs nothing
   advisories [--no-fetch] checks the dependencies against the RustSec database
   soak --minutes N [NAME] searches with new seeds: simulators, property tests, fuzzing and chaos
   chaos --minutes N       random faults on real daemons
@@ -62,8 +65,9 @@ usage: cargo xtask COMMAND
   package                 makes the .deb and .rpm packages
   package source          makes a source tarball with vendored crates, and its RPM spec
   manual                  makes web pages of the manual and the developers' book, with mdBook
-  release [TAG]           makes all packages, the tarballs of the programs, the manual and the source, and checksums
-      --profile PROFILE   in place of TAG: tries that with an existing build";
+  release [TAG]           makes all packages, the tarballs of the programs, the manual and the source, and checksums;
+                          refuses a commit that has not passed its release run
+      --profile PROFILE   in place of TAG: only tries the packaging, with an existing build of any commit";
 
 /// The build profile for tests.
 const PROFILE: &str = "ci";
@@ -86,7 +90,8 @@ fn main() -> ExitCode {
         ["ci", "--no-skip"] => gate::ci(Missing::Fail),
         ["test"] => gate::test(Missing::Skip),
         ["test", "--no-skip"] => gate::test(Missing::Fail),
-        ["test", ref options @ ..] if options.contains(&"--full") => full_test(options),
+        ["test", ref words @ ..] if words.contains(&"--full") => full::command(words),
+        ["test", ref words @ ..] if words.contains(&"--release-run") => full::command(words),
         ["quick"] => gate::test(Missing::SkipRoot),
         ["advisories"] => deny::advisories(true),
         ["advisories", "--no-fetch"] => deny::advisories(false),
@@ -108,9 +113,9 @@ fn main() -> ExitCode {
         ["libraries", ..] => libraries::make(rest),
         ["package", ..] => package::make(rest),
         ["manual"] => book::render(),
-        ["release"] => release::make(None, &[]),
-        ["release", "--profile", _] => release::make(None, rest),
-        ["release", tag] if !tag.starts_with('-') => release::make(Some(tag), &[]),
+        ["release"] => release::make(None),
+        ["release", "--profile", _] => release::try_packaging(rest),
+        ["release", tag] if !tag.starts_with('-') => release::make(Some(tag)),
         ["help" | "--help" | "-h"] | ["test", "--help" | "-h"] => {
             println!("{USAGE}");
             Ok(())
@@ -127,22 +132,6 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
-}
-
-fn full_test(words: &[&str]) -> anyhow::Result<()> {
-    const KNOWN: [&str; 5] = ["--full", "--list", "--no-skip", "--resume", "--test-build"];
-    let (options, groups): (Vec<&str>, Vec<&str>) = words.iter().partition(|w| w.starts_with('-'));
-    if let Some(unknown) = options.iter().find(|option| !KNOWN.contains(option)) {
-        anyhow::bail!("unknown option {unknown}\n{USAGE}");
-    }
-
-    let profile = if options.contains(&"--test-build") { PROFILE } else { RELEASE };
-    if options.contains(&"--list") {
-        return full::list(profile);
-    }
-
-    let missing = if options.contains(&"--no-skip") { Missing::Fail } else { Missing::Skip };
-    full::test(&groups, full::Options { profile, missing, resumes: options.contains(&"--resume") })
 }
 
 /// The root of the repository.
@@ -226,8 +215,11 @@ fn output(command: &mut Command) -> anyhow::Result<String> {
 fn upgrade(commit: &str) -> anyhow::Result<()> {
     packages::setup_full()?;
     nextest::prepare()?;
+
+    let mut names = selection::all_tests()?;
+    names.retain(|name| previous::is_upgrade_test(name));
     previous::upgrade_from(commit, |earlier| {
-        run(nextest::end_to_end("full", previous::TESTS, &built(PROFILE)).envs([earlier]))
+        run(nextest::named_end_to_end("full", &names, &built(PROFILE)).envs([earlier]))
     })
 }
 

@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
@@ -79,16 +80,24 @@ pub(crate) fn end_to_end(profile: &str, filter: &str, programs: &Path) -> Comman
     command
 }
 
+/// The command for exactly these end-to-end tests. Without a name, it would run all.
+pub(crate) fn named_end_to_end(profile: &str, names: &[String], programs: &Path) -> Command {
+    assert!(!names.is_empty(), "no end-to-end test is selected");
+    let mut command = end_to_end(profile, "all()", programs);
+    command.args(["--", "--exact"]).args(names);
+    command
+}
+
 /// The command for those tests of single crates that need root, packages or the conformance suites.
 pub(crate) fn components(profile: &str, filter: &str, programs: &Path) -> Command {
     matching(profile, &format!("({filter}) - binary(=end-to-end)"), programs)
 }
 
-/// Runs one of these commands, and reports each test as soon as it has passed, with the id of its program. The
+/// Runs one of these commands, and reports each test as soon as it has passed, with its duration. The
 /// machine-readable reports are written only at the end, which an interrupted run does not reach.
 pub(crate) fn follow(
     command: &mut Command,
-    mut passed: impl FnMut(&str, &str) -> anyhow::Result<()>,
+    mut passed: impl FnMut(&str, Duration) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     command.env("CARGO_TERM_COLOR", "never").stdin(Stdio::null()).stderr(Stdio::piped());
     let mut child = command.spawn().context("cannot run cargo-nextest")?;
@@ -97,8 +106,8 @@ pub(crate) fn follow(
     for line in report.split(b'\n') {
         let line = String::from_utf8_lossy(&line?).into_owned();
         eprintln!("{line}");
-        if let Some((program, test)) = passed_test(&line) {
-            passed(program, test)?;
+        if let Some((test, duration)) = passed_test(&line) {
+            passed(test, duration)?;
         }
     }
 
@@ -107,12 +116,16 @@ pub(crate) fn follow(
     Ok(())
 }
 
-fn passed_test(line: &str) -> Option<(&str, &str)> {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    match words[..] {
-        ["PASS", time, .., program, test] if time.starts_with('[') => Some((program, test)),
-        _ => None,
+/// nextest says `LEAK` for a test that has passed, but whose children have kept its output open.
+fn passed_test(line: &str) -> Option<(&str, Duration)> {
+    let (status, rest) = line.split_once('[')?;
+    if !matches!(status.trim(), "PASS" | "LEAK") {
+        return None;
     }
+
+    let (seconds, names) = rest.split_once("s]")?;
+    let duration = Duration::try_from_secs_f64(seconds.trim().parse().ok()?).ok()?;
+    Some((names.split_whitespace().last()?, duration))
 }
 
 #[cfg(test)]
@@ -121,8 +134,10 @@ mod tests {
 
     #[test]
     fn only_a_passed_test_is_reported() {
-        let line = "        PASS [  12.345s] ( 3/10) tests-lab::end-to-end vip::moves";
-        assert_eq!(passed_test(line), Some(("tests-lab::end-to-end", "vip::moves")));
+        let line = "        PASS [  12.500s] ( 3/10) tests-lab::end-to-end vip::moves";
+        assert_eq!(passed_test(line), Some(("vip::moves", Duration::from_millis(12_500))));
+        assert_eq!(passed_test(&line.replace("PASS", "LEAK")), passed_test(line));
+        assert_eq!(passed_test(&line.replace("PASS", "LEAK-FAIL")), None);
         assert_eq!(passed_test(&line.replace("PASS", "FAIL")), None);
         assert_eq!(passed_test("PASS is printed by a test"), None);
     }

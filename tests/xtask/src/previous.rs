@@ -8,10 +8,15 @@ use crate::{in_repository, output, plain_cargo, quiet, run, target};
 
 /// The commit of the last release.
 pub(crate) const LAST_RELEASE: &str = "e497c681";
-/// The upgrade tests in `tests/lab`, as a filter.
-pub(crate) const TESTS: &str = "test(/^(releases|san|volumes)::.*_of_an_earlier_version_/)";
 
-/// Builds a commit. `test` then runs [`TESTS`] with the given environment variable.
+/// Whether an end-to-end test needs the program of an earlier version.
+pub(crate) fn is_upgrade_test(name: &str) -> bool {
+    let modules = ["releases::", "san::", "volumes::"];
+    modules.iter().any(|module| name.starts_with(module))
+        && name.contains("_of_an_earlier_version_")
+}
+
+/// Builds a commit. `test` then runs the upgrade tests with the given environment variable.
 pub(crate) fn upgrade_from(
     name: &str,
     test: impl FnOnce((&str, &Path)) -> anyhow::Result<()>,
@@ -27,7 +32,7 @@ pub(crate) fn upgrade_from(
 }
 
 /// Builds the `systole` of a commit and returns its path. Optimizing would not change its messages or files.
-fn build(name: &str) -> anyhow::Result<PathBuf> {
+pub(crate) fn build(name: &str) -> anyhow::Result<PathBuf> {
     let mut find = in_repository("git");
     let commit = output(find.args(["rev-parse", "--verify", &format!("{name}^{{commit}}")]));
     let commit = commit.with_context(|| {

@@ -6,20 +6,35 @@ use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 
-use crate::{book, output, package, root, target};
+use crate::{book, full, output, package, root, target};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CHECKSUMS: &str = "SHA256SUMS";
 
-/// Makes the files in `target/dist`, and the release notes beside it. `options` are those of `package`.
+/// Makes the files in `target/dist`, and the release notes beside it. The commit must have passed its release run.
 ///
-/// With a tag, the source must be that of a release. Without one, this is a trial with any commit.
-pub(crate) fn make(tag: Option<&str>, options: &[String]) -> anyhow::Result<()> {
-    let changelog = fs::read_to_string(root().join("CHANGELOG.md"))?;
-    let (heading, notes) = newest_section(&changelog)?;
+/// With a tag, the version and the changelog must also be those of a release.
+pub(crate) fn make(tag: Option<&str>) -> anyhow::Result<()> {
     if let Some(tag) = tag {
+        let changelog = read_changelog()?;
+        let (heading, _) = newest_section(&changelog)?;
         check_tag(tag, VERSION, heading)?;
     }
+    full::ensure_release_run_passed()?;
+
+    make_files(&[])
+}
+
+/// Makes the same files from any tree, with an existing build. `options` are those of `package`.
+pub(crate) fn try_packaging(options: &[String]) -> anyhow::Result<()> {
+    make_files(options)?;
+    println!("This was a trial of the packaging, without a release run: do not publish them");
+    Ok(())
+}
+
+fn make_files(options: &[String]) -> anyhow::Result<()> {
+    let changelog = read_changelog()?;
+    let (_, notes) = newest_section(&changelog)?;
 
     let directory = target().join("dist");
     if directory.exists() {
@@ -32,6 +47,10 @@ pub(crate) fn make(tag: Option<&str>, options: &[String]) -> anyhow::Result<()> 
     fs::write(target().join("release-notes.md"), notes)?;
     println!("The files are in target/dist, and their notes in target/release-notes.md");
     Ok(())
+}
+
+fn read_changelog() -> anyhow::Result<String> {
+    fs::read_to_string(root().join("CHANGELOG.md")).context("cannot read CHANGELOG.md")
 }
 
 /// The heading and the text of the changelog's first section.

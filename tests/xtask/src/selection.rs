@@ -1,20 +1,63 @@
-//! `cargo xtask end-to-end`: the end-to-end tests that run on every landing, or others by name.
+//! The names of the end-to-end tests, and `cargo xtask end-to-end`, which runs those of the gate or others by name.
+
+use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, anyhow};
 
 use crate::{PROFILE, built, nextest, packages, root, run};
 
 /// A test's name on each line that is not a comment.
-const LIST: &str = ".ci/end-to-end.txt";
+pub(crate) const LIST: &str = ".ci/end-to-end.txt";
 
 /// Those of them that do not run on Corosync.
 const OWN_RING: &str = ".ci/own-ring.txt";
 /// Makes the lab run all clusters on Corosync.
 pub(crate) const ON_COROSYNC: (&str, &str) = ("SYSTOLE_TESTS_ON_COROSYNC", "1");
 
-fn names_in(file: &str) -> anyhow::Result<Vec<String>> {
-    let text = std::fs::read_to_string(root().join(file))
-        .with_context(|| format!("cannot read {file}"))?;
+/// Precedes every end-to-end test.
+const ATTRIBUTES: &str = "#[test]\n#[ignore = \"needs root and packages\"]\n";
+
+/// All end-to-end tests. They are read from the source, so that a run can be planned before anything is built.
+pub(crate) fn all_tests() -> anyhow::Result<Vec<String>> {
+    let mut names = tests_below(&root().join("tests/lab/tests"), "")?;
+    names.sort();
+    Ok(names)
+}
+
+/// `parents` is the module path of the directory, with a trailing `::` unless it is empty.
+fn tests_below(directory: &Path, parents: &str) -> anyhow::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        let module = format!("{parents}{}::", path.file_stem().unwrap_or_default().display());
+
+        if path.is_dir() {
+            names.extend(tests_below(&path, &module)?);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let source = fs::read_to_string(&path)?;
+            let tests = tests_in(&source).with_context(|| {
+                format!("{}: each test must begin with\n{ATTRIBUTES}fn", path.display())
+            })?;
+            names.extend(tests.iter().map(|test| format!("{module}{test}")));
+        }
+    }
+    Ok(names)
+}
+
+/// `None` if a test has another form. It would be left out of the full run, or make `cargo test` need root.
+fn tests_in(source: &str) -> Option<Vec<&str>> {
+    let mut names = Vec::new();
+    for (start, _) in source.match_indices("#[test]") {
+        let function = source[start..].strip_prefix(ATTRIBUTES)?.strip_prefix("fn ")?;
+        names.push(function.split_once('(')?.0);
+    }
+    Some(names)
+}
+
+pub(crate) fn names_in(file: &str) -> anyhow::Result<Vec<String>> {
+    let text =
+        fs::read_to_string(root().join(file)).with_context(|| format!("cannot read {file}"))?;
     let names = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     Ok(names.map(str::to_owned).collect())
 }
@@ -50,8 +93,6 @@ pub(crate) fn command(words: &[&str]) -> anyhow::Result<()> {
 mod tests {
     use super::*;
 
-    const ATTRIBUTES: &str = "#[test]\n#[ignore = \"needs root and packages\"]\n";
-
     /// nextest accepts the name of an unknown test.
     #[test]
     fn every_listed_test_exists() {
@@ -60,26 +101,16 @@ mod tests {
             assert!(listed.contains(&name), "{name} is only in {OWN_RING}");
         }
 
+        let all = all_tests().unwrap();
         for name in listed.iter().map(String::as_str).chain(crate::debian::SHARED_TESTS) {
-            let (module, test) = name.rsplit_once("::").unwrap();
-            let file = format!("tests/lab/tests/{}.rs", module.replace("::", "/"));
-            let source = std::fs::read_to_string(root().join(file)).unwrap();
-            assert!(source.contains(&format!("{ATTRIBUTES}fn {test}()")), "{name}");
+            assert!(all.iter().any(|test| test == name), "there is no test {name}");
         }
     }
 
-    /// CI has root, and would not notice a test that makes `cargo test` fail for other users.
     #[test]
-    fn cargo_test_ignores_every_end_to_end_test() {
-        let mut paths = vec![root().join("tests/lab/tests")];
-        while let Some(path) = paths.pop() {
-            if path.is_dir() {
-                paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
-                continue;
-            }
-
-            let rest = std::fs::read_to_string(&path).unwrap().replace(ATTRIBUTES, "");
-            assert!(!rest.contains("#[test]"), "{}: each test needs\n{ATTRIBUTES}", path.display());
-        }
+    fn a_test_that_is_not_ignored_is_refused() {
+        let source = format!("{ATTRIBUTES}fn moves() {{}}\n\nfn helper() {{}}\n");
+        assert_eq!(tests_in(&source).unwrap(), ["moves"]);
+        assert_eq!(tests_in(&format!("{source}#[test]\nfn plain() {{}}\n")), None);
     }
 }

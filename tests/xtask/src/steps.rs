@@ -10,8 +10,6 @@ enum Outcome {
     Passed(Duration),
     Failed(String),
     Skipped(String),
-    /// The step passed in the resumed run, on these commits.
-    PassedEarlier(String),
 }
 
 /// The policy for steps that cannot run on this machine.
@@ -72,10 +70,6 @@ impl Steps {
         self.outcomes.push((name.to_owned(), Outcome::Skipped(reason.to_owned())));
     }
 
-    pub(crate) fn passed_earlier(&mut self, name: &str, version: &str) {
-        self.outcomes.push((name.to_owned(), Outcome::PassedEarlier(version.to_owned())));
-    }
-
     /// Prints the summary. An error if a step failed.
     pub(crate) fn finish(self) -> anyhow::Result<()> {
         println!("\n== summary");
@@ -105,7 +99,6 @@ impl fmt::Display for Outcome {
             Outcome::Passed(time) => write!(f, "passed in {} s", time.as_secs()),
             Outcome::Failed(reason) => write!(f, "FAILED: {reason}"),
             Outcome::Skipped(reason) => write!(f, "SKIPPED: {reason}"),
-            Outcome::PassedEarlier(version) => write!(f, "passed earlier, on {version}"),
         }
     }
 }
