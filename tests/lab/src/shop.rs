@@ -14,6 +14,7 @@ use crate::{
 };
 
 const PAGE: &str = include_str!("../../../manual/src/applications.md");
+const HAPROXY_PAGE: &str = include_str!("../../../manual/src/haproxy.md");
 const USER: &str = "deployer";
 const PASSWORD: &str = "let-me-pull";
 const PASSWORD_HASH: &str = "$2b$04$qbOnoLW0YFG/z70y88tZXu9k15bEH3iTNWsoxAuLQn0dhdvmd8z32";
@@ -214,12 +215,12 @@ impl Shop {
 
     /// The manual's configuration of HAProxy.
     pub fn balancer_settings() -> String {
-        format!("global\n    maxconn 400\n{}", block(PAGE, "haproxy", 0))
+        format!("global\n    maxconn 400\n{}", block(HAPROXY_PAGE, "haproxy", 0))
     }
 
     /// The manual's Compose file with HAProxy as a service.
     pub fn balanced_compose_file() -> String {
-        let text = block(PAGE, "yaml", 1).replace("registry.example.org", Shop::REGISTRY);
+        let text = block(HAPROXY_PAGE, "yaml", 0).replace("registry.example.org", Shop::REGISTRY);
         text.replace("haproxy:3.2", &format!("{}/haproxy:3.2", Shop::REGISTRY))
     }
 

@@ -1,4 +1,4 @@
-//! A total loss and a move to another subnet, with the commands of the manual's page on disasters.
+//! A total loss and a move to another subnet, with the commands of the manual's pages.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -13,6 +13,7 @@ pub(crate) const PAGE: &str = include_str!("../../../../manual/src/disaster.md")
 pub(crate) const TOTAL_LOSS: &str = "All nodes are gone";
 const MOVE: &str = "Moving to another subnet";
 const BACKUP_PAGE: &str = include_str!("../../../../manual/src/postgresql-backup.md");
+const NETWORKS: &str = include_str!("../../../../manual/src/networks.md");
 const TIME_LIMIT: Duration = Duration::from_secs(180);
 
 /// A cluster with the database `pg`, and the application `shop`, whose data is on node1.
@@ -181,8 +182,8 @@ fn a_cluster_moves_to_another_subnet() {
     let shop = &site.shop;
     site.wait_serves("10.77.0", "1");
 
-    site.run("node1", &block(PAGE, MOVE, 0));
-    site.run_on_all(&format!("touch /srv/hold; {}", block(PAGE, MOVE, 1)));
+    site.run("node1", &block(NETWORKS, MOVE, 0));
+    site.run_on_all(&format!("touch /srv/hold; {}", block(NETWORKS, MOVE, 1)));
 
     // The registry stays where it is, behind a router.
     let renumber = "old=$(ip -o -4 address show | awk '$4 ~ /^10.77.0.*\\/24/ {print $2, $4}')
@@ -192,10 +193,10 @@ fn a_cluster_moves_to_another_subnet() {
     site.run(CLIENT, renumber);
     site.run_on_all(&format!("{renumber}; ip route add 10.77.0.99 via 10.2.0.{router}"));
 
-    site.run_on_all(&block(PAGE, MOVE, 2).replace("systole cluster start", "rm /srv/hold"));
+    site.run_on_all(&block(NETWORKS, MOVE, 2).replace("systole cluster start", "rm /srv/hold"));
     shop.wait_formed();
-    site.run("node1", &block(PAGE, MOVE, 3));
-    site.run("node1", &block(PAGE, MOVE, 4));
+    site.run("node1", &block(NETWORKS, MOVE, 3));
+    site.run("node1", &block(NETWORKS, MOVE, 4));
 
     site.wait_serves("10.2.0", "1");
     site.run("node1", "systole database switchover pg");
