@@ -38,7 +38,7 @@ pub(crate) struct Args {
 /// The options for a Compose file.
 #[derive(clap::Args)]
 pub(crate) struct Compose {
-    /// For a Compose file: the container engine (default: the application's, or else podman)
+    /// For a Compose file: the container engine (default: the application's, or else podman, unless only docker is installed)
     #[arg(long, value_enum)]
     engine: Option<Engine>,
     /// For a Compose file: the directory for named volumes (default: the application's, or else /srv)

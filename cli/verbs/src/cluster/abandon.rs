@@ -25,7 +25,7 @@ use crate::session::Session;
 use crate::{print_done, print_json};
 
 const CANNOT_PREVENT: &str = "An abandoned node that returns stops by itself once it reaches a survivor. Nothing stops \
-    one that reaches none, or runs release 0.4.0 or earlier: it may run the services a second time, write to shared \
+    one that reaches none: it may run the services a second time, write to shared \
     storage, and fence the survivors. Make sure that these hosts are destroyed, or off until their disks are wiped.";
 
 /// How long the nodes must be silent. A daemon that has just started has not heard its peers yet.
