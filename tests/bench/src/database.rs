@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use tests_lab::{CLIENT, Cluster, Database, Lab, SlowReplay, Writers};
+use tests_lab::{CLIENT, Cluster, Database, Lab, NodeFault, SlowReplay, Writers};
 
 use self::silent_client::SilentClient;
 use crate::patroni;
@@ -107,7 +107,6 @@ struct Subject<'a> {
     writers: &'a Writers,
     /// The hosts for libpq.
     hosts: &'a str,
-    data: &'a str,
     switchover: &'a dyn Fn(&str, &str) -> String,
     can_drain: bool,
     /// The primary, once it has two synchronous standbys.
@@ -146,7 +145,6 @@ fn with_systole(args: &Args, report: &mut Report) -> anyhow::Result<()> {
         cluster: &db,
         writers: db.writers(),
         hosts: &Database::ADDRESS.to_string(),
-        data: &format!("{}/data", Database::HOME),
         switchover: &|_, to| format!("systole database switchover pg --to {to}"),
         can_drain: true,
         primary: &|| db.redundant_primary(),
@@ -169,7 +167,6 @@ fn with_patroni(args: &Args, patroni: &Path, report: &mut Report) -> anyhow::Res
         cluster: &cluster,
         writers: &Writers::start(&cluster, &addresses, 1, PAUSE)?,
         hosts: "10.77.0.1,10.77.0.2,10.77.0.3",
-        data: patroni::DATA,
         switchover: &|from, to| {
             format!("{control} switchover --force --leader {from} --candidate {to}")
         },
@@ -375,8 +372,8 @@ impl Subject<'_> {
         let standby = self.standby_of(primary);
         let since = Instant::now();
         match fault {
-            Fault::HostOff => self.cluster.power_off(primary)?,
-            Fault::LostStandby => self.cluster.power_off(standby)?,
+            Fault::HostOff => _ = NodeFault::HostOff.inject(self.cluster, primary)?,
+            Fault::LostStandby => _ = NodeFault::HostOff.inject(self.cluster, standby)?,
             Fault::Switchover => {
                 // Patroni's command may give up on a slow promotion, which then still takes place.
                 let command = (self.switchover)(primary, standby);
@@ -391,8 +388,7 @@ impl Subject<'_> {
                 self.cluster.sh(standby, &format!("systole node standby {primary} --wait=50"))?;
             }
             Fault::KilledPostmaster => {
-                self.cluster
-                    .sh(primary, &format!("kill -KILL $(head -1 {}/postmaster.pid)", self.data))?;
+                _ = NodeFault::DatabaseKilled.inject(self.cluster, primary)?
             }
         }
         let after = Instant::now() + Duration::from_secs(1);

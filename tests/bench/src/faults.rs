@@ -18,7 +18,7 @@ use anyhow::ensure;
 use clap::ValueEnum;
 
 use clients::{Clients, Outage};
-use kinds::Fault;
+use kinds::Case;
 use site::{Layout, Manager, Site};
 
 /// How long a fault is watched if no client notices it.
@@ -34,7 +34,7 @@ pub(crate) struct Args {
     stacks: Vec<Manager>,
     /// The faults to apply [default: all]
     #[arg(long, value_delimiter = ',')]
-    faults: Vec<Fault>,
+    faults: Vec<Case>,
     /// Systole's clusters. Its peers always have three nodes
     #[arg(long, value_delimiter = ',', default_value = "three-nodes,pair-with-witness")]
     layouts: Vec<Layout>,
@@ -58,7 +58,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
         "{} is missing: give --patroni, or choose other --stacks",
         args.patroni.display()
     );
-    let faults = if args.faults.is_empty() { Fault::value_variants() } else { &args.faults };
+    let faults = if args.faults.is_empty() { Case::value_variants() } else { &args.faults };
 
     println!("| fault | stack | address | container | database | health | incident |");
     println!("|---|---|---|---|---|---|---|");
@@ -89,7 +89,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
 }
 
 impl Args {
-    fn clusters_for(&self, fault: Fault) -> Vec<(Manager, Layout)> {
+    fn clusters_for(&self, fault: Case) -> Vec<(Manager, Layout)> {
         let mut clusters = Vec::new();
         for &manager in self.stacks.iter().filter(|manager| fault.applies_to(**manager)) {
             let layouts =
@@ -106,7 +106,7 @@ struct Row {
     agrees: bool,
 }
 
-fn measure(args: &Args, (manager, layout): (Manager, Layout), fault: Fault) -> anyhow::Result<Row> {
+fn measure(args: &Args, (manager, layout): (Manager, Layout), fault: Case) -> anyhow::Result<Row> {
     let disks = Vec::from_iter(fault.disk(manager));
     let site = match manager {
         Manager::Systole => Site::systole(layout, &disks)?,

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use tests_lab::{Bmc, Lab, Postgresql};
+use tests_lab::{Bmc, Lab, NodeFault, Postgresql};
 
 use crate::config::{self, VIP};
 use crate::failover::{Failover, Outage};
@@ -159,13 +159,15 @@ impl Bench<'_> {
         let failover = Failover::watch(testbed);
         let owner = &failover.owner;
         let events = Events::if_systole(testbed, testbed.another(&[owner]))?;
+        let fault = match case {
+            Case::Partition => NodeFault::CutOffFromPeers,
+            Case::HearsNobody => NodeFault::ReceivesNothingFromPeers,
+            Case::IsNotHeard => NodeFault::SendsNothingToPeers,
+            _ => NodeFault::HostOff,
+        };
+
         let (since, since_ms) = (Instant::now(), wall_ms());
-        match case {
-            Case::Partition => testbed.isolate(owner),
-            Case::HearsNobody => testbed.deafen(owner),
-            Case::IsNotHeard => testbed.mute(owner),
-            _ => testbed.power_off(owner)?,
-        }
+        fault.inject(testbed, owner)?;
         let outage = failover.fenced(testbed, since)?;
         testbed.rejoin(owner)?;
         let steps = events.map(|events| events.steps(since_ms, owner, "vip")).unwrap_or_default();

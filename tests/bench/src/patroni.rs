@@ -5,7 +5,6 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 use tests_lab::{Cluster, Database, LabBuilder, Writers};
 
-pub(crate) const DATA: &str = "/var/lib/postgresql/data";
 /// The directory of etcd's data.
 pub(crate) const STATE: &str = "/var/lib/etcd";
 

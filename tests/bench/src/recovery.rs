@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
-use tests_lab::{ArpWatch, Cluster};
+use tests_lab::{ArpWatch, Cluster, NodeFault};
 
 use crate::batch::measure_together;
 use crate::config::VIP;
@@ -70,18 +70,13 @@ impl Fault {
         }
     }
 
-    fn cause(self, cluster: &Cluster, node: &str) -> anyhow::Result<()> {
+    fn of_node(self) -> NodeFault {
         match self {
-            Fault::HostOff => cluster.power_off(node)?,
-            Fault::KernelHung => {
-                // The hosts share this machine's kernel, which would still answer.
-                cluster.partition(&[&[node]])?;
-                cluster.freeze(node)?;
-            }
-            Fault::NetworkSplit => cluster.split_off(node)?,
-            Fault::NoPower => cluster.pull_cord(node)?,
+            Fault::HostOff => NodeFault::HostOff,
+            Fault::KernelHung => NodeFault::KernelHung,
+            Fault::NetworkSplit => NodeFault::NetworkSplit,
+            Fault::NoPower => NodeFault::NoPower,
         }
-        Ok(())
     }
 }
 
@@ -162,7 +157,7 @@ fn measure(site: &Site, fault: Fault, wait: Duration) -> anyhow::Result<Outcome>
     ensure!(owner == site.owner, "the address is on {owner}, not on {}", site.owner);
 
     let since = Instant::now();
-    fault.cause(cluster, &owner)?;
+    fault.of_node().inject(cluster, &owner)?;
     while since.elapsed() < wait {
         std::thread::sleep(POLL);
         let events = cluster.nodes().iter().filter_map(|node| cluster.switched_off(node, since));

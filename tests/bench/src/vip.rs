@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use tests_lab::{Bmc, CLIENT, Lab};
+use tests_lab::{Bmc, CLIENT, Lab, NodeFault};
 
 use crate::config::{self, VIP};
 use crate::report::Report;
@@ -31,32 +31,12 @@ pub(crate) struct Args {
     json: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Fault {
-    HostOff,
-    PulledCable,
-    /// The switch drops all of the node's packets, but the link stays up.
-    DroppedPackets,
-}
-
-impl Fault {
-    fn name(self) -> &'static str {
-        match self {
-            Fault::HostOff => "host off",
-            Fault::PulledCable => "pulled cable",
-            Fault::DroppedPackets => "dropped packets",
-        }
-    }
-
-    fn cause(self, testbed: &Testbed, node: &str) -> anyhow::Result<()> {
-        match self {
-            Fault::HostOff => testbed.power_off(node)?,
-            Fault::PulledCable => testbed.set_cable(node, false)?,
-            Fault::DroppedPackets => testbed.partition(&[&[node]])?,
-        }
-        Ok(())
-    }
-}
+/// What happens to the node with the address, and its name in the report.
+const FAULTS: [(NodeFault, &str); 3] = [
+    (NodeFault::HostOff, "host off"),
+    (NodeFault::CablePulled, "pulled cable"),
+    (NodeFault::DroppedPackets, "dropped packets"),
+];
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     ensure!(Path::new(KEEPALIVED).exists(), "{KEEPALIVED} is missing: install keepalived");
@@ -65,8 +45,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
         // The runs are spread over the period of the advertisements.
         let phase = args.advert_int * (f64::from(run) + 0.5) / f64::from(args.runs);
         let phase = Duration::try_from_secs_f64(phase)?;
-        for fault in [Fault::HostOff, Fault::PulledCable, Fault::DroppedPackets] {
-            eprintln!("{}, run {} of {}", fault.name(), run + 1, args.runs);
+        for fault @ (_, label) in FAULTS {
+            eprintln!("{label}, run {} of {}", run + 1, args.runs);
             measure(Stack::Systole.name(), &with_systole()?, fault, phase, &mut report)?;
             measure("keepalived", &with_keepalived(args.advert_int)?, fault, phase, &mut report)?;
         }
@@ -121,7 +101,7 @@ fn has_address(testbed: &Testbed, node: &str) -> bool {
 fn measure(
     name: &'static str,
     testbed: &Testbed,
-    fault: Fault,
+    (fault, label): (NodeFault, &str),
     phase: Duration,
     report: &mut Report,
 ) -> anyhow::Result<()> {
@@ -129,17 +109,17 @@ fn measure(
     let owner = testbed.wait_owner(&watch, None);
     std::thread::sleep(AFTERWARDS + phase);
     let (old, since) = (testbed.mac(&owner)?, Instant::now());
-    fault.cause(testbed, &owner)?;
+    fault.inject(testbed, &owner)?;
     let moved = || watch.tenures().into_iter().find(|t| t.mac != old && t.first > since);
     testbed.poll("another node answers", || moved().is_some())?;
     if let Some(tenure) = moved() {
-        let figure = format!("{}: until another node answers", fault.name());
+        let figure = format!("{label}: until another node answers");
         report.add_time(name, &figure, tenure.first - since);
     }
-    if fault != Fault::HostOff {
+    if fault != NodeFault::HostOff {
         std::thread::sleep(AFTERWARDS);
         let holders = testbed.nodes().iter().filter(|node| has_address(testbed, node)).count();
-        let figure = format!("{}: nodes with the address afterwards", fault.name());
+        let figure = format!("{label}: nodes with the address afterwards");
         report.add(name, &figure, "", holders as f64);
     }
     Ok(())

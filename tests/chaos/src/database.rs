@@ -10,7 +10,7 @@ mod promises;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use tests_lab::Database;
+use tests_lab::{Database, NodeFault};
 
 use self::damage::{DAMAGES, DISKS, Damage, WalPlace};
 use self::promises::Promises;
@@ -18,12 +18,12 @@ use crate::random::Random;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    PowerCut,
-    Isolation,
-    Pause,
-    KillPostmaster,
-    KillSupervisor,
-    KillDaemon,
+    /// A fault that the cluster has to repair.
+    Lasting(NodeFault),
+    /// A fault that lasts until a node is fenced.
+    UntilFence(NodeFault),
+    /// A fault that is too short for a fence.
+    Brief(NodeFault),
     Standby,
     Switchover,
     /// The primary loses power, and a second node loses power during the failover.
@@ -32,16 +32,18 @@ enum Fault {
     Blackout,
 }
 
+const POWER_CUT: Fault = Fault::Lasting(NodeFault::HostOff);
+
 const FAULTS: [Fault; 13] = [
-    Fault::PowerCut,
-    Fault::PowerCut,
-    Fault::PowerCut,
-    Fault::Isolation,
-    Fault::Pause,
-    Fault::KillPostmaster,
-    Fault::KillPostmaster,
-    Fault::KillSupervisor,
-    Fault::KillDaemon,
+    POWER_CUT,
+    POWER_CUT,
+    POWER_CUT,
+    Fault::UntilFence(NodeFault::CutOffFromPeers),
+    Fault::Brief(NodeFault::HostFrozen),
+    Fault::Lasting(NodeFault::DatabaseKilled),
+    Fault::Lasting(NodeFault::DatabaseKilled),
+    Fault::Lasting(NodeFault::SupervisorKilled),
+    Fault::Lasting(NodeFault::DaemonKilled),
     Fault::Standby,
     Fault::Switchover,
     Fault::TwoPowerCuts,
@@ -52,21 +54,18 @@ fn inject(db: &Database, fault: Fault, node: &str, random: &mut Random) -> anyho
     let since = Instant::now();
     let other = db.another(&[node]);
     match fault {
-        Fault::PowerCut => db.power_off(node)?,
-        Fault::Isolation => {
-            db.isolate(node);
+        Fault::Lasting(fault) => _ = fault.inject(db, node)?,
+        Fault::UntilFence(fault) => {
+            let injected = fault.inject(db, node)?;
             db.until("a node is fenced", || !db.fenced(since).is_empty());
-            // The filter is gone if this node was the one that was fenced.
-            _ = db.sh(node, "nft delete table inet lab");
+            // The fault is gone if this node was the one that was fenced.
+            _ = injected.end();
         }
-        Fault::Pause => {
-            db.freeze(node)?;
+        Fault::Brief(fault) => {
+            let injected = fault.inject(db, node)?;
             std::thread::sleep(Duration::from_millis(random.below_u64(1500)));
-            db.thaw(node)?;
+            injected.end()?;
         }
-        Fault::KillPostmaster => db.signal_postmaster(node, "KILL")?,
-        Fault::KillSupervisor => _ = db.run(node, "pkill -KILL -f 'postgresql supervis[e]'")?,
-        Fault::KillDaemon => db.kill_daemon(node),
         Fault::Standby => {
             db.run(other, &format!("systole node standby {node} --wait=100"))?;
             db.wait_for_writes();
@@ -120,7 +119,7 @@ impl Run<'_> {
         }
 
         let is_blackout = self.random.chance(3);
-        let cut = if is_blackout { Fault::Blackout } else { Fault::PowerCut };
+        let cut = if is_blackout { Fault::Blackout } else { POWER_CUT };
         self.announce(&format!("{cut:?} and {damage:?}"), &node);
         let wal = WalPlace::next(db, &self.primary)?;
         self.cut_and_hold(&node, is_blackout)?;

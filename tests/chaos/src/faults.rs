@@ -7,6 +7,8 @@
 use std::fmt::{self, Display};
 use std::str::FromStr;
 
+use tests_lab::NodeFault;
+
 use crate::random::Random;
 
 /// Names of the resources whose activity is recorded, without the clone.
@@ -42,6 +44,15 @@ const PAUSE_APART_MS: u64 = 5_000;
 pub(crate) const FLAP_MS: [u64; 4] = [150, 400, 250, 600];
 /// The time from one outage to the next.
 pub(crate) const OUTAGE_MS: u64 = (FLAP_MS[0] + FLAP_MS[1] + FLAP_MS[2] + FLAP_MS[3]) / 2;
+
+/// The words in a script for those of the lab's faults that have no parameter.
+const NODE_FAULTS: [(&str, NodeFault); 5] = [
+    ("kill-daemon", NodeFault::DaemonKilled),
+    ("stop-daemon", NodeFault::DaemonFrozen),
+    ("freeze", NodeFault::HostFrozen),
+    ("deaf", NodeFault::ReceivesNothingFromPeers),
+    ("mute", NodeFault::SendsNothingToPeers),
+];
 
 /// The actions of a resource's agent.
 fn actions(resource: &str) -> &'static [&'static str] {
@@ -101,26 +112,16 @@ pub enum Command {
 pub enum Kind {
     /// The host loses its power until the end.
     CutPower(Vec<Host>),
-    /// The daemon is killed; the host's service manager restarts it.
-    KillDaemon(Host),
+    /// One of the lab's faults. The other kinds concern several hosts, or need the agents, disks or clock of a round.
+    OnNode(NodeFault, Host),
     /// `ROLES` is restarted, and the daemon is killed during the next action of this name on the host.
     KillDuring(String, Host),
-    /// The daemon is suspended.
-    StopDaemon(Host),
-    /// All processes of the host are suspended.
-    Freeze(Host),
     /// The network is partitioned into these groups.
     Split(Vec<Vec<Host>>),
     /// The second host does not receive datagrams from the first.
     OneWay(Host, Host),
-    /// One-way loss: the host can send but not receive.
-    Deaf(Host),
-    /// One-way loss: the host can receive but not send.
-    Mute(Host),
     /// The cable is unplugged and plugged in again.
     Flap(Host),
-    /// This percentage of packets is lost, in both directions.
-    Lose(Host, u8),
     /// Outgoing packets are delayed by up to this many milliseconds.
     Jitter(Host, u16),
     /// The host's wall clock is stepped by this many seconds.
@@ -143,6 +144,16 @@ pub struct Fault {
     pub at_ms: u64,
     pub for_ms: u64,
     pub kind: Kind,
+}
+
+impl Fault {
+    /// The host whose daemon this suspends.
+    pub(crate) fn paused_host(&self) -> Option<Host> {
+        match self.kind {
+            Kind::OnNode(NodeFault::DaemonFrozen | NodeFault::HostFrozen, host) => Some(host),
+            _ => None,
+        }
+    }
 }
 
 /// The script of a round.
@@ -175,7 +186,8 @@ impl Script {
     /// Pauses of one host, from a short one to the longest that the others must tolerate, each after the
     /// cluster has settled again. `host` is 1-based; `whole` also stops its agents.
     pub fn pauses(hosts: usize, host: Host, whole: bool) -> Self {
-        let kind = if whole { Kind::Freeze(host) } else { Kind::StopDaemon(host) };
+        let pause = if whole { NodeFault::HostFrozen } else { NodeFault::DaemonFrozen };
+        let kind = Kind::OnNode(pause, host);
         let mut at_ms = 0;
         let fault = |for_ms: &u64| {
             let fault = Fault { at_ms, for_ms: *for_ms, kind: kind.clone() };
@@ -209,14 +221,14 @@ fn draw_kind(random: &mut Random, hosts: usize, focus: Option<Host>) -> Kind {
             let hit = (1..=hosts).filter(|_| all || random.chance(2)).collect::<Vec<_>>();
             Kind::CutPower(if hit.is_empty() { vec![host] } else { hit })
         }
-        1 | 2 => Kind::KillDaemon(host),
-        3 => Kind::StopDaemon(host),
-        4 => Kind::Freeze(host),
+        1 | 2 => Kind::OnNode(NodeFault::DaemonKilled, host),
+        3 => Kind::OnNode(NodeFault::DaemonFrozen, host),
+        4 => Kind::OnNode(NodeFault::HostFrozen, host),
         5 | 6 => draw_split(random, hosts, host, focus.is_some()),
         7 if random.chance(2) => Kind::OneWay(host, other),
         7 => Kind::OneWay(other, host),
         8 => Kind::Flap(host),
-        9 => Kind::Lose(host, *random.pick(&[5, 10, 20, 30])),
+        9 => Kind::OnNode(NodeFault::PacketLoss(*random.pick(&[5, 10, 20, 30])), host),
         10 => Kind::Device(
             host,
             *random.pick(&[Trouble::Fails, Trouble::Hangs, Trouble::Slow, Trouble::Slow]),
@@ -229,8 +241,8 @@ fn draw_kind(random: &mut Random, hosts: usize, focus: Option<Host>) -> Kind {
         }
         12 => Kind::FillDisk(host),
         13 => Kind::Hog(host),
-        14 if random.chance(2) => Kind::Deaf(host),
-        14 => Kind::Mute(host),
+        14 if random.chance(2) => Kind::OnNode(NodeFault::ReceivesNothingFromPeers, host),
+        14 => Kind::OnNode(NodeFault::SendsNothingToPeers, host),
         15 => Kind::Jitter(host, *random.pick(&[20, 80, 200])),
         16 => Kind::Clock(host, *random.pick(&[-3600, -5, 5, 3600])),
         17 => Kind::KillDuring((*random.pick(&INTERRUPTED_ACTIONS)).into(), host),
@@ -306,19 +318,21 @@ impl Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::CutPower(hosts) => write!(f, "cut-power {}", list(hosts)),
-            Self::KillDaemon(host) => write!(f, "kill-daemon node{host}"),
+            Self::OnNode(NodeFault::PacketLoss(percent), host) => {
+                write!(f, "lose node{host} {percent}")
+            }
+            Self::OnNode(fault, host) => match NODE_FAULTS.iter().find(|(_, known)| known == fault)
+            {
+                Some((word, _)) => write!(f, "{word} node{host}"),
+                None => write!(f, "{fault:?} node{host}"),
+            },
             Self::KillDuring(action, host) => write!(f, "kill-during {action} node{host}"),
-            Self::StopDaemon(host) => write!(f, "stop-daemon node{host}"),
-            Self::Freeze(host) => write!(f, "freeze node{host}"),
             Self::Split(groups) => {
                 let groups: Vec<String> = groups.iter().map(|group| list(group)).collect();
                 write!(f, "split {}", groups.join(" "))
             }
             Self::OneWay(from, to) => write!(f, "one-way node{from} node{to}"),
-            Self::Deaf(host) => write!(f, "deaf node{host}"),
-            Self::Mute(host) => write!(f, "mute node{host}"),
             Self::Flap(host) => write!(f, "flap node{host}"),
-            Self::Lose(host, percent) => write!(f, "lose node{host} {percent}"),
             Self::Jitter(host, most_ms) => write!(f, "jitter node{host} {most_ms}"),
             Self::Clock(host, seconds) => write!(f, "clock node{host} {seconds}"),
             Self::Device(host, trouble) => write!(f, "device node{host} {trouble}"),
@@ -423,24 +437,27 @@ impl<'a> Words<'a> {
     }
 
     fn kind(&mut self) -> Result<Kind, String> {
-        Ok(match self.next()? {
+        let word = self.next()?;
+        if let Some((_, fault)) = NODE_FAULTS.iter().find(|(known, _)| *known == word) {
+            return Ok(Kind::OnNode(*fault, self.host()?));
+        }
+
+        Ok(match word {
             "cut-power" => {
                 let hosts = self.next()?;
                 Kind::CutPower(self.to_hosts(hosts)?)
             }
-            "kill-daemon" => Kind::KillDaemon(self.host()?),
             "kill-during" => Kind::KillDuring(self.action(&INTERRUPTED_ACTIONS)?, self.host()?),
-            "stop-daemon" => Kind::StopDaemon(self.host()?),
-            "freeze" => Kind::Freeze(self.host()?),
             "split" => {
                 let groups: Vec<&str> = self.words.by_ref().collect();
                 Kind::Split(groups.iter().map(|g| self.to_hosts(g)).collect::<Result<_, _>>()?)
             }
             "one-way" => Kind::OneWay(self.host()?, self.host()?),
-            "deaf" => Kind::Deaf(self.host()?),
-            "mute" => Kind::Mute(self.host()?),
             "flap" => Kind::Flap(self.host()?),
-            "lose" => Kind::Lose(self.host()?, self.number()?),
+            "lose" => {
+                let host = self.host()?;
+                Kind::OnNode(NodeFault::PacketLoss(self.number()?), host)
+            }
             "jitter" => Kind::Jitter(self.host()?, self.number()?),
             "clock" => Kind::Clock(self.host()?, self.number()?),
             "device" => Kind::Device(self.host()?, self.trouble()?),
@@ -452,7 +469,7 @@ impl<'a> Words<'a> {
             "fill-disk" => Kind::FillDisk(self.host()?),
             "hog" => Kind::Hog(self.host()?),
             "operator" => Kind::Operator(self.command()?),
-            word => return Err(format!("'{word}' is not a fault")),
+            _ => return Err(format!("'{word}' is not a fault")),
         })
     }
 

@@ -9,6 +9,8 @@
 //! A sufficiently short pause or partition without a concurrent fault never justifies fencing. Neither do CPU
 //! load, a link that delays packets or loses a third of them, or a clock step, regardless of duration.
 
+use tests_lab::NodeFault;
+
 use crate::faults::{Command, Fault, Host, Kind, OUTAGE_MS, Script};
 
 /// The number of fences of a suspect for one fault.
@@ -24,15 +26,10 @@ const LOSS_PERCENT_MAX: u8 = 30;
 fn suspects(kind: &Kind, hosts: usize) -> Vec<Host> {
     match kind {
         Kind::CutPower(hit) => hit.clone(),
-        Kind::KillDaemon(host)
+        Kind::OnNode(_, host)
         | Kind::KillDuring(_, host)
-        | Kind::StopDaemon(host)
-        | Kind::Freeze(host)
-        | Kind::Deaf(host)
-        | Kind::Mute(host)
         | Kind::Flap(host)
         | Kind::Jitter(host, _)
-        | Kind::Lose(host, _)
         | Kind::FillDisk(host)
         | Kind::Hog(host)
         | Kind::Operator(Command::Fence(host)) => vec![*host],
@@ -56,20 +53,27 @@ fn patience_ms(hosts: usize) -> u64 {
 
 /// Whether the fault only slows a host down, so that the others never have to declare it lost.
 fn is_slow(kind: &Kind) -> bool {
-    matches!(kind, Kind::Hog(_) | Kind::Jitter(..) | Kind::Lose(_, ..=LOSS_PERCENT_MAX))
+    matches!(
+        kind,
+        Kind::Hog(_)
+            | Kind::Jitter(..)
+            | Kind::OnNode(NodeFault::PacketLoss(..=LOSS_PERCENT_MAX), _)
+    )
 }
 
 /// Whether the others have to wait for the affected hosts until the fault is over.
 fn is_tolerated(fault: &Fault, script: &Script) -> bool {
-    let interrupts = matches!(
-        fault.kind,
-        Kind::StopDaemon(_)
-            | Kind::Freeze(_)
-            | Kind::Split(_)
-            | Kind::OneWay(..)
-            | Kind::Deaf(_)
-            | Kind::Mute(_)
-    );
+    let interrupts = match fault.kind {
+        Kind::Split(_) | Kind::OneWay(..) => true,
+        Kind::OnNode(of_node, _) => matches!(
+            of_node,
+            NodeFault::DaemonFrozen
+                | NodeFault::HostFrozen
+                | NodeFault::ReceivesNothingFromPeers
+                | NodeFault::SendsNothingToPeers
+        ),
+        _ => false,
+    };
     let slow = is_slow(&fault.kind);
     let ends_ms = |fault: &Fault| fault.at_ms + fault.for_ms;
     let is_apart = |other: &Fault| {

@@ -228,10 +228,7 @@ impl<'a> Round<'a> {
 
     /// Changes the CIB during each pause and after it.
     fn measure_pauses(&self, begun: Instant) -> Option<Pauses> {
-        let host = |fault: &Fault| match fault.kind {
-            Kind::StopDaemon(host) | Kind::Freeze(host) => Some(host_name(host)),
-            _ => None,
-        };
+        let host = |fault: &Fault| fault.paused_host().map(host_name);
         let hosts: Vec<String> = self.script.faults.iter().map(host).collect::<Option<_>>()?;
         let change = |host: &str, number: usize| {
             let line = format!("crm_attribute -N node1 -n pause -v {number} -l forever");

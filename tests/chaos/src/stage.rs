@@ -12,7 +12,7 @@ use anyhow::{Context, ensure};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::Signal;
-use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Lab};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Bmc, Injected, Lab, NodeFault};
 
 use crate::faults::{
     Command, EXTRA, FLAP_MS, FRONT, Fault, Host, Kind, MIGRATES, RESOURCES, ROLES, Script, Trouble,
@@ -258,11 +258,17 @@ impl Stage {
         }
         self.note(&format!("fault: {fault}"));
         let until = Instant::now() + Duration::from_millis(fault.for_ms);
-        if let Err(error) = self.begin(number, &fault.kind, until) {
+        let injected = self.begin(number, &fault.kind, until).unwrap_or_else(|error| {
             self.note(&format!("fault: {fault}: {error:#}"));
-        }
+            None
+        });
+
         self.sleep_until(until);
-        if let Err(error) = self.end(number, &fault.kind) {
+        let ended = match injected {
+            Some(injected) => injected.end(),
+            None => self.end_own(number, &fault.kind),
+        };
+        if let Err(error) = ended {
             self.note(&format!("end of fault: {fault}: {error:#}"));
         }
         self.note(&format!("end of fault: {fault}"));
@@ -279,79 +285,67 @@ impl Stage {
         }
     }
 
-    fn begin(&self, number: usize, kind: &Kind, until: Instant) -> anyhow::Result<()> {
+    /// Returns the lab's fault, if the kind is one.
+    fn begin(
+        &self,
+        number: usize,
+        kind: &Kind,
+        until: Instant,
+    ) -> anyhow::Result<Option<Injected<'_>>> {
         let lab = &self.lab;
         match kind {
-            Kind::CutPower(hosts) => {
-                hosts.iter().try_for_each(|host| Ok(lab.power_off(&host_name(*host))?))
+            Kind::OnNode(fault, host) => return fault.inject(lab, &host_name(*host)).map(Some),
+            Kind::OneWay(from, to) => {
+                let fault = NodeFault::ReceivesNothingFrom(lab.address(&host_name(*from))?);
+                return fault.inject(lab, &host_name(*to)).map(Some);
             }
-            Kind::KillDaemon(host) => self.signal(*host, Signal::SIGKILL),
+            Kind::CutPower(hosts) => {
+                for host in hosts {
+                    lab.power_off(&host_name(*host))?;
+                }
+            }
             Kind::KillDuring(action, host) => {
                 File::create(self.control_of_kill(action, *host))?;
                 self.operate(number, &Command::Update(ROLES.to_owned()));
-                Ok(())
             }
-            Kind::StopDaemon(host) => self.signal(*host, Signal::SIGSTOP),
-            Kind::Freeze(host) => Ok(lab.freeze(&host_name(*host))?),
-            Kind::Split(groups) => self.split(groups),
-            Kind::OneWay(from, to) => {
-                let from = lab.address(&host_name(*from))?;
-                self.filter(number, *to, &format!("ip saddr {from} drop"), "")
-            }
-            Kind::Deaf(host) => {
-                self.filter(number, *host, &format!("ip saddr {} drop", self.others(*host)?), "")
-            }
-            Kind::Mute(host) => {
-                self.filter(number, *host, "", &format!("ip daddr {} drop", self.others(*host)?))
-            }
-            Kind::Flap(host) => self.flap(&host_name(*host), until),
-            Kind::Lose(host, percent) => {
-                let rule = format!("numgen random mod 100 < {percent} drop");
-                self.filter(number, *host, &rule, &rule)
-            }
-            Kind::Jitter(host, most_ms) => self.delay(*host, *most_ms),
+            Kind::Split(groups) => self.split(groups)?,
+            Kind::Flap(host) => self.flap(&host_name(*host), until)?,
+            Kind::Jitter(host, most_ms) => self.delay(*host, *most_ms)?,
             Kind::Clock(host, seconds) => {
                 ensure!(Path::new(FAKETIME).exists(), "the package libfaketime is not installed");
-                Ok(fs::write(clock(self.directory(), *host), format!("{seconds:+}"))?)
+                fs::write(clock(self.directory(), *host), format!("{seconds:+}"))?;
             }
             Kind::Device(host, trouble) => {
-                Ok(File::create(self.control_of_device(*host, *trouble)).map(drop)?)
+                File::create(self.control_of_device(*host, *trouble))?;
             }
             Kind::Agent(resource, action, host, trouble) => {
-                let control = self.control_of_agent(resource, action, *host, *trouble);
-                Ok(File::create(control).map(drop)?)
+                File::create(self.control_of_agent(resource, action, *host, *trouble))?;
             }
-            Kind::FillDisk(host) => self.fill_disk(&host_name(*host)),
+            Kind::FillDisk(host) => self.fill_disk(&host_name(*host))?,
             Kind::Hog(host) => {
                 let left = until.saturating_duration_since(Instant::now()).as_secs_f64();
                 let hog = format!("exec timeout {left:.1} sh -c 'while :; do :; done'");
-                (0..2).try_for_each(|_| Ok(lab.spawn(&host_name(*host), &["sh", "-c", &hog])?))
+                for _ in 0..2 {
+                    lab.spawn(&host_name(*host), &["sh", "-c", &hog])?;
+                }
             }
             Kind::Operator(Command::Leave(host)) => {
                 self.run(&host_name(*host), "systole cluster stop --no-wait");
-                Ok(())
             }
-            Kind::Operator(command) => {
-                self.operate(number, command);
-                Ok(())
-            }
+            Kind::Operator(command) => self.operate(number, command),
         }
+        Ok(None)
     }
 
-    fn end(&self, number: usize, kind: &Kind) -> anyhow::Result<()> {
+    /// Ends a fault that the lab has not injected.
+    fn end_own(&self, number: usize, kind: &Kind) -> anyhow::Result<()> {
         let lab = &self.lab;
         match kind {
             Kind::CutPower(hosts) => {
                 hosts.iter().try_for_each(|host| Ok(lab.power_on(&host_name(*host))?))
             }
-            Kind::StopDaemon(host) => self.signal(*host, Signal::SIGCONT),
-            Kind::Freeze(host) => Ok(lab.thaw(&host_name(*host))?),
             Kind::Split(_) => self.heal(),
             Kind::Flap(host) => Ok(lab.set_cable(&host_name(*host), true)?),
-            Kind::OneWay(_, host) | Kind::Deaf(host) | Kind::Mute(host) | Kind::Lose(host, _) => {
-                let line = format!("nft delete table inet chaos{number}");
-                self.ask(&host_name(*host), &line).map(drop)
-            }
             Kind::Device(host, trouble) => remove(&self.control_of_device(*host, *trouble)),
             Kind::Agent(resource, action, host, trouble) => {
                 remove(&self.control_of_agent(resource, action, *host, *trouble))
@@ -363,7 +357,7 @@ impl Stage {
                 Ok(())
             }
             Kind::KillDuring(action, host) => remove(&self.control_of_kill(action, *host)),
-            Kind::KillDaemon(_) | Kind::Hog(_) => Ok(()),
+            Kind::OnNode(..) | Kind::OneWay(..) | Kind::Hog(_) => Ok(()),
             Kind::Operator(Command::Leave(host)) => self.start_daemon(&host_name(*host)),
             Kind::Operator(command) => {
                 if let Some(line) = undo(command) {
@@ -372,12 +366,6 @@ impl Stage {
                 Ok(())
             }
         }
-    }
-
-    fn signal(&self, host: Host, signal: Signal) -> anyhow::Result<()> {
-        let count = self.lab.signal(&host_name(host), DAEMON, signal)?;
-        ensure!(count > 0, "no daemon runs there");
-        Ok(())
     }
 
     pub(crate) fn split(&self, groups: &[Vec<Host>]) -> anyhow::Result<()> {
@@ -418,13 +406,6 @@ impl Stage {
         Ok(())
     }
 
-    /// The addresses of all other hosts, as an nftables set.
-    fn others(&self, host: Host) -> anyhow::Result<String> {
-        let nodes = self.lab.nodes().iter().filter(|node| **node != host_name(host));
-        let addresses = nodes.map(|node| Ok(self.lab.address(node)?.to_string()));
-        Ok(format!("{{ {} }}", addresses.collect::<anyhow::Result<Vec<_>>>()?.join(", ")))
-    }
-
     fn delay(&self, host: Host, most_ms: u16) -> anyhow::Result<()> {
         let script = self.directory().join(JITTER).display().to_string();
         let mut command = vec![script, most_ms.to_string()];
@@ -433,20 +414,6 @@ impl Stage {
             command.push(format!("{}={mac}", self.lab.address(node)?));
         }
         Ok(self.lab.spawn(&host_name(host), &command)?)
-    }
-
-    /// Drops packets on the cluster network with the given input and output rules.
-    fn filter(&self, number: usize, host: Host, input: &str, output: &str) -> anyhow::Result<()> {
-        let chain = |hook: &str, side: &str, rule: &str| match rule {
-            "" => String::new(),
-            rule => format!(
-                "chain {hook} {{ type filter hook {hook} priority 0; {side} eth0 {rule}; }}\n"
-            ),
-        };
-        let (input, output) = (chain("input", "iif", input), chain("output", "oif", output));
-        let table = format!("table inet chaos{number} {{\n{input}{output}}}\n");
-        let script = format!("nft -f - <<'END'\n{table}END");
-        self.lab.sh(&host_name(host), &script).map(drop)
     }
 
     fn control(&self, name: &str) -> PathBuf {
@@ -604,10 +571,7 @@ impl Stage {
 
     /// Whether machine load has stalled the daemons of hosts that no fault paused.
     pub(crate) fn has_other_pauses(&self, script: &Script) -> bool {
-        let hit = |host: Host| {
-            let pauses = |fault: &Fault| matches!(fault.kind, Kind::StopDaemon(h) | Kind::Freeze(h) if h == host);
-            script.faults.iter().any(pauses)
-        };
+        let hit = |host: Host| script.faults.iter().any(|fault| fault.paused_host() == Some(host));
         (1..=script.hosts).filter(|host| !hit(*host)).any(|host| {
             let console =
                 self.lab.directory(&host_name(host)).map(|directory| directory.join("console.log"));

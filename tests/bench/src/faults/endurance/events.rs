@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
-use tests_lab::{BMC_PASSWORD, Database, TIME_LIMIT};
+use anyhow::{Context, ensure};
+use tests_lab::{BMC_PASSWORD, Database, NodeFault, TIME_LIMIT};
 
 use crate::faults::site::{ADDRESS, Site};
 
@@ -12,14 +12,14 @@ const MOMENT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Event {
-    HostOff,
+    /// A fault of the victim, which the cluster has to repair.
+    Fault(NodeFault),
+    /// The victim is cut off until a node is fenced.
     Isolation,
-    CablePulledBriefly,
-    HostFrozenBriefly,
-    DaemonKilled,
-    DatabaseKilled,
-    ContainerKilled,
-    AddressRemoved,
+    /// A fault of the victim that lasts for a [`MOMENT`].
+    Brief(NodeFault),
+    /// A fault of a service, on whichever node it runs.
+    OfService(NodeFault),
     Standby,
     Switchover,
     ContainerRestart,
@@ -35,14 +35,14 @@ pub(super) enum Event {
 
 impl Event {
     pub(super) const ALL: [Event; 19] = [
-        Event::HostOff,
+        Event::Fault(NodeFault::HostOff),
         Event::Isolation,
-        Event::CablePulledBriefly,
-        Event::HostFrozenBriefly,
-        Event::DaemonKilled,
-        Event::DatabaseKilled,
-        Event::ContainerKilled,
-        Event::AddressRemoved,
+        Event::Brief(NodeFault::CablePulled),
+        Event::Brief(NodeFault::HostFrozen),
+        Event::Fault(NodeFault::DaemonKilled),
+        Event::Fault(NodeFault::DatabaseKilled),
+        Event::OfService(NodeFault::ContainerKilled),
+        Event::OfService(NodeFault::AddressRemoved(ADDRESS)),
         Event::Standby,
         Event::Switchover,
         Event::ContainerRestart,
@@ -56,52 +56,41 @@ impl Event {
         Event::NodeReplaced,
     ];
 
-    pub(super) const NODE_FAILURES: [Event; 2] = [Event::HostOff, Event::Isolation];
+    pub(super) const NODE_FAILURES: [Event; 2] =
+        [Event::Fault(NodeFault::HostOff), Event::Isolation];
 
     pub(super) fn prepare(self, site: &Site, victim: &str) -> anyhow::Result<()> {
         if Event::NODE_FAILURES.contains(&self) { bring_services_to(site, victim) } else { Ok(()) }
     }
 
     pub(super) fn may_need_fence(self) -> bool {
-        matches!(self, Event::HostOff | Event::Isolation | Event::FaultWhileAway)
+        matches!(self, Event::Fault(NodeFault::HostOff) | Event::Isolation | Event::FaultWhileAway)
     }
 
     pub(super) fn cause(self, site: &Site, victim: &str) -> anyhow::Result<()> {
         match self {
-            Event::HostOff => site.power_off(victim)?,
+            Event::Fault(fault) => _ = fault.inject(site, victim)?,
             Event::Isolation => {
                 let began = Instant::now();
-                if site.nodes().len() > 2 {
-                    site.isolate(victim);
-                } else {
-                    // If it still reached the witness, it might fence the observer.
-                    site.set_cable(victim, false)?;
-                }
+                // If a node of a pair still reached the witness, it might fence the observer.
+                let is_pair = site.nodes().len() == 2;
+                let fault =
+                    if is_pair { NodeFault::CablePulled } else { NodeFault::CutOffFromPeers };
+                fault.inject(site, victim)?;
+
                 ensure!(
                     Database::holds_soon(|| !site.fenced(began).is_empty()),
                     "no node was fenced"
                 );
+                // The fence has ended the other fault.
                 site.set_cable(victim, true)?;
             }
-            Event::CablePulledBriefly => {
-                site.set_cable(victim, false)?;
+            Event::Brief(fault) => {
+                let injected = fault.inject(site, victim)?;
                 std::thread::sleep(MOMENT);
-                site.set_cable(victim, true)?;
+                injected.end()?;
             }
-            Event::HostFrozenBriefly => {
-                site.freeze(victim)?;
-                std::thread::sleep(MOMENT);
-                site.thaw(victim)?;
-            }
-            Event::DaemonKilled => site.kill_daemon(victim),
-            Event::DatabaseKilled => {
-                let kill = format!("kill -KILL $(head -1 {}/data/postmaster.pid)", Database::HOME);
-                site.sh(victim, &kill)?;
-            }
-            Event::ContainerKilled => on_any_node(site, "pkill -KILL --exact httpd")?,
-            Event::AddressRemoved => {
-                on_any_node(site, &format!("ip address del {ADDRESS}/24 dev eth0"))?
-            }
+            Event::OfService(fault) => inject_into_service(site, fault)?,
             Event::Standby => {
                 operate(site, &format!("systole node standby {victim} --wait=100"))?;
                 operate(site, &format!("systole node unstandby {victim}"))?;
@@ -114,7 +103,7 @@ impl Event {
                     site,
                     &format!("systole stonith fence {victim} --action off; crm_resource --wait"),
                 )?;
-                Event::ContainerKilled.cause(site, victim)?;
+                inject_into_service(site, NodeFault::ContainerKilled)?;
                 Event::Refresh.cause(site, victim)?;
                 site.power_on(victim)?;
             }
@@ -212,11 +201,8 @@ pub(super) fn operate(site: &Site, script: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a script that succeeds only on the node with the service.
-fn on_any_node(site: &Site, script: &str) -> anyhow::Result<()> {
-    ensure!(
-        site.nodes().iter().any(|node| site.sh(node, script).is_ok()),
-        "{script} fails on every node"
-    );
-    Ok(())
+/// The fault can only be caused on the node with the service.
+fn inject_into_service(site: &Site, fault: NodeFault) -> anyhow::Result<()> {
+    let injected = site.nodes().iter().find_map(|node| fault.inject(site, node).ok());
+    injected.map(drop).with_context(|| format!("{fault:?} fails on every node"))
 }

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use serde_json::Value;
+use tests_lab::NodeFault;
 
 use super::events::Event;
 use crate::faults::clients::Outage;
@@ -23,7 +24,7 @@ impl Expected {
     /// `None` unless the event is a failure that the table has.
     pub(super) fn of(site: &Site, event: Event, victim: &str) -> anyhow::Result<Option<Expected>> {
         let failure = match event {
-            Event::HostOff => "switched-off",
+            Event::Fault(NodeFault::HostOff) => "switched-off",
             Event::Isolation => "cut-off",
             _ => return Ok(None),
         };
