@@ -42,6 +42,8 @@ features! {
     CLOCK_ROUNDS since 17;
     /// A failover drill is refused.
     FAILOVER_DRILLS since 17;
+    /// The members send heartbeats at the full rate, because the others would take longer gaps for lost packets.
+    CALM_RINGS since 17;
 }
 
 /// An inclusive range of supported protocol versions.

@@ -10,7 +10,7 @@
 //!
 //! | key | default | meaning |
 //! |---|---|---|
-//! | `heartbeat_interval` | 50 | heartbeat interval; by default up to 100 with more than 32 nodes |
+//! | `heartbeat_interval` | 50 | heartbeat interval; by default up to 100 in a calm ring, or with more than 32 nodes |
 //! | `heartbeat_suspect` | 250 | minimum silence before a node is suspected; adapts upwards |
 //! | `detection` | default | `fast`: fence a missing node immediately, unless `token` is set |
 //! | `heartbeat_suspect_max` | 1000 | upper limit for the adaptive timeout |

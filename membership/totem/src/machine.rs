@@ -8,6 +8,7 @@
 //! The phase changes only in [`Totem::enter`], and the machine's clock never goes back.
 
 mod abandoned;
+mod calm;
 mod commit;
 mod configure;
 mod contact;
@@ -423,6 +424,8 @@ pub struct Totem {
     /// Peers that should get an extra heartbeat soon.
     pub(crate) heartbeats_due: BTreeSet<NodeId>,
     pub(crate) last_heartbeat: Instant,
+    /// The last sign of lost packets, or of a change of the ring.
+    disturbed_at: Instant,
     /// Heartbeat counter for measuring links in round-robin order.
     pub(crate) measured: u64,
 
@@ -512,6 +515,7 @@ impl Totem {
             joining: Vec::new(),
             heartbeats_due: BTreeSet::new(),
             last_heartbeat: now,
+            disturbed_at: now,
             measured: 0,
             passed_at: None,
             rotation: None,
@@ -621,6 +625,7 @@ impl Totem {
         );
         self.phase = phase;
         self.confirmed_at = None;
+        self.note_disturbance();
     }
 
     fn start(&mut self) {

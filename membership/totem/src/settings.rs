@@ -33,6 +33,8 @@ pub enum LinkMode {
 pub struct Timing {
     /// Heartbeat interval.
     pub heartbeat: Duration,
+    /// The same in a ring of up to five nodes in which nothing has been wrong for a while.
+    pub calm_heartbeat: Duration,
     /// Minimum silence before a peer is suspected.
     pub suspect: Duration,
     /// Upper limit for the adaptive suspicion timeout.
@@ -70,6 +72,7 @@ impl Default for Timing {
         let ms = Duration::from_millis;
         Timing {
             heartbeat: ms(50),
+            calm_heartbeat: ms(100),
             suspect: ms(250),
             suspect_max: ms(1000),
             confirm: ms(100),

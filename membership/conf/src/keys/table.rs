@@ -127,7 +127,7 @@ pub const KEYS: &[Key] = &[
     key("totem", "detection", Kind::Word(&["default", "fast"]), "default")
         .about("`fast` fences an unresponsive node immediately, unless `token` is set"),
     key("totem", "heartbeat_interval", Kind::Millis, "50").about("Heartbeat interval; the default \
-        increases above 32 nodes, to 100 ms at 64 nodes"),
+        is 100 ms while up to five nodes have had no trouble for 30 s, and increases above 32 nodes, to 100 ms at 64 nodes"),
     key("totem", "heartbeat_suspect", Kind::Millis, "250")
         .about("Minimum time without heartbeats before a node is suspected"),
     key("totem", "heartbeat_suspect_max", Kind::Millis, "1000")

@@ -57,11 +57,12 @@ impl Totem {
     }
 
     pub(crate) fn due_heartbeats(&mut self) {
-        let (now, timing) = (self.now, &self.settings.timing);
-        if self.timers.heartbeat.is_none_or(|at| at > now) {
+        if self.timers.heartbeat.is_none_or(|at| at > self.now) {
             return;
         }
-        self.timers.heartbeat = Some(now + timing.heartbeat);
+        let interval = self.next_heartbeat_interval();
+        self.timers.heartbeat = Some(self.now + interval);
+
         self.watch_members();
         self.check_links();
         self.report_outages();

@@ -508,7 +508,7 @@ impl Totem {
     pub(super) fn silent_since(&self, former_members: &[NodeId]) -> Vec<(NodeId, Instant)> {
         let lost = former_members.iter().filter(|id| !self.ring.members.contains(id));
         let peers = lost.filter_map(|id| self.peers.get(id));
-        peers.map(|peer| (peer.id, peer.last_heard + self.settings.timing.heartbeat)).collect()
+        peers.map(|peer| (peer.id, peer.last_heard + self.longest_heartbeat_interval())).collect()
     }
 
     /// Moves a peer from alive to suspect, or from suspect to dead, if its silence has lasted long enough.
@@ -664,6 +664,7 @@ impl Totem {
     /// Records the state that a peer reports in a heartbeat, and lets the current phase react to it.
     pub(crate) fn on_heartbeat(&mut self, from: NodeId, link: u8, beat: &Heartbeat) {
         if beat.probe {
+            self.note_disturbance();
             self.beat_on(link, &[from], false);
         }
 

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, reason = "seeds and traces")]
 
 mod busy;
+mod calm;
 mod chaos;
 mod configuration;
 mod connections;

@@ -66,6 +66,7 @@ pub(super) fn timing(config: &Config) -> Timing {
     let heartbeat = t.heartbeat_interval.unwrap_or(d.heartbeat.min(suspect / 2));
     Timing {
         heartbeat,
+        calm_heartbeat: t.heartbeat_interval.unwrap_or(d.calm_heartbeat),
         suspect,
         suspect_max: t.heartbeat_suspect_max.unwrap_or(d.suspect_max).max(suspect),
         confirm: t.heartbeat_confirm.unwrap_or(d.confirm),
