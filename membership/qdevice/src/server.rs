@@ -71,6 +71,9 @@ pub enum Effect {
     StartTls(ConnectionId),
     /// Close the connection after flushing; [`Input::Closed`] must not follow.
     Close(ConnectionId),
+    /// Find out whether the peer's host still knows the connection, without sending data. [`Input::Closed`] follows if
+    /// it does not.
+    Probe(ConnectionId),
     Notice(Notice),
 }
 
@@ -489,6 +492,13 @@ impl Server {
     ) -> Result<(), ErrorCode> {
         let algorithms = vec![Algorithm::FfSplit, Algorithm::Lms];
         if let Err(error) = self.may_join(id, &init) {
+            // The node may have rebooted, which ends its earlier connection without a word.
+            if error == ErrorCode::DUPLICATE_NODE
+                && let Some(earlier) = self.connection_of_namesake(id, init.node)
+            {
+                self.effects.push_back(Effect::Probe(earlier));
+            }
+
             self.send(id, seq, Message::InitReply { error, algorithms });
             let secured = self.connections.get(&id).filter(|connection| connection.secured);
             let reason = match secured.filter(|_| error == ErrorCode::TLS_REQUIRED) {
@@ -534,6 +544,12 @@ impl Server {
         }
         self.send(id, seq, Message::InitReply { error: ErrorCode::NONE, algorithms });
         Ok(())
+    }
+
+    /// The connection of a node in the cluster that `id` has named.
+    fn connection_of_namesake(&self, id: ConnectionId, node: NodeId) -> Option<ConnectionId> {
+        let name = self.connections.get(&id)?.cluster.as_ref()?;
+        self.clusters.get(name)?.nodes.get(&node).copied()
     }
 
     fn may_join(&self, id: ConnectionId, init: &Init) -> Result<(), ErrorCode> {

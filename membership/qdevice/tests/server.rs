@@ -44,7 +44,7 @@ fn output(server: &mut Server, id: u64) -> (Vec<(u64, Message)>, bool) {
                 sent.push((to.0, reader.next().unwrap().unwrap().message));
             }
             Effect::Close(of) => closed |= of.0 == id,
-            Effect::StartTls(_) | Effect::Notice(_) => {}
+            Effect::StartTls(_) | Effect::Probe(_) | Effect::Notice(_) => {}
         }
     }
     (sent, closed)
@@ -114,6 +114,23 @@ fn rejects_incompatible_nodes() {
     let (sent, closed) = send(&mut server, 1, Message::NodeList { list, nodes: others });
     assert_eq!(sent[0].1, Message::ServerError(ErrorCode::INVALID_CONFIG_LIST));
     assert!(closed);
+}
+
+#[test]
+fn a_second_connection_of_a_node_has_the_first_one_probed() {
+    let mut server = Server::new(SETTINGS, NOW);
+    assert_eq!(join(&mut server, 1, "a", INIT), ErrorCode::NONE);
+
+    server.handle(NOW, ConnectionId(2), Input::Opened { address: "test".to_owned() });
+    send(&mut server, 2, Message::Preinit { cluster: "a".to_owned() });
+    let bytes = Frame { seq: Some(1), message: Message::Init(INIT) }.encode();
+    server.handle(NOW, ConnectionId(2), Input::Received(bytes));
+    let effects = Vec::from_iter(std::iter::from_fn(|| server.poll_effect()));
+    assert!(effects.contains(&Effect::Probe(ConnectionId(1))), "{effects:?}");
+    assert!(!effects.contains(&Effect::Close(ConnectionId(1))), "{effects:?}");
+
+    server.handle(NOW, ConnectionId(1), Input::Closed);
+    assert_eq!(join(&mut server, 3, "a", INIT), ErrorCode::NONE);
 }
 
 #[test]

@@ -34,6 +34,7 @@ const BACKLOG: u32 = 128;
 enum ConnectionCommand {
     Send(Vec<u8>),
     StartTls,
+    Probe,
 }
 
 type Events = mpsc::Sender<(ConnectionId, Input)>;
@@ -149,6 +150,7 @@ impl Witness {
             match effect {
                 Effect::Send(to, bytes) => self.order(to, ConnectionCommand::Send(bytes)),
                 Effect::StartTls(to) => self.order(to, ConnectionCommand::StartTls),
+                Effect::Probe(to) => self.order(to, ConnectionCommand::Probe),
                 // The task flushes its queue and exits once the channel is closed.
                 Effect::Close(id) => self.nodes.retain(|(node, _)| *node != id),
                 Effect::Notice(notice @ (Notice::Left { .. } | Notice::Refused { .. })) => {
@@ -230,6 +232,7 @@ async fn connection(
                     // Fails only during process exit.
                     let _ = events.send((id, Input::Secured { name })).await;
                 }
+                Some(ConnectionCommand::Probe) => stream.probe()?,
                 None => {
                     let _ = tokio::time::timeout(PEER_TIMEOUT, stream.shutdown()).await;
                     return Ok(());

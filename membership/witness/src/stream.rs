@@ -3,14 +3,19 @@
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
-use socket2::SockRef;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
 /// `TC_PRIO_INTERACTIVE`, as for the ring's packets.
 const PRIORITY: u32 = 6;
+/// The shortest that Linux allows.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The most that Linux allows. Unanswered probes should decide nothing, because the protocol has a timeout of its own.
+const PROBES_MAX: u32 = 127;
 
 /// Puts a socket's packets first in this host's transmit queues, so that a busy link does not cost the vote.
 pub(crate) fn prioritize(socket: SockRef<'_>) {
@@ -22,6 +27,21 @@ pub(crate) fn prioritize(socket: SockRef<'_>) {
 pub(crate) enum Stream {
     Plain(TcpStream),
     Secured(Box<TlsStream<TcpStream>>),
+}
+
+impl Stream {
+    /// Sends keepalive probes from now on. A host that has rebooted answers one with a reset.
+    pub(crate) fn probe(&self) -> io::Result<()> {
+        let socket = match self {
+            Stream::Plain(stream) => stream,
+            Stream::Secured(stream) => stream.get_ref().0,
+        };
+        let keepalive = TcpKeepalive::new()
+            .with_time(PROBE_INTERVAL)
+            .with_interval(PROBE_INTERVAL)
+            .with_retries(PROBES_MAX);
+        SockRef::from(socket).set_tcp_keepalive(&keepalive)
+    }
 }
 
 impl AsyncRead for Stream {

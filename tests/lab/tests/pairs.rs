@@ -111,3 +111,28 @@ fn a_witness_is_set_up_with_a_token_and_remembers_the_last_node() {
     assert!(cluster.must_fail("node1", "quorum expect 5").contains("--force"));
     cluster.must("node1", "cluster stop --force");
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn nodes_that_reboot_quickly_do_not_wait_for_their_old_connections_to_the_witness() {
+    let cluster = Cluster::start_lab(Cluster::lab("witness-reboot", 2).build().unwrap());
+    cluster.set_up_witness().unwrap();
+    cluster.signal(CLIENT, "systole witness", Signal::SIGKILL).unwrap();
+    cluster.wait_says("node2", "quorum status", "2 of 3 votes");
+    let witness =
+        ". /etc/default/systole-witness; exec systole witness $OPTIONS >/etc/default/log 2>&1";
+    cluster.spawn(CLIENT, &["sh", "-c", witness]).unwrap();
+    cluster.wait_says("node2", "quorum status", "3 of 3 votes");
+
+    cluster.power_off("node1").unwrap();
+    cluster.power_off("node2").unwrap();
+    cluster.power_on_nodes().unwrap();
+    let mut log = String::new();
+    cluster.wait("node2 has connected again", || {
+        log = cluster.sh(CLIENT, "cat /etc/default/log").unwrap();
+        log.matches("node 2 connected").count() == 2
+    });
+
+    assert!(log.contains("already connected"), "{log}");
+    assert!(!log.contains("node 2 disconnected: the connection timed out"), "{log}");
+}

@@ -132,6 +132,7 @@ impl Cluster {
                     self.send_to_node(to, client::Input::Closed("closed".to_owned()))
                 }
                 server::Effect::Notice(notice) => self.log(&format!("  witness: {notice}")),
+                server::Effect::Probe(id) => self.reset_at_witness(id),
                 server::Effect::StartTls(_) => unreachable!("TLS is off"),
             }
             has_acted = true;
@@ -211,6 +212,14 @@ impl Cluster {
             self.tell_client(node, input);
         } else {
             self.break_connection(node);
+        }
+    }
+
+    /// A node has one connection, so the one that is probed when it opens another is gone.
+    fn reset_at_witness(&mut self, connection: ConnectionId) {
+        let now = self.now();
+        if let Some(witness) = &mut self.witness {
+            witness.server.handle(now, connection, server::Input::Closed);
         }
     }
 

@@ -128,6 +128,20 @@ impl World {
         }
     }
 
+    /// A host resets a connection that it no longer has.
+    fn probe(&mut self, id: ConnectionId) {
+        let connection = self.witness.connections.get(&id);
+        if connection.is_some_and(|connection| self.alive(connection.node, connection.incarnation))
+        {
+            return;
+        }
+
+        self.witness.connections.remove(&id);
+        if let Some(server) = &mut self.witness.server {
+            server.handle(self.now, id, server::Input::Closed);
+        }
+    }
+
     fn drop_connections(&mut self, node: NodeId) -> Vec<ConnectionId> {
         let own = self.witness.connections.extract_if(.., |_, connection| connection.node == node);
         own.map(|(id, _)| id).collect()
@@ -290,6 +304,7 @@ impl World {
                 server::Effect::Send(to, bytes) => self.send_to_node(to, Some(bytes)),
                 server::Effect::Close(to) => self.send_to_node(to, None),
                 server::Effect::Notice(notice) => self.trace(|| notice.to_string()),
+                server::Effect::Probe(id) => self.probe(id),
                 server::Effect::StartTls(_) => {}
             }
         }
