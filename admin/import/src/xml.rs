@@ -10,6 +10,8 @@ mod resources;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use admin_ops::syntax::xml_file::{WITH_FOREIGN_ID, XmlFile, tag};
 use cib_xml::{Node, NodeId};
 
@@ -28,6 +30,8 @@ pub(crate) fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
     found.is_xml = true;
 
     let mut merge = Merge { found, file: &file };
+    merge.drop_earlier_parts_of_locations(converted.cib.root());
+
     let sections = converted.cib.root().children_named("configuration").flat_map(Node::children);
     for section in sections {
         for entry in section.children() {
@@ -45,7 +49,36 @@ pub(crate) fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn location_ids<'a>(elements: impl Iterator<Item = Node<'a>>) -> BTreeSet<&'a str> {
+    let locations = elements.filter(|element| element.name() == "rsc_location");
+    locations.filter_map(|location| location.attr("id")).collect()
+}
+
 impl Merge<'_> {
+    /// A location constraint with several rules is stored as one constraint for each. Its new definition replaces all of
+    /// them, also if it has another number of rules.
+    fn drop_earlier_parts_of_locations(&mut self, converted: Node<'_>) {
+        let written = location_ids(self.file.roots().flat_map(Node::descendants));
+        let kept = location_ids(converted.descendants());
+        let is_replaced = |id: &str| {
+            !kept.contains(id) && written.contains(cib_schema::split_from(id).unwrap_or(id))
+        };
+
+        let Some(section) = cib_model::section(self.found.doc.root(), "constraints") else {
+            return;
+        };
+        let mut replaced = Vec::new();
+        for location in section.children_named("rsc_location") {
+            if location.attr("id").is_some_and(is_replaced) {
+                replaced.push(location.id());
+            }
+        }
+
+        for location in replaced {
+            self.found.doc.detach(location);
+        }
+    }
+
     fn entry(&mut self, section: &str, entry: Node<'_>) -> anyhow::Result<()> {
         match section {
             "crm_config" | "rsc_defaults" | "op_defaults" => self.options(section, entry),

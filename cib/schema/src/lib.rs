@@ -20,8 +20,8 @@ pub use newer::{lacks_additions, too_new};
 pub use relax_ng::{relax_ng, relax_ng_of};
 pub use similar::similar;
 pub use upgrade::{
-    Dropped, Step, UpgradeError, is_former_default, latest, latest_with_progress, upgrade,
-    upgrade_strictly, upgrade_with_progress,
+    Dropped, Step, UpgradeError, is_former_default, latest, latest_with_progress, split_from,
+    upgrade, upgrade_strictly, upgrade_with_progress,
 };
 pub use validate::{Problem, validate, validate_changed, validate_strictly, validate_with};
 

@@ -16,6 +16,7 @@ use crate::validate::validate_by;
 use crate::{Problem, Schema};
 
 pub use v3::is_former_default;
+pub use v4::split_from;
 
 /// The element that holds a node's recorded operations.
 const HISTORY: &str = "lrm";

@@ -202,3 +202,25 @@ fn errors_name_the_place_in_the_file() {
         assert!(found.starts_with(expected) && !found.contains("whole-file"), "{text}\n{found}");
     }
 }
+
+#[test]
+fn an_edited_location_with_several_rules_replaces_all_its_parts() {
+    let location = |rules: &[&str]| {
+        let rule = |name: &&str| {
+            format!(
+                "<rule id='on-{name}' score='10'>\
+                 <expression id='is-{name}' attribute='rack' operation='eq' value='{name}'/></rule>"
+            )
+        };
+        let rules = String::from_iter(rules.iter().map(rule));
+        format!("<rsc_location id='racks' rsc='solo'>{rules}</rsc_location>")
+    };
+
+    let versions: [&[&str]; 4] = [&["a", "b", "c"], &["c", "a"], &["a"], &["b", "a"]];
+    for before in versions {
+        for after in versions {
+            let edited = import(&location(before)).then(read, &location(after));
+            assert_eq!(edited.xml, import(&location(after)).xml, "{before:?} to {after:?}");
+        }
+    }
+}

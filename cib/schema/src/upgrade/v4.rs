@@ -294,6 +294,12 @@ fn promotable(doc: &mut Doc) {
     }
 }
 
+/// The id of the location constraint from which the one with this id was split off.
+pub fn split_from(id: &str) -> Option<&str> {
+    let (original, number) = id.strip_prefix(PREFIX)?.rsplit_once('-')?;
+    number.parse::<usize>().is_ok().then_some(original)
+}
+
 /// Splits location constraints with several rules into one constraint per rule.
 fn split_locations(doc: &mut Doc) {
     let mut replaced: BTreeMap<String, Vec<String>> = BTreeMap::new();
