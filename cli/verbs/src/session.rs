@@ -432,14 +432,29 @@ impl Session {
         let shows_progress = !self.json && std::io::stderr().is_terminal();
         let mut last_progress = Instant::now();
         let mut shown = Vec::new();
-        let after = settle::settle(&mut self.cluster, max_wait, |remaining| {
+        let mut on_progress = |remaining: &[String]| {
             if shows_progress && last_progress.elapsed() >= PROGRESS_INTERVAL && shown != remaining
             {
                 shown = remaining.to_vec();
                 errln!("waiting for the cluster: {}", remaining.join(", "));
                 last_progress = Instant::now();
             }
-        })?;
+        };
+
+        let began = Instant::now();
+        let time_left = || max_wait.saturating_sub(began.elapsed());
+        let mut after = settle::settle(&mut self.cluster, max_wait, &mut on_progress)?;
+
+        let started = settle::started_without_promotion(&before, &after);
+        if !started.is_empty() && settle::new_failures(&before, &after).is_empty() {
+            match settle::await_elections(&mut self.cluster, &started, time_left())? {
+                Some(title) => {
+                    self.warn(&format!("{title} has no primary yet; see 'systole health'"))
+                }
+                None => after = settle::settle(&mut self.cluster, time_left(), &mut on_progress)?,
+            }
+        }
+
         if self.reports {
             for line in shortened(summary::placements(&before, &after)) {
                 self.report(&line);

@@ -1,15 +1,23 @@
 //! Waits until the cluster has settled after a change.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use cib_model::Role;
 use cib_xml::Doc;
+use crm_health::ClusterState;
 use crm_ipc::idle::{self, Waited};
 use crm_scheduler::explain::explain_plan;
-use crm_scheduler::overview::overview;
+use crm_scheduler::overview::{lacks_promoted, overview};
+use crm_service::{Mode, Service};
 
+use crate::state::facts;
 use crate::state::status::view_of;
 use crate::{Cluster, ErrorKind, model_of};
+
+/// An election takes a few seconds once all instances run. After this time, something needs the operator.
+const ELECTION_TIME: Duration = Duration::from_secs(60);
+const ELECTION_POLL: Duration = Duration::from_millis(200);
 
 /// In-flight and pending actions, one per line.
 pub fn outstanding(cib: &Doc) -> Vec<String> {
@@ -60,6 +68,49 @@ pub fn settle(
     let left = why.filter(|_| left.is_empty()).unwrap_or_else(|| left.join(", "));
     let reason = format!("the cluster did not finish within {} s: {left}", max_wait.as_secs());
     Err(ErrorKind::Timeout.error(reason))
+}
+
+/// The ids of the primitives whose clones were started between two CIB states, and have yet to promote an instance.
+pub fn started_without_promotion(before: &Doc, after: &Doc) -> BTreeSet<String> {
+    let view_before = view_of(before.clone());
+    let view = view_of(after.clone());
+
+    let mut ids = BTreeSet::new();
+    for clone in view.resources.iter().filter(|rsc| lacks_promoted(&view, rsc)) {
+        if !view_before.resources.iter().any(|rsc| rsc.id == clone.id && rsc.partly_active) {
+            ids.extend(clone.children.iter().map(|at| view.resources[*at].def.id.to_string()));
+        }
+    }
+    ids
+}
+
+/// Waits until the replicated services among `ids` have a primary. The cluster is idle while their agents elect one.
+/// Returns the title of a service that still has none.
+///
+/// # Errors
+/// If the cluster is unreachable.
+pub fn await_elections(
+    cluster: &mut Cluster,
+    ids: &BTreeSet<String>,
+    max_wait: Duration,
+) -> anyhow::Result<Option<String>> {
+    let began = Instant::now();
+    loop {
+        let state = facts::state(cluster)?;
+        let mut services = ids.iter().filter_map(|id| state.service(id));
+        let electing = services.find(|service| is_electing(&state, service));
+
+        if electing.is_none() || began.elapsed() >= max_wait.min(ELECTION_TIME) {
+            return Ok(electing.map(Service::title));
+        }
+        std::thread::sleep(ELECTION_POLL);
+    }
+}
+
+fn is_electing(state: &ClusterState, service: &Service) -> bool {
+    let is_promoted = state.instances_of(&service.id).any(|rsc| rsc.role == Role::Promoted);
+    let mut hosts = state.instances_of(&service.id).filter_map(|rsc| state.host(rsc));
+    service.mode == Mode::Managed && !is_promoted && hosts.any(|node| service.may_lead(&node.name))
 }
 
 /// Operations that failed between two CIB states, one per line.

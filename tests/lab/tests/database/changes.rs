@@ -113,7 +113,8 @@ fn the_data_moves_to_a_larger_disk_one_node_at_a_time() {
     db.must("node1", "resource disable pg-clone --wait=60");
     super::on_all(&db, &format!("mv {}/data {moved}", Database::HOME));
     db.must("node1", &format!("{update} --force"));
-    db.must("node1", "resource enable pg-clone");
+    let said = db.must("node1", "resource enable pg-clone --wait=120");
+    assert!(db.must("node1", "status").contains("Promoted on"), "{said}");
 
     assert_eq!(db.must_sql(&db.wait_redundant(), "show data_directory"), moved);
     assert_no_failures(&db, "node1");
