@@ -17,8 +17,8 @@ use membership_base::NodeId;
 
 use super::stop;
 use crate::cib::read_cib;
-use crate::print_done;
 use crate::session::Session;
+use crate::{note, print_done};
 
 /// Longer than the default of `shutdown-escalation`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -57,16 +57,26 @@ pub(super) fn run(verb: &Destroy, json: bool) -> anyhow::Result<()> {
 
     let witness = files::read(Path::new(CONF)).ok().and_then(|(_, config)| config.quorum.device);
     let mut others = other_nodes();
+    let mut stopped = Vec::new();
     if verb.ssh {
         others.retain(|(_, host)| !has_joined_another_cluster(host, json));
-        stop_everywhere(&others, verb.force, json)?;
+        stopped = stop_everywhere(&others, verb.force, json)?;
     }
 
     let mut left = Vec::new();
-    for (_, other) in others {
-        if !verb.ssh || !destroy_on(&other, verb.force, json) {
-            left.push(other);
+    for (id, other) in others {
+        if verb.ssh && destroy_on(&other, verb.force, json) {
+            continue;
         }
+        if stopped.contains(&id) {
+            note(
+                json,
+                &format!(
+                    "{other} was a member until now. If a resource failed to stop there, it has been fenced."
+                ),
+            );
+        }
+        left.push(other);
     }
     leave(json)?;
 
@@ -117,13 +127,17 @@ fn has_joined_another_cluster(host: &str, json: bool) -> bool {
 }
 
 /// Stops the members of each partition together. If they left one by one, their resources would fail over, and the
-/// last one would lose quorum while it runs them all.
-fn stop_everywhere(others: &[(NodeId, String)], is_forced: bool, json: bool) -> anyhow::Result<()> {
+/// last one would lose quorum while it runs them all. Returns the members of this node's partition.
+fn stop_everywhere(
+    others: &[(NodeId, String)],
+    is_forced: bool,
+    json: bool,
+) -> anyhow::Result<Vec<NodeId>> {
     let stopped = stop_own_partition(json)?;
 
     // Another partition may have resources of which this node does not know. Its nodes then refuse the destruction.
     if !is_forced {
-        return Ok(());
+        return Ok(stopped);
     }
 
     for (id, host) in others {
@@ -133,7 +147,7 @@ fn stop_everywhere(others: &[(NodeId, String)], is_forced: bool, json: bool) -> 
             let _ = ssh(host, "systole cluster stop --all --force").stderr(Stdio::null()).status();
         }
     }
-    Ok(())
+    Ok(stopped)
 }
 
 /// Returns the nodes that have been told to stop.
