@@ -84,6 +84,21 @@ fn a_service_that_failed_everywhere_is_critical() {
 }
 
 #[test]
+fn the_member_of_a_group_that_is_in_maintenance_is_named() {
+    let entries = "primitive vip ocf:x:y op monitor interval=10s\ngroup site vip web";
+    let running = cluster(3, &format!("{WEB}{entries}"));
+    let in_maintenance = "<primitive id=\"web\" class=\"ocf\" provider=\"x\" type=\"y\">\
+        <meta_attributes id=\"m\"><nvpair id=\"m-1\" name=\"maintenance\" value=\"true\"/></meta_attributes>";
+    let (web, _) = in_maintenance.split_once("<meta").unwrap();
+
+    let status = Status::of(&facts(replaced(&running, web, in_maintenance)));
+    assert_eq!(
+        status.health.summary,
+        "Part of site (web) is in maintenance, so it is not monitored."
+    );
+}
+
+#[test]
 fn a_deliberate_stop_is_no_problem() {
     let off = "primitive fs ocf:x:y meta target-role=Stopped";
     for entries in [

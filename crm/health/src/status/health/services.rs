@@ -349,19 +349,37 @@ fn unattended(top: &Resource) -> Option<Problem> {
     } else if !top.is_wanted() {
         return None;
     } else if top.has_note(Note::Maintenance) {
-        let cause = format!("{id} is in maintenance, so it is not monitored");
+        let cause = format!(
+            "{} is in maintenance, so it is not monitored",
+            part_with(top, &Note::Maintenance)
+        );
         Problem::new(
             Code::ResourceInMaintenance,
             cause,
             Remedy::repair("End the maintenance of the resource or its node"),
         )
     } else if top.has_note(Note::Unmanaged) {
-        let cause = format!("{id} is not managed, so it would not be recovered");
+        let cause = format!(
+            "{} is not managed, so it would not be recovered",
+            part_with(top, &Note::Unmanaged)
+        );
         Problem::new(Code::ResourceUnmanaged, cause, Remedy::see(explain(id)))
     } else {
         return None;
     };
     Some(problem.of(id))
+}
+
+/// Names a resource, or those members of a group that have a note which the others lack.
+fn part_with(top: &Resource, note: &Note) -> String {
+    let (noted, others): (Vec<_>, Vec<_>) =
+        top.leaves().into_iter().partition(|member| member.notes.contains(note));
+    if others.is_empty() || top.instances.is_some() {
+        return top.id.clone();
+    }
+
+    let ids = Vec::from_iter(noted.iter().map(|member| member.id.as_str()));
+    format!("Part of {} ({})", top.id, ids.join(", "))
 }
 
 /// Running services whose failure nothing would notice.
