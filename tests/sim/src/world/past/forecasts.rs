@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use common_disks::{Condition, Disk, Sbd};
 use crm_fencer::Ready;
+use crm_graph::FENCE_RECALLED;
 use crm_health::ClusterState;
 use crm_health::forecast::{Effort, Failure, Forecast, Kind, Outcome};
 use fence_agents_sbd::Timeouts;
@@ -253,11 +254,31 @@ impl Past {
             let cluster = self.state_for_forecast()?;
             let has_waited =
                 now_ms - unchanged.1 >= calm_ms || self.has_accounted_for_all(&cluster);
-            if has_waited && self.has_noticed_all(&cluster) {
+            if has_waited && self.has_noticed_all(&cluster) && !self.has_recalled_fence(&cluster) {
                 return Some(cluster);
             }
         }
         None
+    }
+
+    /// Whether a node has just returned during its fence. Services may move to it in a moment, so the forecast must not
+    /// promise a recovery yet.
+    fn has_recalled_fence(&mut self, cluster: &ClusterState) -> bool {
+        let mut present = cluster.view.nodes.iter().filter(|node| cluster.is_present(node));
+        if !present.any(|node| node.attrs.iter().any(|(name, _)| **name == *FENCE_RECALLED)) {
+            return false;
+        }
+
+        let forecast = Forecast::new(cluster, Effort::UNLIMITED);
+        for (_, name, _) in cluster.info.nodes.iter().filter(|(.., is_member)| *is_member) {
+            let outlook = forecast.after(&Failure::new(Kind::SwitchedOff, [name]));
+            if outlook.fates.iter().any(|fate| matches!(fate.outcome, Outcome::Recovered(_))) {
+                self.violate(
+                    "invariant 18: a recovery is promised during a recalled fence".to_owned(),
+                );
+            }
+        }
+        true
     }
 
     pub(super) fn view_of(&self, node: NodeId) -> &[NodeId] {
