@@ -58,6 +58,8 @@ pub struct Measurement {
     pub unserved: Option<String>,
     /// For a client that writes.
     pub commits: Option<Commits>,
+    /// Why those could not be read back.
+    pub unreviewed: Option<String>,
 }
 
 /// The time between two successes.

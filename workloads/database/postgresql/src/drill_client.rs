@@ -10,7 +10,7 @@ use std::process::{Child, ChildStdin, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cib_model::drill_client::{Commits, parameter};
 use database_replication::Details;
@@ -27,6 +27,9 @@ const COMMIT_TIME: Duration = Duration::from_secs(4);
 const SESSIONS_MAX: usize = 3;
 /// For reading back and removing the objects of half an hour.
 const REVIEW_TIME: Duration = Duration::from_secs(20);
+/// Enough for a few logins that time out. The drill waits a minute for the reading and the removal together.
+const RETRY_TIME: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Each object takes a lock when it is removed, and a server's table of locks may be small.
 const REMOVED_AT_ONCE: u32 = 200;
 
@@ -58,16 +61,29 @@ pub(super) fn watch(context: &Context) -> Result<(), Failure> {
     drop(idle);
 
     let acknowledged = acknowledged.into_inner().unwrap_or_else(PoisonError::into_inner);
-    let found = server.take_marks();
+    let found = persistently(|| server.marks());
     let lost = found.as_ref().ok().map(|found| acknowledged.difference(found).count() as u64);
     measurement.commits = Some(Commits { acknowledged: acknowledged.len() as u64, lost });
+    measurement.unreviewed = found.err();
 
     // A single try is the drill's last chance to remove the objects, so it must say if that has failed.
+    let removal = persistently(|| server.remove_objects());
     if client::value(context, parameter::LIMIT)? == "0" {
-        found.map_err(Failure::generic)?;
+        removal.map_err(Failure::generic)?;
     }
     client::print(&measurement);
     Ok(())
+}
+
+/// Repeats an attempt that fails. A new primary is busy, and one login that times out says nothing about its data.
+fn persistently<T>(attempt: impl Fn() -> Result<T, String>) -> Result<T, String> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if began.elapsed() < RETRY_TIME => thread::sleep(RETRY_PAUSE),
+            result => return result,
+        }
+    }
 }
 
 struct Server<'a> {
@@ -105,19 +121,22 @@ impl Server<'_> {
         Session::of(psql.spawn().map_err(|error| format!("psql cannot be run: {error}"))?)
     }
 
-    /// Reads the marks of all objects, also those of an interrupted drill, and removes them.
-    fn take_marks(&self) -> Result<BTreeSet<String>, String> {
-        let mut session = self.session()?;
+    /// The marks of all objects, also those of an interrupted drill.
+    fn marks(&self) -> Result<BTreeSet<String>, String> {
         let marks = format!(
             "select coalesce(string_agg(encode(lo_get(oid), 'escape'), ' '), '') {OWN_OBJECTS}"
         );
-        let marks = session.ask(&marks, REVIEW_TIME)?;
+        let marks = self.session()?.ask(&marks, REVIEW_TIME)?;
+        Ok(marks.split(' ').map(str::to_owned).collect())
+    }
 
+    fn remove_objects(&self) -> Result<(), String> {
+        let mut session = self.session()?;
         let remove = format!(
             "select count(lo_unlink(oid)) from (select oid {OWN_OBJECTS} limit {REMOVED_AT_ONCE}) own"
         );
         while session.ask(&remove, REVIEW_TIME)? != "0" {}
-        Ok(marks.split(' ').map(str::to_owned).collect())
+        Ok(())
     }
 }
 
