@@ -43,7 +43,8 @@ pub(crate) fn run(session: &mut Session, args: Args) -> anyhow::Result<()> {
                 outln!("{NONE}");
             }
             print_list(json, &all[all.len().saturating_sub(limit)..], |it| {
-                format!("{}  {:<17}  {:<8}  {}", time(it.at_ms), it.id, it.state.name(), it.summary)
+                let summary = format!("{}{}", it.summary, drill_mark(it));
+                format!("{}  {:<17}  {:<8}  {summary}", time(it.at_ms), it.id, it.state.name())
             });
             return Ok(());
         }
@@ -56,10 +57,14 @@ pub(crate) fn run(session: &mut Session, args: Args) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn drill_mark(incident: &Incident) -> &'static str {
+    if incident.is_drill { " [drill]" } else { "" }
+}
+
 /// Unless `is_full`, the lists are shortened to fit on one screen.
 fn print(incident: &Incident, is_full: bool) {
     let max = |short| if is_full { usize::MAX } else { short };
-    outln!("Incident {} ({})", incident.id, incident.state.name());
+    outln!("Incident {} ({}){}", incident.id, incident.state.name(), drill_mark(incident));
     outln!("{} {}.\n", time(incident.at_ms), incident.summary);
     outln!("Cause: {}.\n  {}", incident.cause.text, incident.cause.evidence);
     for proof in incident.proofs.iter().take(max(3)) {

@@ -351,7 +351,8 @@ impl Evidence<'_> {
         }
         if self.config.refusing_devices(node).contains(device.id.as_str()) {
             let drill = common_text::command!("systole stonith drill {}", node);
-            let reason = format!("it has refused to fence, and is not ready until {drill} passes");
+            let reason =
+                format!("it has refused or failed to fence, and is not ready until {drill} passes");
             out.note(Some(&device.id), None, &reason);
             return DeviceHealth::No;
         }

@@ -309,6 +309,14 @@ impl Planner<'_> {
             let remark = "A node that is fenced by its storage does not restart by itself. The drill waits until you restart it.";
             self.plan.remarks.push(remark.to_owned());
         }
+        if self.scope.is_hard && !self.cluster.is_on_corosync {
+            let remark = "A node that the drill cuts off serves its clients until it is fenced. After a real cut, expect the forecast's time.";
+            self.plan.remarks.push(remark.to_owned());
+        }
+        if !is_whole && nodes.len() == 2 {
+            let remark = "Both nodes are drained and fenced, with all their services, because either may lose a split.";
+            self.plan.remarks.push(remark.to_owned());
+        }
         if self.scope.is_hard && self.cluster.is_on_corosync {
             let remark = "No node is cut off, because Corosync carries the cluster's traffic. Pull a cable with --guided.";
             self.plan.remarks.push(remark.to_owned());
@@ -346,6 +354,11 @@ impl Planner<'_> {
             self.plan.probes.extend(
                 methods.into_iter().map(|method| Probe { service: Some(name.clone()), method }),
             );
+        }
+
+        if self.plan.probes.iter().any(|probe| probe.service.is_some()) {
+            let remark = "The clients are nodes. If a firewall treats those differently, add a --probe that asks from another host.";
+            self.plan.remarks.push(remark.to_owned());
         }
     }
 }

@@ -36,6 +36,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crm_fencer::prospect::Power;
+use crm_procedures::kinds::failover_drill::report::Report;
 use crm_scheduler::Change;
 
 pub(crate) use self::causes::remedy_for_quorum;
@@ -141,6 +142,8 @@ pub struct Forecast<'a> {
     /// `None` inside if no effort was left to plan them.
     stakes: OnceCell<Option<crm_graph::Stakes>>,
     assumes_starts: bool,
+    /// See [`Report::unserved`].
+    unserved: BTreeSet<(String, String)>,
 }
 
 impl<'a> Forecast<'a> {
@@ -161,6 +164,7 @@ impl<'a> Forecast<'a> {
             plans: RefCell::default(),
             stakes: OnceCell::new(),
             assumes_starts: false,
+            unserved: Report::read(&cluster.cib).map(|report| report.unserved).unwrap_or_default(),
             plans_left: Cell::new(effort.0 / (view.resources.len() * view.nodes.len()).max(1)),
         }
     }

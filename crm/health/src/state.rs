@@ -71,8 +71,10 @@ impl ClusterState {
         edit::node_attribute(&self.cib, node, crm_fencer::REFUSED_ATTRIBUTE)?;
 
         let history = command!("systole stonith history");
-        let lead =
-            format!("Repair the device, whose error is in {history}. Then run on another node");
+        let drills = command!("systole stonith drill");
+        let lead = format!(
+            "Repair the device, whose error is in {history} or {drills}. Then run on another node"
+        );
         Some(Remedy::after_repair(&lead, command!("systole stonith drill {}", node).into()))
     }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use fence_agents_ipmi::BmcFault;
 use serde_json::Value;
-use tests_lab::{Cluster, Database, Lab, LabBuilder};
+use tests_lab::{BMC_PASSWORD, BMC_USER, Cluster, Database, Lab, LabBuilder};
 
 use crate::operator::schema::Schema;
 
@@ -109,9 +109,12 @@ fn assert_as_before(cluster: &Cluster, configured: &str) {
             && !status.contains("Failed Resource"),
         "{status}"
     );
-    let page = cluster
-        .sh(tests_lab::CLIENT, "curl --silent --noproxy '*' --max-time 5 http://10.77.0.100:8080/");
-    assert_eq!(page.unwrap(), "node1");
+    assert_eq!(page(cluster).unwrap(), "node1");
+}
+
+fn page(cluster: &Cluster) -> anyhow::Result<String> {
+    cluster
+        .sh(tests_lab::CLIENT, "curl --silent --noproxy '*' --max-time 5 http://10.77.0.100:8080/")
 }
 
 #[test]
@@ -176,12 +179,63 @@ fn defects_of_the_standby_are_named_and_the_service_returns() {
         cluster.sh("node2", repair).unwrap();
     }
 
-    let incidents = cluster.json("node1", "incident list").unwrap();
-    assert!(
-        incidents.as_array().unwrap().iter().all(|incident| incident["is_drill"] == true),
-        "{incidents}"
-    );
+    let incidents = cluster.must("node1", "incident list");
+    assert!(incidents.lines().all(|line| line.ends_with("[drill]")), "{incidents}");
+
+    // Only a drill can show that the firewall has been opened.
+    let is_doubted = || {
+        let check = cluster.sh("node1", "systole check; true").unwrap();
+        check.contains("did not serve its clients")
+    };
+    assert!(is_doubted());
     assert_eq!(drill(&cluster, "node1", "").0, "0");
+    assert!(!is_doubted());
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_group_whose_last_member_fails_at_once_returns_once() {
+    let cluster = start("drill-member", 2);
+    cluster.sh("node1", "echo 'exec sleep 999' >/srv/last.sh").unwrap();
+    cluster.sh("node2", "echo 'exit 1' >/srv/last.sh").unwrap();
+    let create = "systole resource create www-last ocf:systole:process 'command=/bin/sh /srv/last.sh' \
+        op monitor interval=5s --group www --wait";
+    cluster.sh("node1", create).unwrap();
+    let configured = configuration(&cluster);
+
+    let (status, _) = drill(&cluster, "node1", "");
+    let log = cluster.sh("node1", "cat /run/drill.log").unwrap();
+    assert_eq!((&*status, log.matches("Clearing the failure").count()), ("1", 1));
+    assert_as_before(&cluster, &configured);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_standby_or_maintenance_stops_the_drill() {
+    let cluster = start("drill-standby", 2);
+    let configured = configuration(&cluster);
+
+    for (change, reversal, reason) in [
+        ("node standby node2", "node unstandby node2", "node2 was put into standby"),
+        (
+            "property set maintenance-mode=true",
+            "property set maintenance-mode=false",
+            "www was put into maintenance",
+        ),
+    ] {
+        let script = format!(
+            "systole drill --yes | while read -r line; do echo \"$line\"
+                 case $line in 'The agents report'*) systole {change};; esac
+             done"
+        );
+        let said = cluster.exec("node1", &["sh", "-c", &script], DRILL_LIMIT).unwrap().stdout;
+        assert!(said.contains(&format!("interrupted: {reason}")), "{said}");
+
+        // What a maintenance has kept on node2 returns by its own preference.
+        cluster.must("node1", reversal);
+        cluster.wait("node1 serves", || page(&cluster).is_ok_and(|page| page == "node1"));
+        assert_as_before(&cluster, &configured);
+    }
 }
 
 #[test]
@@ -261,6 +315,32 @@ fn a_device_that_confirms_without_any_effect_is_found() {
         "{failed}"
     );
     assert_as_before(&cluster, &configured);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_device_that_controls_the_other_node_is_named_and_no_longer_trusted() {
+    let script = format!(
+        "#!/bin/sh\ncase $(cat) in *action=metadata*) echo '<resource-agent name=\"fence_apc\"/>';;
+         *action=reboot*) printf 'action=off\\nip=10.77.1.2\\nusername={BMC_USER}\\npassword={BMC_PASSWORD}\\n' | fence_systole_ipmi;;
+         esac\n"
+    );
+    let agent = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+    std::fs::write(&agent, script).unwrap();
+    std::fs::set_permissions(&agent, Permissions::from_mode(0o755)).unwrap();
+
+    let cluster = start_on(Lab::cluster("drill-crossed", 2).tool("fence_apc", &agent));
+    cluster.must("node1", "resource delete fence-node1 --force");
+    cluster.must("node1", "stonith create pdu fence_apc pcmk_host_list=node1 --force");
+
+    let (status, report) = drill(&cluster, "node1", "--hard --force");
+    let failed = steps(&report).iter().find(|step| step["verdict"] == "failed").unwrap();
+    let reason = failed["reason"].as_str().unwrap();
+    assert_eq!(status, "1");
+    assert!(reason.contains("node2 went down instead of node1: check which host pdu"), "{reason}");
+
+    let readiness = cluster.sh("node1", "systole stonith readiness; true").unwrap();
+    assert!(readiness.contains("is not ready until"), "{readiness}");
 }
 
 #[test]

@@ -93,8 +93,13 @@ pub fn preview(
 ) -> anyhow::Result<Preview> {
     cluster.ensure_live()?;
     cluster.require_protocol(crm_api::inquiry::SINCE)?;
-    let state = readiness::read(cluster)?;
+    let mut state = readiness::read(cluster)?;
     ensure_healthy(&state, policy)?;
+
+    // The operator may just have repaired what the last drill has found. Not every user may repeat the checks.
+    if has_findings(&state) && readiness::recheck(cluster).is_ok() {
+        state = readiness::read(cluster)?;
+    }
 
     let hosts =
         inquiry::hosts(cluster, HostQuestion { wants_listeners: true, ..HostQuestion::default() })?;
@@ -122,6 +127,10 @@ pub fn preview(
     let preview = Preview::of(plan, &seen);
     ensure_unguarded(&preview, &seen, policy)?;
     Ok(preview)
+}
+
+fn has_findings(state: &ClusterState) -> bool {
+    Status::of(state).health.problems.iter().any(|problem| FINDINGS.contains(&problem.code))
 }
 
 fn ensure_healthy(state: &ClusterState, policy: DisruptionPolicy) -> anyhow::Result<()> {

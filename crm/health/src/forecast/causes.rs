@@ -195,6 +195,13 @@ fn remedy_for_power(forecast: &Forecast<'_>) -> Remedy {
 /// What the readiness checks have left open about the node that would take over. A file has no checks.
 pub(super) fn doubt_about_node(forecast: &Forecast<'_>, at: usize, node: &str) -> Option<Cause> {
     let survey = &forecast.survey;
+    let service = survey.services[at].name;
+    if forecast.unserved.contains(&(service.to_owned(), node.to_owned())) {
+        let reason = format!("on {node}: it started in a drill, but did not serve its clients");
+        let remedy = run("Once that is repaired, run", &["drill", "--service", service]);
+        return Some(Cause::new(Need::Node, reason, remedy).about(service));
+    }
+
     let why = match survey.states(at).iter().find(|(name, _)| name == node) {
         Some((_, Candidate::Unknown(why))) => why.clone(),
         Some(_) => return None,
@@ -207,7 +214,7 @@ pub(super) fn doubt_about_node(forecast: &Forecast<'_>, at: usize, node: &str) -
 
     let remedy = run("For the checks of each node, run", &["readiness"]);
     let cause = Cause::new(Need::Node, format!("on {node}: {why}"), remedy);
-    forecast.cluster.is_live.then(|| cause.about(forecast.survey.services[at].name))
+    forecast.cluster.is_live.then(|| cause.about(service))
 }
 
 /// The outcome for a service that a side does not serve in the end. Of several causes, the most lasting one counts.

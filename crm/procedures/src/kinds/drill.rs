@@ -9,7 +9,7 @@ use std::time::Duration;
 use cib_store::Operation;
 use cib_xml::Doc;
 use crm_api::Request;
-use crm_fencer::{REFUSED_ATTRIBUTE, Ready, State};
+use crm_fencer::{Configuration, Device, REFUSED_ATTRIBUTE, Ready, State};
 use serde::{Deserialize, Serialize};
 
 pub use self::result::DrillResult;
@@ -81,6 +81,12 @@ pub struct Drill {
     /// The node's last result when the fence was requested. The node records a failure itself if it outlives the fence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     earlier_result: Option<String>,
+    /// The other members when the fence was requested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    bystanders: Vec<String>,
+    /// The one of them that went down instead of the node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    victim: Option<String>,
     /// Set if the watchdog is tested, instead of the fence devices.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     watchdog: Option<watchdog::Expiry>,
@@ -184,6 +190,7 @@ impl Drill {
         self.earlier_result =
             edit::node_attribute(&seen.facts.cib, &node, ATTRIBUTE).map(str::to_owned);
         self.ring = seen.facts.ring;
+        self.bystanders = seen.online.iter().filter(|other| **other != node).cloned().collect();
         self.since_ms = seen.facts.now_ms;
         self.phase = Phase::Fencing;
 
@@ -244,6 +251,54 @@ impl Drill {
             self.timeout_s
         );
         Ok(Step::Wait { limit_s: self.timeout_s, failure: Cause::Failed.because(reason) })
+    }
+
+    /// Another node that has gone down before the fence was confirmed, while the node itself is still a member. After a
+    /// confirmation, the node would report that it has outlived the fence.
+    pub(super) fn wrong_victim(&self, seen: &Observation<'_>) -> Option<&String> {
+        if self.phase != Phase::Fencing || self.watchdog.is_some() {
+            return None;
+        }
+        if self.victim.is_some() {
+            return self.victim.as_ref();
+        }
+
+        let is_unconfirmed =
+            self.fences(seen).last().is_some_and(|fence| fence.state != State::Done);
+        if !is_unconfirmed || seen.facts.is_absent(&self.node) {
+            return None;
+        }
+        self.bystanders.iter().find(|other| seen.facts.is_absent(other))
+    }
+
+    /// Marks the node's devices as broken until they pass a drill, and then fails. A real fence with them would switch
+    /// the survivor off.
+    fn blame_devices(&mut self, seen: &Observation<'_>, victim: String) -> Result<Step, Failure> {
+        let node = &self.node;
+        let devices = self.used_devices(seen);
+        if self.victim.is_some() {
+            return Err(Cause::Failed.because(format!(
+                "{victim} went down instead of {node}: check which host {} controls",
+                devices.join(" or ")
+            )));
+        }
+
+        let mark = edit::set_in_node(&seen.facts.cib, node, REFUSED_ATTRIBUTE, &devices.join(" "));
+        let action = Action::new(format!("{victim} has gone down instead of {node}")).edit(mark);
+        self.victim = Some(victim);
+        Ok(action.into())
+    }
+
+    /// A fence whose agent ran on the victim has no record of its device, so it may have been any for the node.
+    fn used_devices(&self, seen: &Observation<'_>) -> Vec<String> {
+        if let Some(device) = self.fences(seen).last().and_then(|fence| fence.device.clone()) {
+            return vec![device];
+        }
+
+        let config = Configuration::from(cib_model::fencing(seen.facts.cib.root(), seen.facts.now));
+        let may_be_used =
+            |device: &Device| device.ends_node() && device.covers(&self.node, None) != Some(false);
+        config.devices.into_values().filter(may_be_used).map(|device| device.id).collect()
     }
 
     fn outlived(&self, seen: &Observation<'_>) -> Option<String> {
@@ -322,6 +377,10 @@ impl Kind for Drill {
     }
 
     fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
+        if let Some(victim) = self.wrong_victim(seen).cloned() {
+            return self.blame_devices(seen, victim);
+        }
+
         match self.phase {
             Phase::New => self.drain(seen),
             Phase::Draining => self.fence_when_drained(seen),

@@ -85,6 +85,7 @@ pub struct FailoverDrill<S> {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Before {
     online: BTreeSet<String>,
+    in_standby: BTreeSet<String>,
     redundancy: Redundancy,
     failures: BTreeSet<String>,
 }
@@ -216,10 +217,32 @@ impl<S: Switch> FailoverDrill<S> {
             }
         }
 
+        self.note_unserved(seen, &clients);
+
         let longest = clients.iter().map(|client| client.measurement.downtime_ms()).max();
         if let Some(result) = self.result() {
             result.downtime_ms = longest.or(result.downtime_ms);
             result.clients = clients;
+        }
+    }
+
+    /// Records for the forecast on which nodes a service has started in vain, and where that is over.
+    fn note_unserved(&mut self, seen: &Observation<'_>, clients: &[report::ClientResult]) {
+        let Some(Course { event: Event::Move { service, to }, .. }) = &self.course else { return };
+        let Some(unit) = self.plan.unit(service).filter(|unit| unit.node(seen) == Some(to)) else {
+            return;
+        };
+
+        let mut own =
+            clients.iter().filter(|one| one.service.as_ref().is_none_or(|name| name == service));
+        let is_unserved = own.any(|client| client.measurement.unserved.is_some());
+        for name in &unit.services {
+            let place = (name.clone(), to.clone());
+            if is_unserved {
+                self.report.unserved.insert(place);
+            } else {
+                self.report.unserved.remove(&place);
+            }
         }
     }
 

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -50,9 +51,10 @@ pub(super) fn of(context: &Context) -> Result<(Pace, Request<'_>), Failure> {
 
     // The host that has answered last is tried first, and the others in turn if it fails.
     let next = AtomicUsize::new(0);
+    let usual_status = OnceLock::new();
     let request = move || {
         let at = next.load(Ordering::Relaxed);
-        let result = ask(SocketAddr::new(hosts[at % hosts.len()], port), protocol);
+        let result = ask(SocketAddr::new(hosts[at % hosts.len()], port), protocol, &usual_status);
         if result.is_err() {
             let _ = next.compare_exchange(at, at + 1, Ordering::Relaxed, Ordering::Relaxed);
         }
@@ -66,7 +68,7 @@ pub fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     TcpStream::connect_timeout(&address, CONNECT_TIME)
 }
 
-fn ask(address: SocketAddr, protocol: &str) -> io::Result<()> {
+fn ask(address: SocketAddr, protocol: &str, usual_status: &OnceLock<u16>) -> io::Result<()> {
     let mut stream = match connect(address) {
         Err(error) if protocol == "address" && error.kind() == ErrorKind::ConnectionRefused => {
             return Ok(());
@@ -74,7 +76,7 @@ fn ask(address: SocketAddr, protocol: &str) -> io::Result<()> {
         connected => connected?,
     };
     if protocol == "http" {
-        return get_page(&mut stream, address);
+        return judge_status(get_page(&mut stream, address)?, usual_status);
     }
 
     stream.set_read_timeout(Some(HANG_UP_TIME))?;
@@ -87,8 +89,24 @@ fn ask(address: SocketAddr, protocol: &str) -> io::Result<()> {
     }
 }
 
-/// Any answer will do, except that of a gateway without its server: the page may well need a name or a login.
-fn get_page(stream: &mut TcpStream, address: SocketAddr) -> io::Result<()> {
+/// The page may well need a name or a login, so an error counts only if it is of a worse class than the first answer. That
+/// of a gateway without its server always counts, and that of a rate limit never.
+fn judge_status(status: u16, usual: &OnceLock<u16>) -> io::Result<()> {
+    const TOO_MANY_REQUESTS: u16 = 429;
+
+    if matches!(status, 502..=504) {
+        return Err(io::Error::other(format!("the status is {status}")));
+    }
+
+    let usual = *usual.get_or_init(|| status);
+    if status >= 400 && status / 100 > usual / 100 && status != TOO_MANY_REQUESTS {
+        return Err(io::Error::other(format!("the status is {status}, and was {usual} before")));
+    }
+    Ok(())
+}
+
+/// Returns the status, which is 0 if the answer is not HTTP.
+fn get_page(stream: &mut TcpStream, address: SocketAddr) -> io::Result<u16> {
     const ANSWER_BYTES_MAX: u64 = 64 << 10;
 
     stream.set_read_timeout(Some(ANSWER_TIME))?;
@@ -108,12 +126,8 @@ fn get_page(stream: &mut TcpStream, address: SocketAddr) -> io::Result<()> {
     stream.set_read_timeout(Some(HANG_UP_TIME))?;
     let _ = io::copy(&mut stream.take(ANSWER_BYTES_MAX), &mut io::sink());
 
-    match String::from_utf8_lossy(&beginning).split_once(' ') {
-        Some((_, status @ ("502" | "503" | "504"))) => {
-            Err(io::Error::other(format!("the status is {status}")))
-        }
-        _ => Ok(()),
-    }
+    let beginning = String::from_utf8_lossy(&beginning);
+    Ok(beginning.split_once(' ').and_then(|(_, status)| status.parse().ok()).unwrap_or(0))
 }
 
 fn run(script: &str) -> Result<(), String> {
@@ -184,7 +198,7 @@ mod tests {
             stream.write_all(answer.as_bytes()).unwrap();
         });
 
-        let result = ask(address, protocol).map_err(|error| error.to_string());
+        let result = ask(address, protocol, &OnceLock::new()).map_err(|error| error.to_string());
         serving.join().unwrap();
         result
     }
@@ -201,10 +215,19 @@ mod tests {
     }
 
     #[test]
+    fn an_error_counts_if_the_first_answer_was_better() {
+        let is_served =
+            |first: u16, later: u16| judge_status(later, &OnceLock::from(first)).is_ok();
+        assert!(!is_served(200, 403) && !is_served(302, 500) && !is_served(401, 500));
+        assert!(is_served(200, 302) && is_served(403, 404) && is_served(500, 500));
+        assert!(is_served(200, 429));
+    }
+
+    #[test]
     fn a_refusal_proves_an_address_but_no_port() {
         let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        assert!(ask(closed, "address").is_ok());
-        assert!(ask(closed, "tcp").is_err());
+        assert!(ask(closed, "address", &OnceLock::new()).is_ok());
+        assert!(ask(closed, "tcp", &OnceLock::new()).is_err());
     }
 
     #[test]

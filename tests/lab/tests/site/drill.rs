@@ -59,7 +59,8 @@ fn find_a_missing_image(site: &Site) {
     let report = drill(site, "systole drill --service shop");
 
     assert_eq!(report["verdict"], "failed");
-    assert!(report["reason"].as_str().unwrap().contains("web:1"), "{report}");
+    let reason = steps(&report).find_map(|step| step["reason"].as_str());
+    assert!(reason.unwrap().contains("web:1"), "{report}");
     wait_served_by(site, "node1");
 
     site.run("node2", "podman tag kept:1 web:1");

@@ -131,14 +131,27 @@ impl<S: Switch> FailoverDrill<S> {
         }
     }
 
-    /// Keeps what runs where it is. What does not run goes home, unless it has failed there.
+    /// Keeps what runs where it is, and sends the rest home. Nothing is tied to a node on which it has failed, although it
+    /// may be running there between two crashes.
     fn gentle_pins(&self, seen: &Observation<'_>) -> cib_store::Operation {
         pins::keeping(&self.plan, seen, |unit| {
-            let mut failures =
-                seen.failures.iter().filter(|failure| unit.contains(&failure.lineage));
-            let has_failed_at_home = failures.any(|failure| failure.node == unit.home);
-            unit.node(seen).or((!has_failed_at_home).then_some(&unit.home))
+            let has_failed_on = |node: &str| {
+                let mut failures = seen.failures.iter().filter(|failure| failure.node == node);
+                failures.any(|failure| unit.contains(&failure.lineage))
+            };
+            let mut nodes = unit.node(seen).into_iter().chain([unit.home.as_str()]);
+            nodes.find(|node| !has_failed_on(node))
         })
+    }
+
+    /// A pin may be older than a failure, and would send its service back to the broken node once that is cleared.
+    fn clean_up_in_place(&mut self, seen: &Observation<'_>, age: Age) -> Option<Step> {
+        match self.clean_up(seen, age)? {
+            Step::Act(action) if pins::exist(&seen.facts.cib) => {
+                Some(action.edit(self.gentle_pins(seen)).into())
+            }
+            step => Some(step),
+        }
     }
 
     fn return_home(&mut self, seen: &Observation<'_>, age: Age, mut way: Way) -> Step {
@@ -146,7 +159,7 @@ impl<S: Switch> FailoverDrill<S> {
             .follow_part(seen, age, &mut way)
             .or_else(|| self.end_move(seen, age, &mut way))
             .or_else(|| self.await_rest(seen, age, &way))
-            .or_else(|| self.clean_up(seen, age))
+            .or_else(|| self.clean_up_in_place(seen, age))
             .or_else(|| self.await_nodes(seen, age, &way))
             .or_else(|| self.move_home(seen, age, &mut way));
         if let Some(step) = step {
@@ -295,7 +308,8 @@ impl<S: Switch> FailoverDrill<S> {
     /// Whether a unit runs away from a home that could take it.
     fn is_astray(seen: &Observation<'_>, unit: &Unit, way: &Way) -> bool {
         let is_elsewhere = unit.node(seen).is_some_and(|node| node != unit.home);
-        is_elsewhere && !way.tried.contains(&unit.name) && !seen.in_standby.contains(&unit.home)
+        let may_move = unit.is_managed(seen) && !seen.in_standby.contains(&unit.home);
+        is_elsewhere && may_move && !way.tried.contains(&unit.name)
     }
 
     fn move_home(&mut self, seen: &Observation<'_>, age: Age, way: &mut Way) -> Option<Step> {

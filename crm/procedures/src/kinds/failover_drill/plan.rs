@@ -151,6 +151,11 @@ impl Plan {
 impl Unit {
     /// The node on which all of it runs.
     pub fn node<'a>(&self, seen: &'a Observation<'_>) -> Option<&'a str> {
+        // A member of a group that has yet to start has no instance.
+        if self.services.iter().any(|name| seen.instances_of(name).next().is_none()) {
+            return None;
+        }
+
         let mut nodes = BTreeSet::new();
         for Placed { id, is_promoted } in &self.resources {
             let own = seen.instances_of(id).filter(|one| one.is_promoted || !is_promoted);
@@ -161,6 +166,12 @@ impl Unit {
             nodes.extend(own.iter().map(|one| one.node.as_str()));
         }
         if nodes.len() == 1 { nodes.pop_first() } else { None }
+    }
+
+    /// Whether the cluster may stop all of it that runs.
+    pub(super) fn is_managed(&self, seen: &Observation<'_>) -> bool {
+        let mut own = seen.instances.iter().filter(|one| self.contains(&one.lineage));
+        own.all(|one| one.is_managed || !one.is_up)
     }
 
     /// Whether it has a resource with this lineage.

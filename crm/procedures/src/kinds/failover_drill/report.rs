@@ -36,6 +36,9 @@ pub struct Report {
     pub subjects: Vec<Subject>,
     /// The cluster nodes at that time.
     pub nodes: BTreeSet<String>,
+    /// Each primitive or bundle with a node on which it has started without serving its clients. An entry is kept until a
+    /// later drill has moved the service there.
+    pub unserved: BTreeSet<(String, String)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

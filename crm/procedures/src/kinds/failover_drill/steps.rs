@@ -10,7 +10,7 @@ use crm_fencer::State;
 
 use super::clients::{self, FIRST_ANSWERS_S, Round};
 use super::plan::{Event, Method, Unit};
-use super::report::{self, ClientResult, Forecast, StepResult, Subject, Verdict};
+use super::report::{self, ClientResult, Forecast, Report, StepResult, Subject, Verdict};
 use super::{Before, Course, FailoverDrill, Part, Phase, Switch, foresight, pins};
 use crate::guard::Expectation;
 use crate::kinds::{Drill, drill};
@@ -67,6 +67,7 @@ impl<S: Switch> FailoverDrill<S> {
 
         self.before = Before {
             online: seen.online.clone(),
+            in_standby: seen.in_standby.clone(),
             redundancy: seen.redundancy.clone(),
             failures: seen.failures.iter().map(|failure| failure.id.clone()).collect(),
         };
@@ -74,6 +75,9 @@ impl<S: Switch> FailoverDrill<S> {
         self.report.took_ms = 0;
         self.report.remarks.clone_from(&self.plan.remarks);
         self.report.nodes = report::cluster_nodes(&seen.facts.cib);
+        if let Some(earlier) = Report::read(&seen.facts.cib) {
+            self.report.unserved = earlier.unserved;
+        }
 
         self.round = Some(self.single_round(seen, 0..self.plan.probes.len()));
         self.phase = Phase::TryingClients;
@@ -108,19 +112,41 @@ impl<S: Switch> FailoverDrill<S> {
     }
 
     fn ensure_no_surprise(&self, seen: &Observation<'_>) -> Result<(), Failure> {
-        let caused = if self.phase == Phase::StartingClients { None } else { self.course.as_ref() };
-        let is_expected =
-            |node: &String| caused.is_some_and(|course| course.expectation.lost.contains(node));
-        if let Some(node) =
-            self.before.online.difference(&seen.online).find(|node| !is_expected(node))
-        {
-            return Err(failed(format!("{node} has left the cluster unexpectedly")));
+        // The test of the fencing knows more about that loss.
+        if matches!(&self.part, Some(Part::Fence(drill)) if drill.wrong_victim(seen).is_some()) {
+            return Ok(());
         }
 
+        // A member that is not online may only be joining a new DC.
+        let caused = if self.phase == Phase::StartingClients { None } else { self.course.as_ref() };
+        for node in self.before.online.iter().filter(|node| seen.facts.is_absent(node)) {
+            if !caused.is_some_and(|course| course.expectation.lost.contains(node)) {
+                return Err(failed(format!("{node} has left the cluster unexpectedly")));
+            }
+        }
+
+        if let Some(change) = self.change_by_operator(seen) {
+            return Err(Cause::Cancelled.because(change));
+        }
         match self.unexpected_failure(seen) {
             Some(failure) => Err(failed(failure.description.clone())),
             None => Ok(()),
         }
+    }
+
+    /// Together with the drill's ban, a standby would leave a service no node. Maintenance would falsify the times.
+    fn change_by_operator(&self, seen: &Observation<'_>) -> Option<String> {
+        let drained = self.course.as_ref().and_then(|course| match &course.event {
+            Event::FenceTest { node } | Event::WatchdogTest { node } => Some(node),
+            _ => None,
+        });
+        let mut in_standby = seen.in_standby.difference(&self.before.in_standby);
+        if let Some(node) = in_standby.find(|node| Some(*node) != drained) {
+            return Some(format!("{node} was put into standby"));
+        }
+
+        let unit = self.plan.units.iter().find(|unit| !unit.is_managed(seen))?;
+        Some(format!("{} was put into maintenance, or unmanaged", unit.name))
     }
 
     pub(super) fn unexpected_failure<'a>(
@@ -383,6 +409,23 @@ impl<S: Switch> FailoverDrill<S> {
         Ok(())
     }
 
+    /// A node that returns in time keeps its services, and the step has then tested no failover.
+    fn ensure_fenced(seen: &Observation<'_>, course: &Course) -> Result<(), Failure> {
+        let Course { event, expectation, earlier_fences, .. } = course;
+        if !event.is_node_failure() || expectation.successors.is_empty() {
+            return Ok(());
+        }
+
+        let mut new = seen.facts.fences.iter().filter(|fence| !earlier_fences.contains(&fence.id));
+        if new.any(|fence| fence.state == State::Done) {
+            return Ok(());
+        }
+        Err(failed(format!(
+            "{} was back before it was fenced, so nothing failed over",
+            event.node()
+        )))
+    }
+
     fn await_notice(&mut self, seen: &Observation<'_>, course: &Course) -> Result<Step, Failure> {
         Self::ensure_no_fence_failed(seen, course)?;
 
@@ -510,9 +553,9 @@ impl<S: Switch> FailoverDrill<S> {
             return Some(match host {
                 Some((name, host)) => format!(
                     "{name} runs on {host}, but {title} from {node} fail: {error}; check the firewall of {host}, \
-                     and on which addresses the service listens there"
+                     the service's log there, and on which addresses it listens"
                 ),
-                None => format!("{title} fails on {node}: {error}"),
+                None => format!("{title} failed on {node}: {error}"),
             });
         }
 
@@ -522,7 +565,10 @@ impl<S: Switch> FailoverDrill<S> {
             Some(lost) => {
                 Some(format!("{lost} of {} acknowledged commits were lost", commits.acknowledged))
             }
-            None => Some(format!("{title} could not be read back")),
+            None => {
+                let error = measurement.unreviewed.as_deref().unwrap_or("no reason was given");
+                Some(format!("{title} could not be read back on {node}: {error}"))
+            }
         }
     }
 
@@ -545,6 +591,8 @@ impl<S: Switch> FailoverDrill<S> {
         if !seen.is_idle() {
             return Ok(Step::wait(limit_s, "the cluster did not come to rest"));
         }
+
+        Self::ensure_fenced(seen, course)?;
 
         self.note_subjects(seen, course);
         let mut note = String::new();
