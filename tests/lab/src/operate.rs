@@ -414,20 +414,6 @@ impl Cluster {
     /// Isolates a node from all other nodes, in both directions, but not from clients. This ends
     /// with [`Lab::lose_nothing`] or when the node is switched off.
     pub fn isolate(&self, node: &str) {
-        self.drop_from_others(node, &["input", "output"]);
-    }
-
-    /// Drops the packets that the node receives from other nodes, but not the ones that it sends.
-    pub fn deafen(&self, node: &str) {
-        self.drop_from_others(node, &["input"]);
-    }
-
-    /// Drops the packets that the node sends to other nodes, but not the ones that it receives.
-    pub fn mute(&self, node: &str) {
-        self.drop_from_others(node, &["output"]);
-    }
-
-    fn drop_from_others(&self, node: &str, hooks: &[&str]) {
         let others = self.nodes().iter().filter(|name| *name != node);
         let addresses = others.map(|name| self.address(name).expect("a host").to_string());
         let addresses = addresses.collect::<Vec<_>>().join(", ");
@@ -438,7 +424,7 @@ impl Cluster {
                  {rule} {{ {addresses} }} drop\n}}\n"
             )
         };
-        let chains: String = hooks.iter().map(chain).collect();
+        let chains: String = ["input", "output"].iter().map(chain).collect();
         let done = self.sh(node, &format!("nft -f - <<'END'\ntable inet lab {{\n{chains}}}\nEND"));
         done.expect("nft (package nftables)");
     }

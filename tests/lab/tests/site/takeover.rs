@@ -130,6 +130,10 @@ fn start_under_compose(runtime: Runtime) -> Site {
     let engine = runtime.name();
     let registry = Shop::REGISTRY;
     site.run("node1", &Shop::login_command(runtime));
+    if runtime == Runtime::Podman {
+        // 'podman compose' runs Docker's Compose, which reads only Docker's logins.
+        site.run("node1", &Shop::login_command(Runtime::Docker));
+    }
     site.run("node1", &format!("set -- {registry}\n{}", include_str!("projects.sh")));
     site.run(
         "node1",
