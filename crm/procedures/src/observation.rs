@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crm_api::Request;
 use crm_service::Service;
+use serde::{Deserialize, Serialize};
 
 use crate::facts::Facts;
 use crate::guard::Guard;
@@ -22,6 +23,7 @@ pub struct Observation<'a> {
     /// The resources with an action that is planned or in flight, and those that contain them.
     pub busy: BTreeSet<String>,
     pub failures: Vec<FailedOperation>,
+    pub fail_counts: Vec<FailCount>,
     /// The replicated services by id, for the procedures of their workloads.
     pub replicated: BTreeMap<String, Replicated>,
     /// The summaries of all replicated services.
@@ -57,6 +59,16 @@ pub struct FailedOperation {
     pub node: String,
     /// A start that failed as "not configured", which keeps the resource off all nodes.
     pub is_fatal: bool,
+}
+
+/// A resource that has a fail count on a node. That outlasts a restart of the node's daemon, which forgets the operation.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FailCount {
+    /// As [`FailedOperation::resource`].
+    pub resource: String,
+    pub node: String,
+    /// As [`Instance::lineage`].
+    pub lineage: Vec<String>,
 }
 
 impl Observation<'_> {

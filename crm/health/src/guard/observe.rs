@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::{ResourceKind, Role, base_name, parse_op_key, parse_score};
-use crm_procedures::observation::{FailedOperation, Instance, Observation};
+use crm_procedures::observation::{FailCount, FailedOperation, Instance, Observation};
 use crm_procedures::redundancy::{Measure, Redundancy};
 use crm_procedures::replicated::Replicated;
 use crm_procedures::{Facts, Workloads};
@@ -33,6 +33,7 @@ pub fn observe(workloads: Workloads, facts: &Facts) -> Observation<'_> {
         instances: instances(&cluster),
         busy: busy(&cluster, &lineages),
         failures: failures(view, &lineages),
+        fail_counts: fail_counts(view),
         replicated: replicated(&cluster),
         services: cluster.services.clone(),
         redundancy: redundancy(&cluster),
@@ -117,6 +118,20 @@ fn failures(view: &Overview, lineages: &Lineages<'_>) -> Vec<FailedOperation> {
         });
     }
     failures
+}
+
+fn fail_counts(view: &Overview) -> Vec<FailCount> {
+    let mut found = Vec::new();
+    for history in &view.history {
+        for entry in history.resources.iter().filter(|entry| entry.fail_count > 0) {
+            found.push(FailCount {
+                resource: entry.id.to_string(),
+                node: view.nodes[history.node].name.to_string(),
+                lineage: lineage(view, entry.rsc),
+            });
+        }
+    }
+    found
 }
 
 fn redundancy(cluster: &ClusterState) -> Redundancy {

@@ -40,7 +40,7 @@ use super::{Drill, Stored, write};
 use crate::claims::Claims;
 use crate::edit;
 use crate::guard::Expectation;
-use crate::observation::Observation;
+use crate::observation::{FailCount, FailedOperation, Observation};
 use crate::pause::Pause;
 use crate::redundancy::Redundancy;
 use crate::step::{Action, Age, Cause, Failure, Kind, Step};
@@ -88,6 +88,7 @@ struct Before {
     in_standby: BTreeSet<String>,
     redundancy: Redundancy,
     failures: BTreeSet<String>,
+    fail_counts: Vec<FailCount>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -257,9 +258,8 @@ impl<S: Switch> FailoverDrill<S> {
         let lost = self.course.as_ref().map(|course| &course.expectation.lost);
         let is_node_down = lost.is_some_and(|lost| !lost.is_empty());
 
-        for failure in &seen.failures {
-            let is_own = is_node_down || touched.iter().any(|unit| unit.contains(&failure.lineage));
-            if !is_own || self.before.failures.contains(&failure.id) {
+        for failure in self.new_failures(seen) {
+            if !is_node_down && !touched.iter().any(|unit| unit.contains(&failure.lineage)) {
                 continue;
             }
 
@@ -279,6 +279,19 @@ impl<S: Switch> FailoverDrill<S> {
             }
         }
         None
+    }
+
+    /// The resources that have failed on some node since the drill began.
+    fn new_failures(&self, seen: &Observation<'_>) -> Vec<FailCount> {
+        let mut found = Vec::new();
+        for failure in seen.failures.iter().filter(|one| !self.before.failures.contains(&one.id)) {
+            let FailedOperation { resource, node, lineage, .. } = failure.clone();
+            found.push(FailCount { resource, node, lineage });
+        }
+
+        let counts = seen.fail_counts.iter().filter(|one| !self.before.fail_counts.contains(one));
+        found.extend(counts.cloned());
+        found
     }
 
     fn has_root_programs(&self) -> bool {

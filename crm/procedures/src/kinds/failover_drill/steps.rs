@@ -21,6 +21,9 @@ use crate::step::{Action, Age, Cause, Failure, Step};
 const REST_S: u64 = 60;
 /// How long a fault may go unnoticed. A process is watched, and Corosync's token timeout is some seconds.
 const NOTICE_S: u64 = 60;
+/// How long the forecast may doubt a node that has just returned. Its readiness and fence devices are checked anew, and a BMC
+/// is slow while its host boots.
+const CHECKS_S: u64 = 30;
 /// How long a person may take to reach a host.
 const PERSON_S: u64 = 600;
 /// How long agents may take to set the attribute on which a start or promotion depends.
@@ -70,6 +73,7 @@ impl<S: Switch> FailoverDrill<S> {
             in_standby: seen.in_standby.clone(),
             redundancy: seen.redundancy.clone(),
             failures: seen.failures.iter().map(|failure| failure.id.clone()).collect(),
+            fail_counts: seen.fail_counts.clone(),
         };
         self.report.began_s = seen.facts.now.seconds;
         self.report.took_ms = 0;
@@ -199,6 +203,9 @@ impl<S: Switch> FailoverDrill<S> {
                 self.report.steps.push(result);
                 Ok(self.start_clients(seen, event, expectation))
             }
+            Err(_) if self.has_restarted_a_node() && age.elapsed.as_secs() < CHECKS_S => {
+                Ok(Step::wait(2 * CHECKS_S, "the checks of a restarted node did not end"))
+            }
             Err(reason) => {
                 let note = format!("Not caused: {}, because {reason}", result.title);
                 result.verdict = Verdict::NotCaused;
@@ -207,6 +214,11 @@ impl<S: Switch> FailoverDrill<S> {
                 Ok(Action::new(note).into())
             }
         }
+    }
+
+    fn has_restarted_a_node(&self) -> bool {
+        let mut passed = self.report.steps.iter().filter(|step| step.verdict == Verdict::Passed);
+        passed.any(|step| step.event.takes_node_down())
     }
 
     /// After the failure of its node, a service may have returned by itself.
