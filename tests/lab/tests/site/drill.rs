@@ -38,6 +38,12 @@ fn constraints(site: &Site) -> String {
     site.run("node2", "cibadmin --query --scope constraints")
 }
 
+/// For the manual, whose cluster has no other services.
+fn show_tutorial_output(site: &Site) {
+    wait_for_standby(site, "node2");
+    println!("{}", site.run("node1", "systole check || true"));
+}
+
 fn compare_gentle_steps_with_a_client(site: &Site) {
     let watch = site.watch_http(SocketAddr::from((WEB, 80)));
     let report = drill(site, &block(HEADING, 0));
@@ -74,6 +80,7 @@ fn the_drill_proves_all_uses_and_finds_a_missing_image() {
     create_cluster(&site);
     create_web_service(&site);
     create_database(&site);
+    show_tutorial_output(&site);
     create_other_services(&site);
     wait_for_standby(&site, "node2");
     let configured = constraints(&site);

@@ -132,7 +132,8 @@ fn start_under_compose(runtime: Runtime) -> Site {
     site.run("node1", &Shop::login_command(runtime));
     if runtime == Runtime::Podman {
         // 'podman compose' runs Docker's Compose, which reads only Docker's logins.
-        site.run("node1", &Shop::login_command(Runtime::Docker));
+        let login = Shop::login_command(runtime);
+        site.run("node1", &format!("{login} --compat-auth-file /root/.docker/config.json"));
     }
     site.run("node1", &format!("set -- {registry}\n{}", include_str!("projects.sh")));
     site.run(
