@@ -106,10 +106,12 @@ pub(super) fn is_not_found(message: &str, name: &str) -> bool {
         && message.split(|c| !is_in_name(c)).any(|word| word.eq_ignore_ascii_case(name))
 }
 
-/// Whether an error means that Podman's database has a container that its storage lacks, as after a power cut
-/// during a removal. Podman cannot inspect such a container, but still lists and removes it.
+/// Whether an error means that Podman's database has a container whose storage is missing or damaged, as after a power cut
+/// during its removal, or soon after its creation (podman#12337). Podman cannot inspect such a container, but still lists and removes it.
 pub(super) fn lacks_storage(message: &str) -> bool {
-    message.contains("container from store") && message.contains("container not known")
+    let is_missing =
+        message.contains("container from store") && message.contains("container not known");
+    is_missing || message.contains("getting graph driver info")
 }
 
 /// Whether Podman has met an image without a manifest. A pull stores the image first, and the lookup of any other image

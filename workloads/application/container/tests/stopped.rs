@@ -129,11 +129,17 @@ fn a_leftover_in_podmans_storage_is_removed_at_start() {
 
 #[test]
 fn a_container_without_storage_is_removed_and_counts_as_stopped_only_if_podman_lists_it_so() {
-    for (state, monitor) in [("exited", 7), ("running", 1)] {
+    let missing = r#"getting container from store "8f76": container not known"#;
+    let damaged =
+        r#"getting graph driver info "8f76": readlink /storage/overlay: invalid argument"#;
+
+    for (error, state, monitor) in
+        [(missing, "exited", 7), (missing, "running", 1), (damaged, "exited", 7)]
+    {
         let sandbox = Sandbox::new(&format!(
             r#"case $1 in
             container) test -e removed && echo no such container web >&2 && exit 125
-                echo 'Error: getting container from store "8f76": container not known' >&2; exit 125;;
+                echo 'Error: {error}' >&2; exit 125;;
             ps) echo '[{{"Names": ["web2"], "State": "exited"}}, {{"Names": ["web"], "State": "{state}"}}]';;
             rm) touch removed;;
             esac"#
