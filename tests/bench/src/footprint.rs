@@ -1,4 +1,4 @@
-//! The memory and CPU time that the daemons of a stack use.
+//! The memory, CPU time, wake-ups and packets that the daemons of a stack use.
 
 use std::time::Duration;
 
@@ -62,6 +62,36 @@ pub(crate) fn cpu_time(testbed: &Testbed) -> anyhow::Result<Duration> {
         }
     }
     Ok(tick()?.mul_f64(ticks as f64))
+}
+
+/// How often the threads of all nodes' daemons have gone to sleep. Those that have ended no longer count.
+pub(crate) fn wake_ups(testbed: &Testbed) -> anyhow::Result<u64> {
+    let mut count = 0;
+    for node in testbed.nodes() {
+        for pid in testbed.daemons(node)? {
+            let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten();
+            for thread in threads.flatten() {
+                let status = std::fs::read_to_string(thread.path().join("status"));
+                count += status.ok().as_deref().and_then(sleeps).unwrap_or(0);
+            }
+        }
+    }
+    Ok(count)
+}
+
+fn sleeps(status: &str) -> Option<u64> {
+    let value = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+    value.trim().parse().ok()
+}
+
+/// The packets that all nodes have sent on their first link.
+pub(crate) fn packets(testbed: &Testbed) -> anyhow::Result<u64> {
+    let mut count = 0;
+    for node in testbed.nodes() {
+        let sent = testbed.run(node, &["cat", "/sys/class/net/eth0/statistics/tx_packets"])?;
+        count += sent.trim().parse::<u64>().context("the count of packets is no number")?;
+    }
+    Ok(count)
 }
 
 /// The unit of the times in `/proc`.

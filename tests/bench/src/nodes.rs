@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use tests_lab::{Bmc, Lab};
 
 use crate::config;
-use crate::footprint::cpu_time;
+use crate::footprint::{cpu_time, packets, wake_ups};
 use crate::report::Report;
 use crate::stack::{Stack, Stacks};
 use crate::steps::{Events, wall_ms};
@@ -17,6 +17,9 @@ use crate::testbed::Testbed;
 /// Pacemaker runs eight processes per node. With more nodes than this on a small machine, the result would
 /// mostly reflect CPU contention.
 const BASELINE_NODES_MAX: usize = 16;
+
+/// A small ring of Systole sends fewer heartbeats 30 s after its last change.
+const CALMING_TIME: Duration = Duration::from_secs(35);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -88,6 +91,25 @@ fn events(testbed: &Testbed) -> anyhow::Result<Vec<Events>> {
     nodes.filter_map(|node| Events::if_systole(testbed, node).transpose()).collect()
 }
 
+fn measure_idle_cost(testbed: &Testbed, time: Duration, report: &mut Report) -> anyhow::Result<()> {
+    let began = Instant::now();
+    let packets_before = packets(testbed)?;
+    let wake_ups_before = wake_ups(testbed)?;
+    let cpu_before = cpu_time(testbed)?;
+    std::thread::sleep(time);
+
+    let used = cpu_time(testbed)?.saturating_sub(cpu_before);
+    let woken = wake_ups(testbed)?.saturating_sub(wake_ups_before);
+    let sent = packets(testbed)?.saturating_sub(packets_before);
+    let node_seconds = testbed.nodes().len() as f64 * began.elapsed().as_secs_f64();
+
+    let stack = testbed.stack;
+    report.add_time(stack, "CPU time per idle node and minute", used.div_f64(node_seconds / 60.0));
+    report.add(stack, "wake-ups per idle node and second", "", woken as f64 / node_seconds);
+    report.add(stack, "packets per idle node and second", "", sent as f64 / node_seconds);
+    Ok(())
+}
+
 /// Observes the idle cluster for `seconds`.
 fn stay(testbed: &Testbed, seconds: u64, report: &mut Report) -> anyhow::Result<()> {
     let stack = testbed.stack;
@@ -97,12 +119,11 @@ fn stay(testbed: &Testbed, seconds: u64, report: &mut Report) -> anyhow::Result<
         line.map(str::to_owned).context("corosync-quorumtool shows no ring ID")
     };
     testbed.wait_idle()?;
-    let (events, ring_before) = (events(testbed)?, ring()?);
-    let (began, cpu_before) = (Instant::now(), cpu_time(testbed)?);
-    std::thread::sleep(Duration::from_secs(seconds));
-    let used = cpu_time(testbed)?.saturating_sub(cpu_before);
-    let node_minutes = testbed.nodes().len() as f64 * began.elapsed().as_secs_f64() / 60.0;
-    report.add_time(stack, "CPU time per idle node and minute", used.div_f64(node_minutes));
+    let events = events(testbed)?;
+    let ring_before = ring()?;
+    std::thread::sleep(CALMING_TIME);
+    measure_idle_cost(testbed, Duration::from_secs(seconds), report)?;
+
     let changed = u8::from(ring()? != ring_before);
     report.add(stack, &format!("ring changed in {seconds} s (1: yes)"), "", changed.into());
     if let Some(alarms) = events.iter().map(Events::alarms).max() {
