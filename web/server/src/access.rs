@@ -49,6 +49,36 @@ pub(crate) struct User {
     pub(crate) name: String,
 }
 
+/// The token or session with which a request was authenticated, for a response that may outlast it.
+pub(crate) struct Credential {
+    access: Arc<Access>,
+    secret: Secret,
+}
+
+enum Secret {
+    Token(String),
+    Session(String),
+}
+
+impl Credential {
+    /// Call for a request that has a [`User`].
+    pub(crate) fn of(access: &Arc<Access>, headers: &HeaderMap) -> Credential {
+        let secret = match bearer(headers) {
+            Some(token) => Secret::Token(token.to_owned()),
+            None => Secret::Session(cookie(headers).unwrap_or_default().to_owned()),
+        };
+        Credential { access: Arc::clone(access), secret }
+    }
+
+    /// False after a revocation, a logout or the expiry.
+    pub(crate) fn is_valid(&self) -> bool {
+        match &self.secret {
+            Secret::Token(token) => self.access.tokens.user(token).is_some(),
+            Secret::Session(secret) => self.access.sessions().lasts(secret, Instant::now()),
+        }
+    }
+}
+
 impl Access {
     pub(crate) fn new(secure: bool, state_dir: &Path) -> Access {
         let (tokens, (sessions, throttle)) = (Tokens::of(state_dir), Default::default());
@@ -260,7 +290,12 @@ mod tests {
         assert_eq!(ask("POST", "same-origin").await, Ok(ann.clone()));
         assert_eq!(ask("GET", "cross-site").await, Ok(ann));
         assert_eq!(ask("POST", "cross-site").await.unwrap_err().status, 403);
-        log_out(&access, &headers(&[("cookie", &format!("{COOKIE}={secret}"))]));
+
+        let with_cookie = headers(&[("cookie", &format!("{COOKIE}={secret}"))]);
+        let credential = Credential::of(&access, &with_cookie);
+        assert!(credential.is_valid());
+        log_out(&access, &with_cookie);
+        assert!(!credential.is_valid());
         assert_eq!(ask("GET", "same-origin").await.unwrap_err().status, 401);
     }
 }

@@ -19,6 +19,7 @@ use hyper::body::Bytes;
 
 use self::event::{Event, ResourceLocations, What, changed, configured};
 use self::stream::{Feed, Stream};
+use crate::access::Credential;
 use crate::daemon::Daemon;
 use crate::problem::Problem;
 use crate::subscription::connect;
@@ -54,11 +55,16 @@ impl Feeds {
         self.feeds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Subscribes a user to events, from now or after the event with id `last`.
+    /// Subscribes a user to events, from now or after the event with id `last`, for as long as `credential` is valid.
     ///
     /// # Errors
     /// If there are too many streams.
-    pub(crate) fn watch(&self, user: &str, last: Option<&str>) -> Result<Stream, Problem> {
+    pub(crate) fn watch(
+        &self,
+        user: &str,
+        credential: Credential,
+        last: Option<&str>,
+    ) -> Result<Stream, Problem> {
         let mut feeds = self.lock();
         let full = |text: String| {
             let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, text);
@@ -78,7 +84,7 @@ impl Feeds {
         if feed.streams.len() >= STREAMS_PER_USER_MAX {
             return full(format!("user {user} already has {STREAMS_PER_USER_MAX} event streams"));
         }
-        Ok(feed.stream(last))
+        Ok(feed.stream(credential, last))
     }
 
     fn publish(&self, user: &str, at_ms: u64, what: What) {

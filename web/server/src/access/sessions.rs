@@ -66,6 +66,11 @@ impl Sessions {
         Some(session.user.clone())
     }
 
+    /// Unlike [`Sessions::user`], this does not count as a use.
+    pub(super) fn lasts(&self, secret: &str, now: Instant) -> bool {
+        self.0.get(&key(secret)).is_some_and(|session| session.lasts(now))
+    }
+
     pub(super) fn end(&mut self, secret: &str) {
         self.0.remove(&key(secret));
     }

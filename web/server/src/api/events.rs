@@ -3,7 +3,7 @@
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
-use crate::access::User;
+use crate::access::{Credential, User};
 use crate::app::App;
 use crate::feed::event::Event;
 use crate::problem::Problem;
@@ -29,7 +29,7 @@ pub(crate) async fn events(
 ) -> Result<Streamed, Problem> {
     app.daemon.scope_if_known(&user.name).await?;
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok());
-    let stream = app.feeds.watch(&user.name, last)?;
+    let stream = app.feeds.watch(&user.name, Credential::of(&app.access, &headers), last)?;
     let kind = HeaderValue::from_static("text/event-stream");
     Ok(([(header::CONTENT_TYPE, kind)], axum::body::Body::new(stream)))
 }

@@ -13,6 +13,7 @@ use hyper::body::{Body, Bytes, Frame};
 use tokio::sync::mpsc;
 
 use super::event::{Event, What};
+use crate::access::Credential;
 
 /// Events retained for clients that reconnect.
 const RETAINED_MAX: usize = 1000;
@@ -42,6 +43,7 @@ pub(super) struct Feed {
 
 pub(super) struct Sink {
     begun: Instant,
+    credential: Credential,
     pub(super) sender: mpsc::Sender<Bytes>,
     too_slow: Arc<AtomicBool>,
 }
@@ -64,7 +66,7 @@ impl Feed {
 
     pub(super) fn send(&mut self, bytes: &Bytes) {
         self.streams.retain(|sink| {
-            if sink.begun.elapsed() > STREAM_MAX {
+            if sink.begun.elapsed() > STREAM_MAX || !sink.credential.is_valid() {
                 return false;
             }
             match sink.sender.try_send(bytes.clone()) {
@@ -81,11 +83,11 @@ impl Feed {
     }
 
     /// Opens a stream that resumes after the event with this id.
-    pub(super) fn stream(&mut self, last: Option<&str>) -> Stream {
+    pub(super) fn stream(&mut self, credential: Credential, last: Option<&str>) -> Stream {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
         let too_slow = Arc::new(AtomicBool::new(false));
         let begun = Instant::now();
-        self.streams.push(Sink { begun, sender, too_slow: Arc::clone(&too_slow) });
+        self.streams.push(Sink { begun, credential, sender, too_slow: Arc::clone(&too_slow) });
         self.used = Instant::now();
         // Send something immediately, so that the client knows it is connected.
         let mut past = VecDeque::from([Bytes::from_static(b"retry: 2000\n\n")]);
@@ -136,7 +138,34 @@ impl Body for Stream {
 
 #[cfg(test)]
 mod tests {
+    use axum::http::{HeaderMap, header};
+
     use super::*;
+    use crate::access::Access;
+    use crate::tokens::Reach;
+
+    /// A server with one token.
+    struct Server {
+        access: Arc<Access>,
+        headers: HeaderMap,
+        _directory: tempfile::TempDir,
+    }
+
+    impl Server {
+        fn new() -> Server {
+            let directory = tempfile::tempdir().unwrap();
+            let access = Arc::new(Access::new(true, directory.path()));
+            let token = access.tokens.create("ann", "", 1, Reach::User).unwrap();
+
+            let mut headers = HeaderMap::new();
+            headers.insert(header::AUTHORIZATION, format!("Bearer {token}").parse().unwrap());
+            Server { access, headers, _directory: directory }
+        }
+
+        fn credential(&self) -> Credential {
+            Credential::of(&self.access, &self.headers)
+        }
+    }
 
     fn gathering(number: u64) -> Event {
         Event { at_ms: number, what: What::Gathering { reason: String::new() } }
@@ -149,11 +178,12 @@ mod tests {
 
     #[tokio::test]
     async fn reconnect_replays_missed_events_or_reports_gap() {
+        let server = Server::new();
         let mut feed = Feed::new();
         (0..5).for_each(|number| feed.push(&gathering(number)));
         let id = |number: u64| format!("{}-{number}", feed.begun_ms);
         let (third, older) = (id(3), format!("{}-3", feed.begun_ms + 1));
-        let mut stream = feed.stream(Some(&third));
+        let mut stream = feed.stream(server.credential(), Some(&third));
         assert!(next(&mut stream).await.unwrap().starts_with("retry:"));
         let missed = next(&mut stream).await.unwrap();
         assert!(
@@ -161,15 +191,16 @@ mod tests {
             "{missed}"
         );
         assert!(next(&mut stream).await.unwrap().contains("\"at_ms\":4"));
-        let mut stream = feed.stream(Some(&older));
+        let mut stream = feed.stream(server.credential(), Some(&older));
         next(&mut stream).await;
         assert!(next(&mut stream).await.unwrap().contains("\"type\":\"missed\""));
     }
 
     #[tokio::test]
     async fn slow_client_is_disconnected_with_reason() {
+        let server = Server::new();
         let mut feed = Feed::new();
-        let mut stream = feed.stream(None);
+        let mut stream = feed.stream(server.credential(), None);
         (0..=WAITING_MAX as u64).for_each(|number| feed.push(&gathering(number)));
         assert!(feed.streams.is_empty());
         let mut last = String::new();
@@ -177,5 +208,20 @@ mod tests {
             last = text;
         }
         assert!(last.contains("too-slow"), "{last}");
+    }
+
+    #[tokio::test]
+    async fn no_event_follows_the_revocation_of_the_token() {
+        let server = Server::new();
+        let mut feed = Feed::new();
+        let mut stream = feed.stream(server.credential(), None);
+        next(&mut stream).await;
+        feed.push(&gathering(1));
+        assert!(next(&mut stream).await.unwrap().contains("\"at_ms\":1"));
+
+        let tokens = &server.access.tokens;
+        tokens.revoke(&tokens.all().unwrap()[0].id).unwrap();
+        feed.push(&gathering(2));
+        assert_eq!(next(&mut stream).await, None);
     }
 }
