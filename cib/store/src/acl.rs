@@ -376,6 +376,8 @@ pub enum StatePart<'a> {
     All,
     /// The transient attributes.
     Attributes,
+    /// The operation history of all resources.
+    History,
     /// The operation history of the resource with this id.
     Resource(&'a str),
 }
@@ -399,6 +401,7 @@ pub fn may_write_state(
     let parts = states.filter_map(|state| match part {
         StatePart::All => Some(state),
         StatePart::Attributes => Some(state.child("transient_attributes").unwrap_or(state)),
+        StatePart::History => state.child("lrm"),
         StatePart::Resource(id) => state
             .descendants()
             .find(|inner| inner.name() == "lrm_resource" && inner.attr("id") == Some(id)),

@@ -158,8 +158,11 @@ pub(crate) fn check_acls(
         | Request::ForgetFailedStarts { node, resource: Some(resource) } => {
             may(node.as_deref(), StatePart::Resource(resource))
         }
-        Request::ForgetResource { node, resource: None }
-        | Request::ForgetFailedStarts { node, resource: None } => {
+        // A node without a history has only its state to which a permission can apply.
+        Request::ForgetResource { node, resource: None } => {
+            may(node.as_deref(), StatePart::History) || may(node.as_deref(), StatePart::All)
+        }
+        Request::ForgetFailedStarts { node, resource: None } => {
             may(node.as_deref(), StatePart::All)
         }
         Request::FailResource { node, resource } => may(Some(node), StatePart::Resource(resource)),

@@ -353,3 +353,31 @@ fn begin_drill() -> Request {
     };
     Request::OrderProcedure(crm_procedures::orders::begin(&intent))
 }
+
+#[test]
+fn the_right_to_write_the_histories_covers_a_refresh_but_no_fence() {
+    let mut cluster = with_reader();
+    let additions = "<configuration><acls><acl_role id='histories'>\
+        <acl_permission id='sees' kind='read' xpath='/cib'/>\
+        <acl_permission id='cleans' kind='write' xpath='//lrm'/></acl_role><acl_role id='sparing'>\
+        <acl_permission id='spares' kind='deny' xpath='//lrm_resources'/></acl_role>\
+        <acl_target id='lea'><role id='histories'/></acl_target>\
+        <acl_target id='sam'><role id='histories'/><role id='sparing'/></acl_target></acls></configuration>";
+    cluster.ask(1, "root", modify("configuration", additions));
+    cluster.run(1000);
+
+    let mut is_denied = |user: &str, request: Request| {
+        let who = cib_store::Requester { user: user.into(), ..cib_store::Requester::default() };
+        cluster.replies.clear();
+        cluster.input(NodeId(1), Input::Client { id: 9, who, request });
+        cluster.run(cluster.now + 500);
+        let [(_, reply)] = &cluster.replies[..] else { panic!("{:?}", cluster.replies) };
+        matches!(reply, Response::Failed { code: exit::INSUFFICIENT_PRIVILEGES, .. })
+    };
+    let refresh = || Request::ForgetResource { node: None, resource: None };
+
+    assert!(is_denied("ann", refresh()));
+    assert!(is_denied("sam", refresh()));
+    assert!(is_denied("lea", Request::ConfirmFenced { target: "n2".into() }));
+    assert!(!is_denied("lea", refresh()));
+}
