@@ -8,6 +8,7 @@ mod databases;
 use std::sync::Arc;
 
 use cib_model::Time;
+use cib_store::Requester;
 use cib_xml::{Doc, Style};
 use crm_api::{Info, Membership, ProcedureOrder, exit};
 use crm_procedures::guard::{Disruption, Interruption, Rule};
@@ -182,8 +183,15 @@ fn a_node_stays_up_if_quorum_needs_it_or_another_is_missing() {
 }
 
 fn order(facts: &mut Facts, order: &ProcedureOrder) -> Result<(), orders::Refusal> {
-    let (operation, _) =
-        orders::execute(workloads_list::ALL, &facts.cib, facts.now, "root", order)?;
+    order_as(facts, &Requester { user: "root".to_owned(), ..Requester::default() }, order)
+}
+
+fn order_as(
+    facts: &mut Facts,
+    who: &Requester,
+    order: &ProcedureOrder,
+) -> Result<(), orders::Refusal> {
+    let (operation, _) = orders::execute(workloads_list::ALL, &facts.cib, facts.now, who, order)?;
     facts.cib = Arc::new(edit::after(&facts.cib, &operation).unwrap());
     Ok(())
 }
@@ -332,4 +340,37 @@ fn no_node_is_drained_while_another_one_boots_after_its_fence() {
     assert!(rules_after("reboot", 5).contains(&Rule::Rebooting));
     assert!(!rules_after("reboot", 3600).contains(&Rule::Rebooting));
     assert!(!rules_after("off", 5).contains(&Rule::Rebooting));
+}
+
+fn replace_in_cib(facts: &mut Facts, old: &str, new: &str) {
+    let xml = facts.cib.root().to_xml(Style::Compact).replace('"', "'");
+    assert!(xml.contains(old), "{xml}");
+    facts.cib = Arc::new(Doc::parse(&xml.replace(old, new)).unwrap());
+}
+
+#[test]
+fn a_procedure_names_a_hold_only_to_a_user_who_may_read_everything() {
+    let acls = "<constraints/><acls>\
+        <acl_role id='all'><acl_permission id='read' kind='read' xpath='/cib'/></acl_role>\
+        <acl_role id='less'><acl_permission id='deny' kind='deny' reference='hold'/></acl_role>\
+        <acl_target id='ann'><role id='all'/></acl_target>\
+        <acl_group id='guests'><role id='less'/></acl_group></acls>";
+
+    for (group, max_wait_s) in [("staff", 0), ("staff", 60), ("guests", 0), ("guests", 60)] {
+        let mut facts = database(1, HOLD);
+        replace_in_cib(&mut facts, "<constraints/>", acls);
+        let enabled = "<nvpair id='acl' name='enable-acl' value='true'/></cluster_property_set>";
+        replace_in_cib(&mut facts, "</cluster_property_set>", enabled);
+
+        let groups = vec![group.to_owned()];
+        let ann = Requester { user: "ann".to_owned(), groups, ..Requester::default() };
+        let work = Work::new(Restart::new("pg-clone", false, 60));
+        let restart = orders::begin(&Intent { work, is_forced: false, max_wait_s });
+        order_as(&mut facts, &ann, &restart).unwrap();
+        run_rounds(&mut facts, 3);
+
+        let summary = registry::all(workloads_list::ALL, &facts.cib, NOW).remove(0).summary;
+        assert_eq!(summary.contains("backup"), group == "staff", "{summary}");
+        assert_eq!(summary.contains("would violate a hold"), group == "guests", "{summary}");
+    }
 }

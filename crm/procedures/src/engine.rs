@@ -156,7 +156,10 @@ fn decide(
             Ok(Decision::Wait)
         }
         Step::Act(action) => {
-            let objections = objections(&record.intent, &action, seen);
+            let mut objections = objections(&record.intent, &action, seen);
+            if record.has_partial_view {
+                guard::conceal_protections(&mut objections);
+            }
             if !objections.is_empty() {
                 return wait_or_refuse(record, &objections, timer, now);
             }

@@ -146,6 +146,21 @@ impl fmt::Display for Objection {
     }
 }
 
+/// Removes the names and reasons of holds and limits, for a user from whom ACLs may hide them.
+pub(crate) fn conceal_protections(objections: &mut Vec<Objection>) {
+    for objection in objections.iter_mut() {
+        let protection = match objection.rule {
+            Rule::Hold => "a hold",
+            Rule::Limit { .. } => "a disruption limit",
+            _ => continue,
+        };
+        objection.reason = format!(
+            "this would violate {protection} (ACLs may hide the details, so ask an administrator)"
+        );
+    }
+    objections.dedup();
+}
+
 pub fn listed(objections: &[Objection]) -> String {
     objections.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }

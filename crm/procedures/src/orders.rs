@@ -1,7 +1,8 @@
 //! What a client can ask of its node: to begin, cancel or complete a procedure.
 
 use cib_model::Time;
-use cib_store::{Operation, Version};
+use cib_store::acl::{self, Scope};
+use cib_store::{Operation, Requester, Version};
 use cib_xml::Doc;
 use crm_api::{ProcedureOrder, Request, exit};
 use membership_base::Feature;
@@ -98,12 +99,12 @@ pub fn execute(
     workloads: Workloads,
     cib: &Doc,
     now: Time,
-    user: &str,
+    who: &Requester,
     order: &ProcedureOrder,
 ) -> Result<(Operation, Option<Progress>), Refusal> {
     let record = match order {
         ProcedureOrder::Begin(json) => {
-            let record = admit(workloads, cib, now, user, parse(workloads, json)?)?;
+            let record = admit(workloads, cib, now, who, parse(workloads, json)?)?;
             return Ok((
                 edit::if_same_configuration(cib, record.create()),
                 Some(record.progress()),
@@ -114,7 +115,8 @@ pub fn execute(
             let Some(mut record) = find(workloads, cib, id)? else {
                 return Ok((record::delete(id), None));
             };
-            record.failure.get_or_insert(Cause::Cancelled.because(format!("{user} cancelled it")));
+            let reason = format!("{} cancelled it", who.user);
+            record.failure.get_or_insert(Cause::Cancelled.because(reason));
             record
         }
         ProcedureOrder::Complete(id) => {
@@ -132,7 +134,7 @@ fn admit(
     workloads: Workloads,
     cib: &Doc,
     now: Time,
-    user: &str,
+    who: &Requester,
     intent: Intent,
 ) -> Result<Record, Refusal> {
     if record::blocks(cib).count() >= PROCEDURES_MAX {
@@ -142,7 +144,9 @@ fn admit(
     }
 
     let (admin_epoch, epoch) = Version::of(cib).config();
-    let record = Record::new(&format!("{admin_epoch}.{epoch}"), user, now.seconds, intent);
+    let mut record = Record::new(&format!("{admin_epoch}.{epoch}"), &who.user, now.seconds, intent);
+    record.has_partial_view = acl::scope(cib, who) == Scope::Part;
+
     match registry::conflict(workloads, cib, now, &record.claims, None) {
         Some(conflict) => Err((exit::UNSAFE, conflict.reason)),
         None => Ok(record),

@@ -47,6 +47,9 @@ pub struct Record<W = Work> {
     /// Increases with each write, which is conditional on it.
     pub revision: u64,
     pub user: String,
+    /// ACLs hide a part of the CIB from that user. Only the node that took the order knows the user's groups.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_partial_view: bool,
     /// The times of the first and the latest write, in seconds since the epoch.
     pub started_s: i64,
     pub written_s: i64,
@@ -69,6 +72,7 @@ impl Record {
             id: id.to_owned(),
             revision: 0,
             user: user.to_owned(),
+            has_partial_view: false,
             started_s: now_s,
             written_s: now_s,
             claims: intent.work.kind().claims(),
@@ -147,6 +151,7 @@ impl Record {
             id: record.id,
             revision: record.revision,
             user: record.user,
+            has_partial_view: record.has_partial_view,
             started_s: record.started_s,
             written_s: record.written_s,
             claims: record.claims,

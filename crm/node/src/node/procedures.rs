@@ -258,13 +258,7 @@ impl Node {
             return self.fail(client, exit::PROTOCOL, reason);
         }
 
-        match orders::execute(
-            self.setup.workloads,
-            self.cib(),
-            self.local_time(now),
-            &who.user,
-            order,
-        ) {
+        match orders::execute(self.setup.workloads, self.cib(), self.local_time(now), &who, order) {
             Ok((operation, progress)) => {
                 // No ACL grants access to a record.
                 let who = Requester { internal: acl::required(&who), ..who };
