@@ -97,6 +97,11 @@ impl FileCib {
         Ok(FileCib { path, doc, who, counts_steps })
     }
 
+    /// Whether ACLs may hide a part of the file from its user.
+    pub fn is_filtered(&self) -> bool {
+        cib_store::acl::scope(&self.doc, &self.who) == cib_store::acl::Scope::Part
+    }
+
     fn save(&self) -> Result<(), StoreError> {
         let Some(path) = &self.path else { return Ok(()) };
         write_file(path, &self.doc.root().to_xml(Style::Pretty))

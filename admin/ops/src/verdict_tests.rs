@@ -1,5 +1,6 @@
 //! The verdicts of status, health, readiness and `check` on the same states.
 
+mod acls;
 mod forecast;
 mod needs;
 mod rules;

@@ -116,6 +116,26 @@ pub fn scope(doc: &Doc, who: &Requester) -> Scope {
     scope
 }
 
+/// Whether something may be missing from `view`, the CIB as a restricted user has read it. A client does not know which
+/// permissions are its user's, so it looks for their traces.
+pub fn may_be_filtered(view: &Doc) -> bool {
+    let reads_root = view.root().attr("epoch").is_some();
+    let Some(acls) = cib_model::section(view.root(), "acls") else { return true };
+
+    let mut of_all_users = Rules::default();
+    for permission in acls.descendants().filter(|element| element.name() == "acl_permission") {
+        of_all_users.add(permission);
+    }
+
+    // A denial leaves at most the id of an element. So one whose elements have more is meant for other users.
+    let is_intact = |id: NodeId| view.node(id).attrs().any(|(name, _)| name != "id");
+    let may_apply = |denial: &Permission| {
+        !Rules::matches(view, &denial.xpath).unwrap_or_default().into_iter().any(is_intact)
+    };
+    let mut denials = of_all_users.0.iter().filter(|permission| permission.mode == Mode::Deny);
+    !reads_root || denials.any(may_apply)
+}
+
 impl Rules {
     /// The permissions that `doc` grants to `who`.
     pub fn of(doc: &Doc, who: &Requester) -> Rules {

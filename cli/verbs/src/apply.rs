@@ -217,7 +217,7 @@ pub(crate) fn preview_and_change(
     }
 
     if !notes.is_validated {
-        ensure_valid(after)?;
+        ensure_valid(session, before, after)?;
     }
     preview.warnings.splice(..0, session.check(before, after)?);
     preview.warnings.extend(admin_ops::judge::faults::resilience::warnings(session, before, after));
@@ -240,8 +240,8 @@ pub(crate) fn preview_and_change(
     Ok(0)
 }
 
-fn ensure_valid(cib: &Doc) -> anyhow::Result<()> {
-    let problems = admin_ops::writing::preview::schema_problems(cib);
+fn ensure_valid(session: &mut Session, before: &Doc, after: &Doc) -> anyhow::Result<()> {
+    let problems = admin_ops::writing::preview::schema_problems_of_change(session, before, after)?;
     if !problems.is_empty() {
         let reason = format!("nothing was changed: {}", problems.join("; "));
         return Err(ErrorKind::Invalid.error(reason));

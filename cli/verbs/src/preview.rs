@@ -3,7 +3,7 @@
 use admin_ops::Cluster;
 use admin_ops::writing::deletion;
 use admin_ops::writing::disruption::objections;
-use admin_ops::writing::preview::{differences, effects_of_change};
+use admin_ops::writing::preview::{differences, effects_of_change, lacks_hidden_parts};
 use cib_xml::Doc;
 use serde::Serialize;
 
@@ -54,15 +54,25 @@ impl Preview {
     /// The change from `before` to `after`. The caller adds the warnings of its check.
     pub(crate) fn of(cluster: &mut Cluster, before: &Doc, after: &Doc) -> anyhow::Result<Preview> {
         let changes = differences(before, after);
-        let (mut actions, mut warnings, mut outcome) =
-            (Vec::new(), Vec::new(), Outcome::NothingToDo);
-        if !changes.is_empty() {
-            outcome = Outcome::Outstanding;
-            actions = effects_of_change(before, after);
-            warnings.extend(deletion::warning(before, after));
-            warnings.extend(objections(cluster, before, after)?.iter().map(ToString::to_string));
+        if changes.is_empty() {
+            return Ok(Preview::default());
         }
-        Ok(Preview { changes, effects: actions, warnings, left_alone: Vec::new(), outcome })
+
+        let effects = if lacks_hidden_parts(cluster, before)? {
+            vec!["unknown: ACLs hide parts of the configuration".to_owned()]
+        } else {
+            effects_of_change(before, after)
+        };
+
+        let mut warnings = Vec::from_iter(deletion::warning(before, after));
+        warnings.extend(objections(cluster, before, after)?.iter().map(ToString::to_string));
+        Ok(Preview {
+            changes,
+            effects,
+            warnings,
+            left_alone: Vec::new(),
+            outcome: Outcome::Outstanding,
+        })
     }
 
     pub(crate) fn print(&self) {

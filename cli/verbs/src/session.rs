@@ -327,7 +327,7 @@ impl Session {
 
     /// Shows what a change would do.
     fn preview(&mut self, before: &Doc, after: &Doc, warnings: &[String]) -> anyhow::Result<()> {
-        let problems = preview::schema_problems(after);
+        let problems = preview::schema_problems_of_change(self, before, after)?;
         if !problems.is_empty() {
             return Err(ErrorKind::Invalid.error(problems.join("; ")));
         }

@@ -3,6 +3,7 @@
 mod condition;
 mod failures;
 pub mod health;
+mod hidden;
 mod histories;
 mod instances;
 mod intent;
@@ -202,12 +203,15 @@ impl Status {
 fn nodes(cluster: &ClusterState) -> Vec<Node> {
     let ClusterState { facts, view, .. } = cluster;
     let info = &facts.info;
+    let hidden = hidden::nodes(cluster);
     let mut nodes = Vec::new();
     for node in &view.nodes {
         let is_missing = info.awaited.iter().any(|(awaited, _)| **awaited == *node.name);
         nodes.push(Node {
             name: node.name.to_string(),
-            state: if is_missing {
+            state: if hidden.contains(&*node.name) {
+                NodeState(vec![NodeFlag::Hidden])
+            } else if is_missing {
                 NodeState(vec![NodeFlag::Missing])
             } else {
                 NodeState::of(node)
@@ -252,7 +256,9 @@ fn resources(cluster: &ClusterState) -> Vec<Resource> {
         resources.push(Resource { instances, ..resource(view, top, &held_back, &histories) });
     }
 
-    if cluster.is_live && cluster.info.dc.is_some() {
+    if !hidden::nodes(cluster).is_empty() {
+        hidden::mark_unknown(&mut resources);
+    } else if cluster.is_live && cluster.info.dc.is_some() {
         probes::mark_unknown(&mut resources, view, model, model.now);
     }
     resources
@@ -443,7 +449,7 @@ fn resource_state(view: &Overview, rsc: &RscView) -> ResourceState {
             Role::Unpromoted => ResourceState::Unpromoted,
             Role::Promoted => ResourceState::Promoted,
             Role::Stopped => ResourceState::Stopped,
-            Role::Unknown => ResourceState::Other("Unknown".to_owned()),
+            Role::Unknown => ResourceState::Unknown,
         },
     }
 }

@@ -106,6 +106,11 @@ impl Facts {
         self.checks.is_none()
     }
 
+    /// Whether ACLs may hide a part of the CIB. Some restricted users may read all of it.
+    pub fn has_partial_cib(&self) -> bool {
+        self.is_restricted() && cib_store::acl::may_be_filtered(&self.cib)
+    }
+
     /// Whether a configured node is not a member.
     pub fn is_absent(&self, node: &str) -> bool {
         self.info.nodes.iter().any(|(_, name, is_member)| name == node && !is_member)

@@ -315,6 +315,41 @@ fn the_status_shows_a_users_own_procedure() {
     assert_eq!(said.matches("Restart of slow").count(), 1, "{said}");
 }
 
+/// Write access to one resource and to the histories, without the nodes' states and another resource.
+const TENANT: &str = r#"<acls><acl_role id="tenant">
+<acl_permission id="tenant-1" kind="read" xpath="//nodes | //crm_config | //constraints"/>
+<acl_permission id="tenant-2" kind="write" reference="plain"/>
+<acl_permission id="tenant-3" kind="write" xpath="//lrm"/></acl_role>
+<acl_target id="ann"><role id="tenant"/></acl_target></acls>"#;
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_user_with_a_partial_view_operates_a_resource() {
+    let test = Test::with_rules(Cluster::start("tenant", 2), TENANT);
+    let cluster = &test.cluster;
+    for command in [
+        "property set stonith-enabled=false",
+        "resource create murky ocf:systole:dummy",
+        "resource create plain ocf:systole:dummy",
+        "constraint order murky then plain",
+        "property set enable-acl=true",
+    ] {
+        cluster.must("node1", command);
+    }
+    cluster.settle();
+
+    let (_, status) = test.run("ann", "systole status");
+    assert!(status.contains("ACLs hide its state") && !status.contains("lost"), "{status}");
+    let (_, preview) = test.run("ann", "systole resource disable plain --dry-run");
+    assert!(preview.contains("Dry run: nothing was changed"), "{preview}");
+
+    for command in ["resource meta plain priority=1", "resource restart plain", "resource refresh"]
+    {
+        let (success, said) = test.run("ann", &format!("systole {command}"));
+        assert!(success && !said.contains("does not exist"), "{command}: {said}");
+    }
+}
+
 /// Read access to everything.
 const READER: &str = r#"<acls><acl_role id="reader">
 <acl_permission id="reader-1" kind="read" xpath="/cib"/></acl_role>

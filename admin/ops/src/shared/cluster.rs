@@ -197,6 +197,14 @@ impl Cluster {
         }
     }
 
+    /// Whether ACLs may have removed something from `view`, the CIB as this user has read it.
+    pub(crate) fn hides_parts_of(&mut self, view: &Doc) -> anyhow::Result<bool> {
+        if let Source::File(file) = &self.source {
+            return Ok(file.is_filtered());
+        }
+        Ok(cib_store::acl::may_be_filtered(view) && self.failover_checks()?.is_none())
+    }
+
     /// Adds the members' records of starts. An earlier release has none, also behind a remote node.
     fn with_starts(&mut self, mut results: Results) -> anyhow::Result<Results> {
         if results.is_empty() || !self.supports(crm_api::inquiry::SINCE)? {

@@ -83,6 +83,31 @@ pub fn schema_problems(doc: &Doc) -> Vec<String> {
     problems.map(|problem| format!("{}: {}", problem.path, problem.message)).collect()
 }
 
+/// Whether ACLs hide elements that the visible CIB needs in order to be valid. The scheduler cannot plan with it then.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn lacks_hidden_parts(cluster: &mut Cluster, view: &Doc) -> anyhow::Result<bool> {
+    Ok(cluster.hides_parts_of(view)? && !cib_schema::validate(view).is_empty())
+}
+
+/// The schema violations of `after`, except those that `before` has because ACLs hide parts of it.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn schema_problems_of_change(
+    cluster: &mut Cluster,
+    before: &Doc,
+    after: &Doc,
+) -> anyhow::Result<Vec<String>> {
+    let mut problems = schema_problems(after);
+    if !problems.is_empty() && cluster.hides_parts_of(before)? {
+        let known = schema_problems(before);
+        problems.retain(|problem| !known.contains(problem));
+    }
+    Ok(problems)
+}
+
 /// The actions that the cluster would take for the CIB `after`.
 pub fn effects(after: &Doc) -> Vec<String> {
     effects::of(after).into_iter().map(|effect| effect.line).collect()

@@ -138,7 +138,12 @@ fn begin(
 ) -> anyhow::Result<Option<Progress>> {
     let mut waiter = Waiter::new(policy);
     loop {
-        let found = objections(cluster, work, policy)?;
+        let found = match objections(cluster, work, policy) {
+            Ok(found) => found,
+            // What seems to be missing or stopped may only be hidden. The DC sees everything, and checks again.
+            Err(_) if leaves_verdict_to_dc(cluster)? => Vec::new(),
+            Err(error) => return Err(error),
+        };
         if !found.is_empty() {
             waiter.wait_or_refuse(&found)?;
             continue;
@@ -162,6 +167,11 @@ fn begin(
             _ => return Err(error),
         }
     }
+}
+
+fn leaves_verdict_to_dc(cluster: &mut Cluster) -> anyhow::Result<bool> {
+    let view = cluster.cib()?;
+    Ok(cluster.procedures()?.is_some() && cluster.hides_parts_of(&view)?)
 }
 
 /// Sends an order, again if it races with another change.

@@ -156,7 +156,7 @@ fn node(node: &Node) -> Line {
     let unready = if is_unready { ", cannot be fenced" } else { "" };
     let text = format!("  {:<20} {}{unready}{since}", node.name, node.state);
     let is_up = node.is_online() || node.state.0 == [NodeFlag::VotesOnly];
-    let is_alarm = is_unready || !is_up;
+    let is_alarm = is_unready || !(is_up || node.state.has(NodeFlag::Hidden));
     Line::new(Subject::Node(node.name.clone()), is_alarm, text)
 }
 

@@ -61,7 +61,7 @@ impl Resource {
             return Vec::new();
         }
         if self.members.is_empty() {
-            let is_unknown = self.state == ResourceState::Checking
+            let is_unknown = matches!(self.state, ResourceState::Checking | ResourceState::Unknown)
                 || self.has_note(Note::Maintenance)
                 || (self.nodes.is_empty() && mutant(Mutant::HiddenOutage));
             return if self.is_up() || is_unknown { Vec::new() } else { vec![self] };

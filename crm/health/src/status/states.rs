@@ -60,6 +60,8 @@ string_enum! {
         Demoting = "Demoting",
         Migrating = "Migrating",
         Stopping = "Stopping",
+        /// It may run on a node whose state ACLs hide.
+        Unknown = "Unknown",
     }
 }
 
@@ -108,6 +110,7 @@ string_enum! {
         Maintenance = "maintenance",
         Leaving = "leaving",
         VotesOnly = "votes only",
+        Hidden = "unknown: ACLs hide its state",
     }
 }
 

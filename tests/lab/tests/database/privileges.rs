@@ -168,3 +168,21 @@ fn a_partial_view_does_not_bypass_the_guard() {
     db.must_sh(&primary, &standby);
     db.until("the node is in standby", || db.sql(last, "select 1").is_err());
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_user_who_sees_no_nodes_section_creates_a_database() {
+    let db = start("db-least", 2, "");
+    db.wait_redundant();
+    let rights = "write xpath=//resources write xpath=//constraints write xpath=//crm_config read xpath=/cib/status";
+    let grant = format!(
+        "systole acl role create maker {rights}; systole acl user create daemon maker; systole acl enable"
+    );
+    db.must_sh("node1", &grant);
+
+    db.must_sh(
+        "node1",
+        "CIB_user=daemon systole database create other postgresql --address 10.77.0.101",
+    );
+    db.wait_says("node1", "database status other", "node2 would take over");
+}

@@ -87,10 +87,11 @@ impl Nodes {
 
         let members = Members::parse(|name| get(params, name))?;
         let view = view_of(cib.clone());
-        let can_run = |node: &str| {
-            view.nodes.iter().any(|own| *own.name == *node && !own.standby && !own.maintenance)
+        // ACLs may hide a member from the view.
+        let is_idle = |node: &str| {
+            view.nodes.iter().any(|own| *own.name == *node && (own.standby || own.maintenance))
         };
-        let eligible = self.online.iter().filter(|node| members.may_lead(node) && can_run(node));
+        let eligible = self.online.iter().filter(|node| members.may_lead(node) && !is_idle(node));
         eligible.min_by_key(|node| **node != self.local).cloned().ok_or_else(|| {
             "all of the database's nodes are in standby or maintenance, or are never promoted"
                 .to_owned()
@@ -178,4 +179,28 @@ pub(super) fn make(
 
     let changes = adopt::changes(&surveys);
     Ok(Created { port, version, primary, nodes: nodes.all, changes, warnings })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::judge::readiness::tests::cluster;
+
+    fn first_primary(cib: &Doc) -> Result<String, String> {
+        let names = vec!["n1".to_owned(), "n2".to_owned()];
+        let nodes = Nodes { all: names.clone(), online: names, local: "n1".to_owned() };
+        nodes.first_primary(cib, &New::default(), &[], &Surveys::new())
+    }
+
+    #[test]
+    fn only_a_node_that_is_known_to_be_in_standby_is_passed_over() {
+        let cib = cluster(2, "");
+        let standby = crm_procedures::edit::standby(&cib, "n1", true);
+        let mut cib = crm_procedures::edit::after(&cib, &standby).unwrap();
+        assert_eq!(first_primary(&cib).unwrap(), "n2");
+
+        let nodes = cib_model::section(cib.root(), "nodes").unwrap().id();
+        cib.detach(nodes);
+        assert_eq!(first_primary(&cib).unwrap(), "n1");
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin_base::rules::Agents;
+use admin_base::rules::{Agents, Review};
 use cib_xml::{Doc, Node};
 use crm_api::Request;
 use crm_api::secret::{Change, MARK, Place, Secret};
@@ -84,8 +84,7 @@ pub fn create(
     }
 
     let plan = |cib: &Doc| configured(cib, new, &params, former.as_ref());
-    preview::preview(&cib, &plan(&cib)?, agents)
-        .map_err(|error| ErrorKind::Invalid.error(error.to_string()))?;
+    ensure_valid(cluster, &cib, &plan(&cib)?, agents)?;
     for change in &created.changes {
         on_progress(change);
     }
@@ -113,6 +112,25 @@ pub fn create(
     let policy = if new.force { DisruptionPolicy::Forced } else { DisruptionPolicy::NOW };
     procedure::run(cluster, work, policy, Follower::to_the_end(on_progress))?;
     Ok(created)
+}
+
+fn ensure_valid(
+    cluster: &mut Cluster,
+    before: &Doc,
+    after: &Doc,
+    agents: &dyn Agents,
+) -> anyhow::Result<()> {
+    let problems = preview::schema_problems_of_change(cluster, before, after)?;
+    let refusal = if problems.is_empty() {
+        Review::of(before, after, agents).refusal("; ")
+    } else {
+        Some(problems.join("; "))
+    };
+
+    match refusal {
+        Some(reasons) => Err(ErrorKind::Invalid.error(format!("nothing was changed: {reasons}"))),
+        None => Ok(()),
+    }
 }
 
 /// The parameters that follow from the command, and from the resource that manages adopted data.

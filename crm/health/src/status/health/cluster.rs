@@ -5,7 +5,7 @@ use common_text::command;
 use super::abandon::or_abandon_all;
 use super::{Code, Command, Problem, Remedy, links, partial};
 use crate::state::ClusterState;
-use crate::status::{Node, NodeFlag, Status, Witness};
+use crate::status::{Node, NodeFlag, Status, Witness, hidden};
 
 /// Why nothing can be said about nodes and resources, if so.
 pub(super) fn unknown_state(cluster: &ClusterState) -> Option<Problem> {
@@ -35,7 +35,8 @@ pub(super) fn unknown_state(cluster: &ClusterState) -> Option<Problem> {
         cluster.view.nodes.iter().any(|node| *node.name == **name && (node.online || node.pending))
     };
     let has_formed = cluster.info.quorate && cluster.info.dc.is_some();
-    if cluster.is_restricted() && has_formed && !members.iter().all(is_visible) {
+    let misses_member = cluster.is_restricted() && has_formed && !members.iter().all(is_visible);
+    if misses_member || !hidden::nodes(cluster).is_empty() {
         let cause = "The state of some nodes is not visible to this user";
         return Some(Problem::new(
             Code::StateUnavailable,

@@ -36,8 +36,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
     found.extend(unconfirmed_change(&cluster.cib, cluster.now.seconds));
 
     let unsupported = cib_model::unsupported(cluster.cib.root());
-    let errors = cluster.view.problems.iter().filter(|one| one.error && one.topic != Topic::State);
-    for error in errors.map(|one| &one.text).chain(&unsupported) {
+    for error in scheduler_errors(cluster).into_iter().chain(&unsupported) {
         found.push(Problem::new(
             Code::ConfigurationError,
             error,
@@ -62,6 +61,15 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         found.push(Problem::new(Code::SettingIgnored, cause, remedy));
     }
     found
+}
+
+fn scheduler_errors(cluster: &ClusterState) -> Vec<&String> {
+    // The scheduler would miss the fence devices and other resources that ACLs hide.
+    if cluster.has_partial_cib() {
+        return Vec::new();
+    }
+    let errors = cluster.view.problems.iter().filter(|one| one.error && one.topic != Topic::State);
+    errors.map(|one| &one.text).collect()
 }
 
 fn unconfirmed_change(cib: &Doc, now_s: i64) -> Option<Problem> {
