@@ -15,7 +15,7 @@ use cib_model::{Role, UnresolvedProblem};
 use cib_xml::{Doc, Style};
 use crm_api::{Info, Membership};
 use crm_fencer::{Readiness, Ready};
-use crm_health::failover::promotion::{Occasion, barred};
+use crm_health::failover::promotion::{Occasion, barred, barred_from_switchover};
 use crm_health::{Facts, alerts};
 use database_replication::stakes::Stakes;
 use database_replication::{Position, Report, State as ServerState, best_standby, names};
@@ -651,6 +651,33 @@ fn barred_standbys_are_those_that_would_not_take_over() {
         let lost = [Event::NodeFail("n1")];
         assert_eq!(takes_over(Doc::clone(&facts.cib), &lost), !is_barred, "failover: {entry}");
         assert_eq!(found(&facts).is_empty(), !is_barred, "{entry}");
+    }
+}
+
+/// The same for resources that compete with the primary for `n2`. Each node has four processors.
+#[test]
+fn a_switchover_foresees_colocations_and_capacity() {
+    let batch =
+        "primitive batch ocf:x:y utilization cpu=4\nlocation home batch node=n2 score=INFINITY";
+    let app = "property placement-strategy=utilization\nprimitive app ocf:x:y utilization cpu=2 meta priority=-1";
+    let follows = "colocation d pgs with app score=INFINITY rsc-role=Promoted";
+    for (entries, is_barred) in [
+        ("colocation d pgs with batch score=-INFINITY rsc-role=Promoted".to_owned(), true),
+        ("colocation d pgs with batch score=-500 rsc-role=Promoted".to_owned(), false),
+        (format!("{app}\nlocation first app node=n1 score=5\n{follows}"), true),
+        (app.to_owned(), false),
+    ] {
+        let cib = settled(Doc::clone(&database(&format!("{batch}\n{entries}")).cib), &[], &[]);
+
+        let bid = replaced(&cib, "value=\"100\"", "value=\"900000\"");
+        let bid = with(&bid, "location not-n3 pgs node=n3 score=-INFINITY role=Promoted");
+        let role = serving(&facts(settled(bid, &[], &[])), "pg", "n2").unwrap().role;
+        assert_eq!(role != Some(Role::Promoted), is_barred, "{entries}");
+        assert_eq!(
+            barred_from_switchover(&facts(cib), "pg").contains_key("n2"),
+            is_barred,
+            "{entries}"
+        );
     }
 }
 

@@ -160,13 +160,9 @@ impl Planner<'_> {
     /// The other nodes that the configuration allows for all of a unit. One that has a defect is among them.
     fn targets(&self, members: &Members) -> Vec<String> {
         let (view, survey) = (&self.cluster.view, self.survey);
-        let barred = members.unit.switches.as_ref().map(|id| {
-            crate::failover::promotion::barred(
-                view,
-                id,
-                crate::failover::promotion::Occasion::Switchover,
-            )
-        });
+        let switches = members.unit.switches.as_ref();
+        let barred =
+            switches.map(|id| crate::failover::promotion::barred_from_switchover(self.cluster, id));
 
         let mut targets = Vec::new();
         for node in survey.nodes() {

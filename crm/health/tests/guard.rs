@@ -374,3 +374,24 @@ fn a_procedure_names_a_hold_only_to_a_user_who_may_read_everything() {
         assert_eq!(summary.contains("would violate a hold"), group == "guests", "{summary}");
     }
 }
+
+#[test]
+fn a_switchover_that_an_anti_colocation_prevents_is_refused_at_once() {
+    let mut facts = database(1, "");
+    let batch = "<primitive id='batch' class='ocf' provider='x' type='y'/></resources>";
+    replace_in_cib(&mut facts, "</resources>", batch);
+    let constraints = "<constraints><rsc_location id='home' rsc='batch' node='b' score='INFINITY'/>\
+        <rsc_colocation id='apart' rsc='pg-clone' rsc-role='Promoted' with-rsc='batch' score='-INFINITY'/>\
+        </constraints>";
+    replace_in_cib(&mut facts, "<constraints/>", constraints);
+
+    let seen = crm_health::guard::observe(workloads_list::ALL, &facts);
+    let pg = database_workload::database::find(&seen, "pg").unwrap();
+    assert_eq!(pg.best_successor(&pg.barred), Some("c"));
+    drop(seen);
+
+    begin(&mut facts, Work::new(Switchover::new("pg", "b"))).unwrap();
+    run_rounds(&mut facts, 3);
+    let result = record::results(&facts.cib).next().unwrap();
+    assert!(result.line().contains("a colocation or a lack of capacity bars b"), "{result:?}");
+}

@@ -17,4 +17,4 @@ pub use code::{Code, Severity};
 pub use finding::{Class, Finding};
 pub use problem::{Group, Problem, Reference, Subject, grouped, sentence};
 pub use remedy::{Command, Remedy, Sacrifice, Step, StepKind};
-pub use service::{Freshness, Member, Mode, Service, Survival, UNREADY, Writes};
+pub use service::{BID_SCORE, Freshness, Member, Mode, Service, Survival, UNREADY, Writes};

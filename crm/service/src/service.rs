@@ -12,6 +12,10 @@ use crate::remedy::Remedy;
 /// the id of its service.
 pub const UNREADY: &str = "#database-unready-";
 
+/// The promotion score with which a standby asks for a switchover. It outweighs the stickiness of resources that are
+/// colocated with the primary.
+pub const BID_SCORE: u32 = 900_000;
+
 /// A service that keeps copies of its data on several nodes, at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Service {

@@ -30,7 +30,7 @@ use anyhow::bail;
 use cib_xml::{Doc, Node};
 use common_text::command;
 use crm_health::ClusterState;
-use crm_health::failover::promotion::{self, Occasion};
+use crm_health::failover::promotion;
 use crm_procedures::claims::Claims;
 use crm_procedures::registry;
 use database_replication::{Record, Report, names};
@@ -160,10 +160,10 @@ impl Snapshot {
         self.database.primary()
     }
 
-    /// The standbys that the cluster would not promote, each with the reason.
-    fn barred(&self, occasion: Occasion) -> BTreeMap<String, String> {
+    /// The standbys that a switchover would not promote, each with the reason.
+    fn barred(&self) -> BTreeMap<String, String> {
         let mut barred = self.database.barred.clone();
-        barred.extend(promotion::barred(&self.cluster.view, &self.id, occasion));
+        barred.extend(promotion::barred_from_switchover(&self.cluster, &self.id));
         barred
     }
 

@@ -1,10 +1,14 @@
 //! The instances that the cluster would not promote, although their agent offers them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use cib_model::{INFINITY, Role, add_scores, parse_score};
+use cib_model::{INFINITY, Model, Role, add_scores, base_name, parse_score};
+use cib_xml::{Doc, Node};
+use common_text::command;
 use crm_scheduler::overview::{LocationView, Overview};
-use crm_service::Service;
+use crm_scheduler::{PlanFlags, schedule_model};
+use crm_service::{BID_SCORE, Service};
 
 use crate::services::{is_up, lineage};
 use crate::state::ClusterState;
@@ -35,6 +39,74 @@ pub fn barred(view: &Overview, id: &str, occasion: Occasion) -> BTreeMap<String,
         }
     }
     found
+}
+
+/// As [`barred`] for a switchover, and with the standbys whose bid the scheduler would pass over for the sake of other
+/// resources.
+pub fn barred_from_switchover(cluster: &ClusterState, id: &str) -> BTreeMap<String, String> {
+    let mut found = barred(&cluster.view, id, Occasion::Switchover);
+
+    // A plan for a part of the CIB would differ from the DC's.
+    let has_primary = cluster.instances_of(id).any(|rsc| rsc.role == Role::Promoted);
+    if !has_primary || cluster.has_partial_cib() || !may_depend_on_others(cluster, id) {
+        return found;
+    }
+
+    for standby in cluster.instances_of(id).filter(|rsc| rsc.role != Role::Promoted) {
+        let Some(node) = cluster.host(standby) else { continue };
+        if !found.contains_key(&*node.name) && ignores_bid(cluster, id, &node.name) {
+            let reason = format!(
+                "a colocation or a lack of capacity bars {} from promotion (see {})",
+                node.name,
+                command!("systole explain {}", id)
+            );
+            found.insert(node.name.to_string(), reason);
+        }
+    }
+    found
+}
+
+/// Whether the place of other resources can decide a promotion. If not, a plan for each standby can be saved: the
+/// resources that only follow the promoted instance are judged by their location constraints.
+fn may_depend_on_others(cluster: &ClusterState, id: &str) -> bool {
+    let view = &cluster.view;
+    let is_own = |resource: usize| {
+        let mut instances =
+            (0..view.resources.len()).filter(|ix| *view.resources[*ix].def.id == *id);
+        instances.any(|instance| lineage(view, instance).any(|ix| ix == resource))
+    };
+
+    let strategy = cluster.model.options.get("placement-strategy");
+    strategy.is_some_and(|name| name != "default")
+        || view.colocations.iter().any(|one| one.score < 0 || is_own(one.dependent))
+}
+
+/// Whether the scheduler would leave all roles of the primitive `id` as they are, although its instance on `node` bids.
+fn ignores_bid(cluster: &ClusterState, id: &str, node: &str) -> bool {
+    let Some(cib) = with_bid(&cluster.cib, id, node) else { return false };
+    let model = Arc::new(Model::from_doc(&Arc::new(cib), cluster.now));
+    let plan = schedule_model(model, cluster.now, PlanFlags::for_live_cluster(), 0);
+
+    // A blocked change counts too: it may only wait for a probe or a fence.
+    !plan.summary().iter().any(|change| {
+        let (before, after) = change.roles;
+        change.resource.as_deref().map(base_name) == Some(id)
+            && (before == Role::Promoted || after == Role::Promoted)
+    })
+}
+
+/// The CIB once the instance on `node` has raised its promotion score; `None` if it has no score.
+fn with_bid(cib: &Doc, id: &str, node: &str) -> Option<Doc> {
+    let name = format!("master-{id}");
+    let permanent = cib_model::section(cib.root(), "nodes")?.children();
+    let transient = cib.root().child("status")?.children_named("node_state");
+    let holders = transient.chain(permanent).filter(|holder| holder.attr("uname") == Some(node));
+    let score =
+        holders.flat_map(Node::descendants).find(|pair| pair.attr("name") == Some(&name))?;
+
+    let mut changed = cib.clone();
+    changed.set_attr(score.id(), "value", &BID_SCORE.to_string());
+    Some(changed)
 }
 
 /// The standbys that have the data to replace a service's primary, and that the cluster would promote.

@@ -11,7 +11,7 @@ use crm_scheduler::overview::{NodeSort, NodeView, Overview, RscView};
 use crm_scheduler::{PlanFlags, schedule_model};
 
 use super::check::Checker;
-use crate::failover::promotion::{self, Occasion};
+use crate::failover::promotion;
 use crate::services;
 use crate::state::ClusterState;
 
@@ -45,7 +45,7 @@ fn replicated(cluster: &ClusterState) -> BTreeMap<String, Replicated> {
     let mut found = BTreeMap::new();
     for service in &cluster.services {
         let id = &service.id;
-        let barred = promotion::barred(&cluster.view, id, Occasion::Switchover);
+        let barred = promotion::barred_from_switchover(cluster, id);
         found.insert(id.clone(), Replicated { barred, ..cluster.replicated(id) });
     }
     found

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::redaction;
 use cib_xml::Node;
-use crm_health::failover::promotion::Occasion;
 use database_replication::restarts::{self, LIMITS, Restart};
 use database_replication::{list, slots};
 use database_workload::successor_for_restart;
@@ -136,7 +135,7 @@ impl Difference {
 
 fn restart_steps(snapshot: &Snapshot, changes_limit: bool) -> String {
     let mut database = snapshot.database.clone();
-    database.barred = snapshot.barred(Occasion::Switchover);
+    database.barred = snapshot.barred();
     let Some((primary, _)) = database.primary() else {
         return "the servers would restart one at a time".to_owned();
     };

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use common_text::command;
-use crm_health::failover::promotion::Occasion;
 use crm_procedures::claims::Claims;
 use crm_procedures::guard::{Disruption, Interruption};
 use crm_procedures::kinds::Work;
@@ -35,7 +34,7 @@ pub fn switchover_target(
     let snapshot = Snapshot::read(cluster, id)?;
     snapshot.ensure_not_paused()?;
     let (primary, report) = snapshot.primary().ok_or_else(|| no_primary(id))?;
-    let barred = snapshot.barred(Occasion::Switchover);
+    let barred = snapshot.barred();
 
     let target = match to {
         Some(node) => match snapshot.report(node)?.state {

@@ -9,8 +9,7 @@ use super::{Member, Shared, View};
 use crate::database::LAG_MAX_BYTES;
 use crate::{Request, Role, election};
 
-/// High enough to outweigh the stickiness of resources colocated with the primary.
-const REQUESTED: u32 = 900_000;
+const REQUESTED: u32 = crm_service::BID_SCORE;
 /// For a standby that could commit while the primary cannot.
 const RELIEF: u32 = 800_000;
 const PRIMARY: u32 = 1000;
