@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use database_replication::{Request, Role};
+use database_replication::{Durability, Request, Role};
 use tests_database::{Fault, World};
 
 use crate::scenarios::{A, B, C, problem, wait, with};
@@ -173,5 +173,41 @@ fn a_primary_that_was_started_by_hand_restarts_in_place() {
         world.inject(A, Fault::Ask(Request::Restart));
         wait(world, 15);
         assert_eq!((world.primary(), world.promotions), (Some(A), 1));
+    });
+}
+
+#[test]
+fn a_planned_stop_of_the_only_standby_holds_no_commits() {
+    for request in [Request::Restart, Request::Rebuild] {
+        with(2, |world| {
+            world.inject(B, Fault::Ask(request));
+            wait_until(world, |world| {
+                let is_released = world.record().unwrap().quorum.copies == 0;
+                assert!(
+                    is_released || world.upstream(B) == Some(A),
+                    "{request:?}: it has left too early"
+                );
+                is_released
+            });
+            assert!(
+                world.longest_outage(Duration::from_secs(10)).unwrap() < Duration::from_secs(1)
+            );
+
+            world.settle().unwrap();
+            assert_eq!(world.record().unwrap().quorum.copies, 1);
+            assert_eq!(world.repairs.is_empty(), request == Request::Restart);
+        });
+    }
+}
+
+#[test]
+fn a_strict_database_keeps_its_only_standby_through_a_restart() {
+    with(2, |world| {
+        world.configure(|policy| policy.durability = Durability::Strict);
+        world.inject(B, Fault::Ask(Request::Restart));
+        for _ in 0..200 {
+            world.run_for(STEP).unwrap();
+            assert_eq!(world.record().unwrap().quorum.copies, 1);
+        }
     });
 }

@@ -213,6 +213,21 @@ fn creation_changes_nothing_if_a_node_is_not_ready() {
 
 #[test]
 #[ignore = "needs root and packages"]
+fn planned_work_on_the_only_standby_opens_no_incident() {
+    let db = start("db-only-standby", 2, "");
+    let primary = db.wait_redundant();
+    let standby = db.another(&[&primary]);
+
+    for verb in ["restart", "rebuild"] {
+        db.must(&primary, &format!("database {verb} pg --node {standby} --wait"));
+        assert_eq!(db.wait_redundant(), primary);
+    }
+    let incidents = db.must(&primary, "incident list");
+    assert!(!incidents.contains("unavailable"), "{incidents}");
+}
+
+#[test]
+#[ignore = "needs root and packages"]
 fn a_two_node_primary_continues_alone_and_failover_is_then_refused() {
     let db = start("db-two", 2, "");
     let primary = db.wait_redundant();

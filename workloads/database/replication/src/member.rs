@@ -8,6 +8,7 @@ mod commit_waits;
 mod flow;
 mod hand_back;
 mod hands_off;
+mod leave;
 mod loss;
 mod missing_data;
 mod outside;
@@ -31,6 +32,7 @@ use self::hand_back::HandBack;
 pub use self::poolers::DRAIN_TIME;
 use self::recovery::Recovery;
 use crate::pace::Meter;
+use crate::stopwatch::Stopwatch;
 use crate::voters::Voters;
 use crate::{Data, Files, Job, Local, Policy, Quorum, Record, Repair, Report, Reports, Request};
 use crate::{JobError, Position, Progress, Replay, Role, Server, State, election};
@@ -227,6 +229,8 @@ pub struct Member {
     /// The server was started and no stop was requested.
     should_run: bool,
     wants_restart: bool,
+    /// Runs while [`Member::is_leaving`].
+    leaving: Stopwatch,
     /// A promotion request and its expiry time.
     bid: Option<(Request, Duration)>,
     waiting_since: Option<Duration>,
@@ -278,6 +282,7 @@ impl Member {
             undos: Attempts::default(),
             should_run: false,
             wants_restart: false,
+            leaving: Stopwatch::default(),
             bid: None,
             waiting_since: None,
             waiting_for: String::new(),
@@ -454,6 +459,7 @@ impl Member {
         self.track_readiness(View { now, local, shared });
         self.track_reads(View { now, local, shared });
         self.track_pace(now, local);
+        self.leaving.observe(now, self.is_leaving());
 
         // The cluster's copy of this member's own report may be stale.
         let mut shared = shared.cloned();
@@ -695,6 +701,7 @@ impl Member {
             instances: Some(self.policy.instances),
             is_candidate: self.score.is_some(),
             is_requested: self.is_requested(),
+            is_leaving: self.is_leaving(),
             read_score: self.read_score(),
             pace: self.replay_meter.pace,
             is_promoted: self.wanted == Role::Primary,

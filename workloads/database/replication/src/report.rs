@@ -122,6 +122,10 @@ pub struct Report {
     /// An operator has asked for its promotion, so the present primary is about to become a standby.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_requested: bool,
+    /// An operator has asked for a standby's restart or rebuild, and commits are not to wait for it. Release 0.5.0
+    /// neither reports nor heeds that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_leaving: bool,
     /// How much the address for readers prefers this member. One with stale rows has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub read_score: Option<u32>,

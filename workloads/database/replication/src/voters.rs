@@ -152,6 +152,9 @@ impl Voters {
         let mut voters = BTreeSet::new();
         let may_vote = |node: &&String| **node != record.primary && policy.members.may_vote(node);
         for node in reports.keys().filter(may_vote) {
+            if policy.durability == Durability::Degrade && reports[node].is_leaving {
+                continue;
+            }
             if is_healthy(node) {
                 voters.insert(node.clone());
             } else if recorded.contains(node) {

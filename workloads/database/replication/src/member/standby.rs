@@ -256,7 +256,7 @@ impl Member {
             return Next::Do(Action::Start(Role::Standby));
         }
         if self.wants_restart {
-            return Next::Do(Action::Stop);
+            return self.stop_standby(view);
         }
 
         // An election needs this member's final position.
@@ -530,7 +530,7 @@ impl Member {
 
         if !is_down {
             self.standby.needs = Some((repair, record.timeline));
-            return Next::Do(Action::Stop);
+            return self.stop_standby(view);
         }
         if now < self.jobs.next {
             return Next::Wait(format!(
