@@ -43,6 +43,8 @@ fn settings_that_would_break_a_server_or_have_no_effect_are_refused() {
         (&format!("shared_preload_libraries={library}"), standby),
         ("max_replication_slots=0 --no-restart", "at least 1"),
         ("max_wal_senders=0", "at least 3"),
+        // Hosts have no pool of such pages, unless someone has reserved it.
+        ("huge_pages=on huge_page_size=1GB --no-restart", "vm.nr_hugepages"),
         ("work_mem=16MB", "ALTER SYSTEM"),
     ] {
         let refused = refusal(&db, &primary, &format!("systole database set pg {arguments}"));

@@ -46,6 +46,7 @@ mod server;
 mod server_log;
 mod sessions;
 mod settings;
+mod shared_memory;
 mod slots;
 mod sql;
 mod staging;

@@ -24,6 +24,7 @@ use crate::installation::{Installation, reason};
 use crate::logins::Logins;
 use crate::observe::QUERY_TIME;
 use crate::settings::{self, AUTO_FILE, Replication};
+use crate::shared_memory::{self, Demand, HugePages, Segment};
 use crate::sql::{Connection, Error};
 use crate::{aside, processes, untrusted};
 
@@ -158,7 +159,7 @@ impl<'a> Trial<'a> {
 
         let messages = self.run_postmaster()?;
         if messages.contains(SUCCESS) {
-            return Ok(());
+            return self.check_shared_memory();
         }
 
         // The cause of these failures is in the first line of the log that is no greeting.
@@ -235,6 +236,23 @@ impl<'a> Trial<'a> {
             bail!("shared_buffers exceeds the {} MiB of memory of this node", memory >> 20);
         }
         Ok(())
+    }
+
+    /// The scratch server has had only a little shared memory. What cannot be found out is no reason to refuse.
+    fn check_shared_memory(&self) -> anyhow::Result<()> {
+        let Some(held) = Segment::of_server(&self.real.place.data) else { return Ok(()) };
+        let number = |name: &str| self.setting(name).ok()?.parse::<u64>().ok();
+        let Some(mebibytes) = number("shared_memory_size") else { return Ok(()) };
+
+        let huge_pages = match self.setting("huge_pages")?.as_str() {
+            "on" => HugePages::On,
+            "off" => HugePages::Off,
+            _ => HugePages::Try,
+        };
+        // The size is rounded up, so a server that already runs with it could seem to need more.
+        let bytes = mebibytes.saturating_sub(1) << 20;
+        let huge_page_bytes = number("huge_page_size").unwrap_or(0) << 10;
+        shared_memory::check(&Demand { bytes, huge_pages, huge_page_bytes }, held)
     }
 
     /// A scratch server starts with limits that are too low for the real one, or for its standbys.
