@@ -140,6 +140,9 @@ pub struct Interruption {
     pub latest_ms: u64,
     /// `null` until the resource is back.
     pub downtime_ms: Option<u64>,
+    /// It came back without a start or promotion, as a primary does whose commits have only waited.
+    #[serde(skip)]
+    has_resumed: bool,
 }
 
 /// The subject of an interruption: a resource (`started`), a clone's promoted role, or one `instance` of a clone
@@ -164,6 +167,7 @@ impl Interruption {
             earliest_ms: since_ms,
             latest_ms: since_ms,
             downtime_ms: None,
+            has_resumed: false,
         }
     }
 
@@ -179,6 +183,7 @@ impl Interruption {
     /// Where the resource went.
     pub fn movement(&self) -> String {
         match &self.to {
+            Some(to) if *to == self.from && self.has_resumed => format!("available again on {to}"),
             Some(to) if *to == self.from => format!("recovered on {to}"),
             Some(to) => format!("moved from {} to {to}", self.from),
             None => format!("was on {}", self.from),

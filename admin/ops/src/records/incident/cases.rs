@@ -642,8 +642,9 @@ impl<'a> Cases<'a> {
                     continue;
                 };
                 let it = &mut case.interruptions[ix];
-                (it.to, it.downtime_ms) =
-                    (Some(op.node.clone()), Some(at_ms.saturating_sub(it.since_ms)));
+                it.to = Some(op.node.clone());
+                it.downtime_ms = Some(at_ms.saturating_sub(it.since_ms));
+                it.has_resumed = op.action == SERVE;
                 case.operations.push((at_ms, op));
                 case.touch(at_ms);
 

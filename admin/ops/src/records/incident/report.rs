@@ -197,7 +197,7 @@ fn summary(
     latest.sort_by_key(|it| it.to.is_some());
     parts.extend(latest.iter().take(NAMED_MAX).map(|it| match &it.to {
         None => format!("{} not recovered", it.name()),
-        Some(to) if *to == it.from => format!("{} recovered on {to}", it.resource),
+        Some(to) if *to == it.from => format!("{} {}", it.resource, it.movement()),
         Some(to) if it.role == Role::Promoted => format!("{} promoted on {to}", it.resource),
         Some(to) => format!("{} moved to {to}", it.resource),
     }));

@@ -301,6 +301,16 @@ fn the_services_of_a_remote_node_are_down_from_the_failure_of_its_connection() {
 }
 
 #[test]
+fn a_primary_whose_commits_waited_for_a_fence_was_not_recovered() {
+    let incident = one(
+        "1000 a quorate a b; 1001 a missing b; 2100 a serve db a !; 4000 a fence b; 4500 a fenced b; \
+         4700 a serve db a",
+    );
+    assert!(incident.summary.contains("; db available again on a;"), "{}", incident.summary);
+    assert_eq!(incident.resources[0].movement(), "available again on a");
+}
+
+#[test]
 fn an_outage_without_a_failed_operation_ends_by_itself() {
     let incident = one("5100 a serve db a !; 7000 a serve db a; 9000 a stop vip a");
     assert_eq!((&*incident.cause.kind, incident.downtime_ms), ("unavailable", Some(2000)));
