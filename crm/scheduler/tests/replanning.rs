@@ -51,11 +51,6 @@ const EXCEPTIONS: [(&str, &str); 4] = [
     ("on_fail_demote4", "two unrelated stops are only ordered through a fence that has ended"),
 ];
 
-/// A known defect: this case only passes undisturbed. As in Pacemaker's expected graph, one instance of a group that is
-/// forced to be anonymous keeps its numbered names. While it is half started, a new plan confuses it with another
-/// instance, and Pacemaker 3.0.0 fails an assertion.
-const UNDISTURBED_ONLY: &str = "force-anon-clone-max";
-
 fn is_selected(name: &str) -> bool {
     std::env::var("ONLY").ok().is_none_or(|only| only == name)
 }
@@ -104,7 +99,7 @@ fn check(
     let mut found = faults_of("undisturbed", &calm);
     let mut shown = calm.log.clone();
     for seed in 1..=runs() {
-        if !found.is_empty() || calm.steps.is_empty() || name == UNDISTURBED_ONLY {
+        if !found.is_empty() || calm.steps.is_empty() {
             break;
         }
         let run = cluster::run(cib, active, PlanFlags::for_live_cluster(), Some(seed));

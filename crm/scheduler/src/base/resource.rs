@@ -89,6 +89,8 @@ pub(crate) struct CloneData {
     pub(crate) promoted_node_max: i32,
     pub(crate) total: i32,
     pub(crate) ordered: bool,
+    /// It is configured as globally unique, but has a primitive that does not support that.
+    pub(crate) is_forced_anonymous: bool,
     /// Promotion scores were added to node scores.
     pub(crate) promotion_added: bool,
     /// Instances were sorted for promotion.

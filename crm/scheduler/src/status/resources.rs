@@ -390,6 +390,7 @@ impl Status {
             self.warn(text);
             let nodes = self.node_order.len() as i32;
             let clone = &mut self[top].clone;
+            clone.is_forced_anonymous = true;
             clone.node_max = 1;
             clone.max = clone.max.min(nodes);
             self.clear_unique(top);
@@ -500,6 +501,13 @@ impl Status {
         let child = self.unpack_resource(def, Some(clone), Some(&total.to_string()))?;
         self[clone].clone.total += 1;
         self[clone].children.push(child);
+
+        // Pacemaker overlooks the instance that it is unpacking. The other members of its group then keep their numbers,
+        // and a later plan confuses them with those of another instance.
+        if self.config.production_mode && self[clone].clone.is_forced_anonymous {
+            self.clear_unique(child);
+        }
+
         if total >= max {
             self.set_recursive(child, RscFlags::REMOVED);
         }
