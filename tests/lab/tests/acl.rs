@@ -318,7 +318,7 @@ fn the_status_shows_a_users_own_procedure() {
 /// Write access to one resource and to the histories, without the nodes' states and another resource.
 const TENANT: &str = r#"<acls><acl_role id="tenant">
 <acl_permission id="tenant-1" kind="read" xpath="//nodes | //crm_config | //constraints"/>
-<acl_permission id="tenant-2" kind="write" reference="plain"/>
+<acl_permission id="tenant-2" kind="write" xpath="//primitive[@id='plain']"/>
 <acl_permission id="tenant-3" kind="write" xpath="//lrm"/></acl_role>
 <acl_target id="ann"><role id="tenant"/></acl_target></acls>"#;
 

@@ -218,8 +218,8 @@ fn planned_work_on_the_only_standby_opens_no_incident() {
     let primary = db.wait_redundant();
     let standby = db.another(&[&primary]);
 
-    for verb in ["restart", "rebuild"] {
-        db.must(&primary, &format!("database {verb} pg --node {standby} --wait"));
+    for command in ["restart pg", "rebuild pg --wait"] {
+        db.must(&primary, &format!("database {command} --node {standby}"));
         assert_eq!(db.wait_redundant(), primary);
     }
     let incidents = db.must(&primary, "incident list");
