@@ -65,6 +65,9 @@ pub fn ineffective_changes(history: &History, local_node: &str) -> Vec<String> {
         let event = match deployed.as_str() {
             ABSENT if file.is_file() => "has been added since the deployment",
             ABSENT => continue,
+            _ if !file.exists() && file.parent().is_some_and(Path::is_dir) => {
+                "has been removed since it was deployed"
+            }
             _ if fingerprint(file).is_none_or(|present| present == *deployed) => continue,
             _ => "has changed since it was deployed",
         };
@@ -81,6 +84,27 @@ pub fn ineffective_changes(history: &History, local_node: &str) -> Vec<String> {
         warnings.extend(changed_original(original, &copy, since_s));
     }
     warnings
+}
+
+/// One warning for each file that the last deployment from this directory has read, and this one has not. Compose forgets
+/// its options too, and the variables of such a file then return to their defaults.
+pub(crate) fn forgotten_inputs(
+    deployed: &BTreeMap<String, String>,
+    present: &BTreeMap<String, String>,
+) -> Vec<String> {
+    let read = deployed.iter().filter(|(_, print)| *print != ABSENT).map(|(path, _)| path);
+    let (kept, dropped): (Vec<_>, Vec<_>) = read.partition(|path| present.contains_key(*path));
+    if kept.is_empty() {
+        return Vec::new();
+    }
+
+    let describe = |path: &String| {
+        format!(
+            "the last deployment has read {path}, but this one does not; if it is an env file or an override, name it \
+             again with COMPOSE_ENV_FILES or -f"
+        )
+    };
+    dropped.into_iter().filter(|path| Path::new(path).is_file()).map(describe).collect()
 }
 
 /// One warning for each container that Compose runs beside the cluster, as after a habitual `docker compose up`.
@@ -128,4 +152,28 @@ pub(crate) fn has_changed_since(root: &Path, since_s: i64) -> bool {
         left.extend(entries.take(FILES_MAX).map(|entry| entry.path()));
     }
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_no_longer_read_is_named() {
+        let directory = tempfile::tempdir().unwrap();
+        let [file, variables] =
+            ["compose.yaml", "prod.env"].map(|name| directory.path().join(name));
+        for path in [&file, &variables] {
+            common_fs::volatile::write(path, "x").unwrap();
+        }
+        let read = |inputs: &[&PathBuf]| {
+            fingerprints(directory.path(), &inputs.iter().copied().cloned().collect())
+        };
+
+        let deployed = read(&[&file, &variables]);
+        let warnings = forgotten_inputs(&deployed, &read(&[&file]));
+        assert!(warnings.len() == 1 && warnings[0].contains("prod.env"), "{warnings:?}");
+        assert!(forgotten_inputs(&deployed, &deployed).is_empty());
+        assert!(forgotten_inputs(&deployed, &read(&[])).is_empty());
+    }
 }

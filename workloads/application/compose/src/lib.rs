@@ -123,6 +123,11 @@ pub fn translate(
     source.file = masked::file(&project, &services);
     source.files.inputs = changes::fingerprints(&project.directory, &project.variables.inputs());
     source.node.clone_from(&cluster.local_node);
+    if let Some(node) = &source.node
+        && let Some(deployed) = project.history.project_files.get(node)
+    {
+        notes.extend(changes::forgotten_inputs(&deployed.inputs, &source.files.inputs));
+    }
 
     notes.extend(services.iter().flat_map(|service| &service.notes).cloned());
     notes.extend(read::unused::warn_skipped(&root));

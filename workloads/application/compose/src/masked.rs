@@ -8,7 +8,7 @@ mod secrets;
 use std::fmt::Write;
 use std::path::Path;
 
-use anyhow::ensure;
+use anyhow::bail;
 use cib_model::{HIDDEN, redaction};
 use resource_agents_agents::container_spec::Payload;
 use serde_json::{Map, Value};
@@ -163,22 +163,25 @@ fn is_name(key: &str) -> bool {
 
 /// Fails if a printed file has a mask whose value the cluster cannot put back.
 pub(crate) fn ensure_complete(node: &YamlNode) -> anyhow::Result<()> {
-    fn has_mask(value: &Value) -> bool {
+    /// The keys that lead to a mask.
+    fn masked_place(value: &Value) -> Option<String> {
         match value {
-            Value::String(text) => text.contains(MASK),
-            Value::Array(items) => items.iter().any(has_mask),
-            Value::Object(entries) => entries.iter().any(|(key, inner)| {
-                !["content", "environment"].contains(&key.as_str()) && has_mask(inner)
-            }),
-            _ => false,
+            Value::String(text) => text.contains(MASK).then(String::new),
+            Value::Array(items) => items.iter().find_map(masked_place),
+            Value::Object(entries) => {
+                let is_restored = |key: &str| ["content", "environment"].contains(&key);
+                let mut others = entries.iter().filter(|(key, _)| !is_restored(key));
+                others.find_map(|(key, inner)| Some(format!(".{key}{}", masked_place(inner)?)))
+            }
+            _ => None,
         }
     }
 
-    ensure!(
-        !has_mask(&node.to_json()),
-        "the file has {MASK} outside of an environment or a config; write the secret in its place"
-    );
-    Ok(())
+    let Some(place) = masked_place(&node.to_json()) else { return Ok(()) };
+    bail!(
+        "the file has {MASK} outside of an environment or a config, in {}; write the secret in its place",
+        place.trim_start_matches('.')
+    )
 }
 
 /// A stored file as YAML. `payload_of` yields the environment of a service by its name, if the user may read that.

@@ -81,6 +81,7 @@ fn data_or_a_password_from_another_env_file_is_not_dropped() {
         (true, "./real", "PW=changeme", "real, which no service would get"),
         (false, "./real", "PW=changeme", "real, which no service would get"),
         (true, "./data", "PW=hunter22", "another value of PW"),
+        (true, "./data", "PGDATA=/db/pgdata", "may differ from this file"),
     ] {
         let mut db = container("shop", "db");
         db["State"]["Running"] = is_running.into();
@@ -125,6 +126,12 @@ fn the_volumes_of_a_project_that_is_down_are_found() {
     assert!(refusal(&host(&[], &[("shop", "renamed")]), FILE).contains("has left renamed"));
     let notes = host(&[], &[("prod", "prod_db")]).deploy(FILE).unwrap().notes;
     assert!(notes.contains("use --project prod"), "{notes}");
+}
+
+#[test]
+fn a_project_that_is_down_stays_with_the_engine_of_its_volumes() {
+    let shop = host(&[], &[("shop", "shop_db")]).deploy(FILE).unwrap();
+    assert_eq!(shop.service("db").runtime(), "docker");
 }
 
 #[test]

@@ -9,7 +9,9 @@ const ENDINGS: [&str; 7] = ["key", "keys", "pass", "pepper", "pwd", "salt", "sal
 const LAST_WORDS: [&str; 9] =
     ["auth", "cookie", "dsn", "hash", "license", "pin", "pw", "seed", "signature"];
 /// The last words of names that only describe a secret.
-const DESCRIPTIVE: [&str; 4] = ["dir", "file", "path", "stdin"];
+const DESCRIPTIVE: [&str; 5] = ["dir", "file", "path", "prefix", "stdin"];
+/// The beginnings of the password hashes in an `htpasswd` entry, which a label may have under any name.
+const HASHES: [&str; 5] = [":$apr1$", ":$2a$", ":$2b$", ":$2y$", ":{SHA}"];
 
 /// A shorter value may be an ordinary word, so it is masked only where its name is.
 const DISTINCT_MIN: usize = 8;
@@ -23,14 +25,21 @@ fn last_word(name: &str) -> String {
 
 /// Whether a value is secret by one of these further names. The path of a key is not.
 pub(super) fn is_secret(name: &str, value: &str) -> bool {
-    let lower = name.to_lowercase();
-    let mut words = lower.split(|c: char| !c.is_ascii_alphabetic());
+    let unescaped = value.replace("$$", "$");
+    if HASHES.iter().any(|beginning| unescaped.contains(beginning)) {
+        return true;
+    }
+
+    // The other parts of a label's name are chosen by its user, as in `traefik.http.routers.passkey.rule`.
+    let lower = name.rsplit('.').next().unwrap_or_default().to_lowercase();
+    let mut words =
+        lower.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| *word != "bypass");
     let last = last_word(name);
     let is_named = words.any(|word| ENDINGS.iter().any(|ending| word.ends_with(ending)))
         || LAST_WORDS.contains(&last.as_str());
 
     let is_path = value.starts_with(['/', '.']) && !looks_random(value);
-    let is_flag = value.is_empty() || cib_model::parse_bool(value).is_some();
+    let is_flag = matches!(value, "" | "none") || cib_model::parse_bool(value).is_some();
     is_named && !DESCRIPTIVE.contains(&last.as_str()) && !is_path && !is_flag
 }
 
@@ -79,4 +88,17 @@ pub(super) fn in_arguments(line: &str) -> Vec<String> {
         before = word;
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_label_is_judged_by_its_last_part_and_by_hashes() {
+        assert!(!is_secret("traefik.http.routers.passkey.rule", "Host(`a`)"));
+        assert!(is_secret("backup.encryption-key", "sesame"));
+        assert!(is_secret("traefik.http.middlewares.a.basicauth.users", "u:$$apr1$$x$$y"));
+        assert!(!is_secret("--key-prefix", "app") && !is_secret("--auth", "none"));
+    }
 }

@@ -49,7 +49,12 @@ impl Takeover<'_> {
                 (true, false, Some(remedy)) => losses.push(format!("{change}; {remedy}")),
                 (true, false, None) => notes.push(format!("{change} than its service gets")),
                 (true, true, Some(remedy)) => {
-                    notes.push(format!("the container {name} may differ from this file; {remedy}"));
+                    let doubt = format!("the container {name} may differ from this file; {remedy}");
+                    if self.has_forgotten_input(container) {
+                        losses.push(doubt);
+                    } else {
+                        notes.push(doubt);
+                    }
                 }
                 (true, true, None) => {}
             }
@@ -98,19 +103,43 @@ impl Takeover<'_> {
         is_from_here && self.is_first && !has_own && !self.project.is_named
     }
 
+    /// Whether Compose has read more than this deployment, which may have set the image or the place of the data. The
+    /// output of `compose config` replaces all files, so then only another image counts.
+    fn has_forgotten_input(&self, container: &Container) -> bool {
+        let files = &container.made_from.files;
+        let is_resolved = !files.is_empty() && files.iter().all(|file| self.is_unread(file));
+        let has_same_image = self
+            .service_of(container)
+            .is_some_and(|service| is_same_name(&container.image_name, &service.image));
+
+        !(self.missing_settings(container).is_empty() || (is_resolved && has_same_image))
+    }
+
+    fn is_unread(&self, path: &Path) -> bool {
+        let inputs = self.project.variables.inputs();
+        path.is_file() && inputs.iter().all(|input| real(input) != real(path))
+    }
+
     /// How to deploy what Compose has made a container from; `None` if no difference is known.
     fn remedy(&self, container: &Container) -> Option<String> {
-        let inputs = Vec::from_iter(self.project.variables.inputs().iter().map(|path| real(path)));
-        let is_unread = |path: &PathBuf| path.is_file() && !inputs.contains(&real(path));
+        let mut settings = self.missing_settings(container);
+        if !self.is_own(&container.project) {
+            settings.insert(0, format!("--project {}", container.project));
+        }
+
+        (!settings.is_empty())
+            .then(|| format!("to deploy what Compose has started, use {}", settings.join(" and ")))
+    }
+
+    /// The files and profiles that Compose had for a container, and this deployment lacks.
+    fn missing_settings(&self, container: &Container) -> Vec<String> {
+        let is_unread = |path: &PathBuf| self.is_unread(path);
         let listed = |paths: &[PathBuf], separator: &str| {
             Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(separator)
         };
 
         let made_from = &container.made_from;
         let mut settings = Vec::new();
-        if !self.is_own(&container.project) {
-            settings.push(format!("--project {}", container.project));
-        }
         if made_from.files.iter().any(is_unread) {
             settings.push(format!("-f {}", listed(&made_from.files, " -f ")));
         }
@@ -121,9 +150,7 @@ impl Takeover<'_> {
         if is_in_file && self.service_of(container).is_none() {
             settings.push(format!("a profile of {} in COMPOSE_PROFILES", container.service));
         }
-
-        (!settings.is_empty())
-            .then(|| format!("to deploy what Compose has started, use {}", settings.join(" and ")))
+        settings
     }
 
     fn changed_variables(&self, container: &Container) -> Vec<&str> {

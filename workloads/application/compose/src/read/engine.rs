@@ -5,7 +5,7 @@ use application_workload::application::history::History;
 use application_workload::engine::Engine;
 
 use crate::host::Host;
-use crate::host::engines::{Container, Survey};
+use crate::host::engines::Survey;
 use crate::input::{Options, Purpose};
 use crate::names::plain;
 
@@ -46,12 +46,12 @@ pub(crate) fn choose(
     }
 }
 
-/// Whether Compose has run the project on Docker.
+/// Whether Compose has run the project on Docker. After `compose down`, only its volumes show that.
 fn is_taken_from_docker(survey: &Survey, project: &str) -> bool {
-    let is_on_docker = |one: &Container| Engine::named(&one.plain.engine) == Some(Engine::Docker);
-    survey
-        .engines()
-        .containers
-        .iter()
-        .any(|one| plain(&one.project) == project && is_on_docker(one))
+    let is_own = |engine: &str, label: &str| {
+        plain(label) == project && Engine::named(engine) == Some(Engine::Docker)
+    };
+    let engines = survey.engines();
+    engines.containers.iter().any(|one| is_own(&one.plain.engine, &one.project))
+        || engines.volumes.iter().any(|one| is_own(&one.engine, &one.project))
 }
