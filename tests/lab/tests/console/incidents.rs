@@ -47,11 +47,13 @@ fn incidents_come_first_and_their_pages_fit_a_phone() {
         incidents.contains("node2 lost power") && incidents.contains("web failed on node2"),
         "{text}"
     );
+    assert!(others.contains("passwd=**** fake=<b>x"), "{text}");
+
+    // An agent's state is shown only as a part of an incident.
     assert!(
-        others.contains("passwd=**** fake=<b>x") && others.contains("Resource agent state changed"),
+        ["@id", "s3cret", "fenced", "db-data-status"].iter().all(|part| !others.contains(part)),
         "{text}"
     );
-    assert!(["@id", "s3cret", "fenced"].iter().all(|part| !others.contains(part)), "{text}");
     inspect(&browser, "history");
 
     browser.click("link text", "node2 lost power");
