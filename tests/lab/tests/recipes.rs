@@ -287,7 +287,7 @@ fn a_virtual_machine_migrates_and_is_recovered() {
     let other = cluster.another(&[home]);
     let migrate = commands(page, 2).replace("node2", other);
     let (first, then) = migrate.split_once('\n').unwrap();
-    cluster.follow(home, &format!("{first} --wait=60"));
+    cluster.follow(home, first);
     cluster.sh(other, runs).unwrap();
     cluster.sh(home, runs).unwrap_err();
     let history = cluster.sh(home, "crm_mon -1 --operations").unwrap();
