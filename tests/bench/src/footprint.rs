@@ -88,10 +88,17 @@ fn sleeps(status: &str) -> Option<u64> {
 pub(crate) fn packets(testbed: &Testbed) -> anyhow::Result<u64> {
     let mut count = 0;
     for node in testbed.nodes() {
-        let sent = testbed.run(node, &["cat", "/sys/class/net/eth0/statistics/tx_packets"])?;
-        count += sent.trim().parse::<u64>().context("the count of packets is no number")?;
+        let tables = proc_files(testbed, node, "net/dev")?;
+        let sent = tables.first().and_then(|table| sent_packets(table));
+        count += sent.with_context(|| format!("no daemon on {node} shows the counters of eth0"))?;
     }
     Ok(count)
+}
+
+/// Eight counters of received traffic, and the sent bytes, come first.
+fn sent_packets(table: &str) -> Option<u64> {
+    let counters = table.lines().find_map(|line| line.trim_start().strip_prefix("eth0:"))?;
+    counters.split_whitespace().nth(9)?.parse().ok()
 }
 
 /// The unit of the times in `/proc`.
