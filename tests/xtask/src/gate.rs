@@ -76,7 +76,13 @@ fn after_unit_tests(mut steps: Steps, missing: Missing) -> anyhow::Result<()> {
 }
 
 fn run_simulations(steps: &mut Steps) {
-    steps.run("simulator", || run(simulator().args(["--list", SEEDS])));
+    steps.run("simulator", || {
+        run(simulator().args(["--list", SEEDS]))?;
+
+        // Only a range of seeds is checked for its share of unknown forecasts.
+        let sample = ["--script", "forecasts", "--nodes", "3", "--from", "1", "--seeds", "100"];
+        run(simulator().args(sample))
+    });
 
     steps.run("model of the CIB", || {
         nextest::install()?;

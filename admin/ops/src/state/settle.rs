@@ -17,6 +17,7 @@ use crate::{Cluster, ErrorKind, model_of};
 
 /// An election takes a few seconds once all instances run. After this time, something needs the operator.
 const ELECTION_TIME: Duration = Duration::from_secs(60);
+/// Each look reads the whole state, and an election takes seconds.
 const ELECTION_POLL: Duration = Duration::from_millis(200);
 
 /// In-flight and pending actions, one per line.

@@ -15,6 +15,7 @@ use crate::{note, print_done};
 
 /// A running daemon looks at its unit every two seconds. The rest is for a busy host.
 const NOTICE_TIME: Duration = Duration::from_secs(10);
+/// Short, because the operator is waiting for the command.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args)]

@@ -29,6 +29,7 @@ const SESSIONS_MAX: usize = 3;
 const REVIEW_TIME: Duration = Duration::from_secs(20);
 /// Enough for a few logins that time out. The drill waits a minute for the reading and the removal together.
 const RETRY_TIME: Duration = Duration::from_secs(10);
+/// A refusal comes at once, and each attempt starts a `psql`.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// Each object takes a lock when it is removed, and a server's table of locks may be small.
 const REMOVED_AT_ONCE: u32 = 200;
