@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::write::Update;
-use crm_graph::{Action, ActionKind};
+use crm_graph::{Action, ActionKind, Transition};
 
 use super::Dc;
 use crate::Effect;
@@ -14,8 +14,9 @@ use crate::transition::{Execution, describe_action};
 const NAMED_MAX: usize = 3;
 
 impl Dc {
-    /// Called before a plan is executed. Reports it as blocked if it repeats an action that keeps failing.
-    pub(super) fn note_retries(&mut self, cluster: &Cluster, execution: &Execution) {
+    /// Called before a plan is executed. Reports it as blocked if it repeats an action that keeps failing, and withdraws
+    /// an earlier report whose cause has ended.
+    pub(super) fn note_begin(&mut self, cluster: &Cluster, execution: &Execution) {
         let mut actions = execution.transition.synapses.iter().map(|synapse| &synapse.action);
         let reason = actions.find_map(|action| {
             let count = self.retries.keeps_failing(action)?;
@@ -24,9 +25,10 @@ impl Dc {
                 describe_action(action)
             ))
         });
-        // Keep an earlier "incomplete" reason: it probably still holds, and is updated when this transition
-        // ends.
-        if reason.is_some() || self.is_retrying {
+
+        // If this plan cannot be completed either, an earlier "incomplete" reason stays until the plan has ended.
+        let is_unblocked = self.blocked.is_some() && can_complete(&execution.transition);
+        if reason.is_some() || self.is_retrying || is_unblocked {
             self.is_retrying = reason.is_some();
             self.set_blocked(cluster, reason);
         }
@@ -45,6 +47,13 @@ impl Dc {
             self.effects.push_back(Effect::Cib(vec![Update::Blocked { dc, reason }]));
         }
     }
+}
+
+/// Whether every operation is executed if none fails.
+fn can_complete(transition: &Transition) -> bool {
+    let doable = transition.doable();
+    let mut actions = transition.synapses.iter().map(|synapse| &synapse.action);
+    actions.all(|action| action.kind == ActionKind::Pseudo || doable.contains(&action.id))
 }
 
 /// Describes the operations that never started, and the actions that ultimately block them.
@@ -80,7 +89,7 @@ fn list(actions: &[&Action]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crm_graph::{Outside, Transition};
+    use crm_graph::Outside;
 
     use super::*;
     use crate::transition::tests::synapse;

@@ -100,7 +100,7 @@ impl Dc {
             self.effects.push_back(Effect::Cib(maintenance));
         }
         self.release_local_stops(cluster, &mut execution);
-        self.note_retries(cluster, &execution);
+        self.note_begin(cluster, &execution);
         for ticket in self.fences.withdraw_unwanted(&execution.transition) {
             self.effects.push_back(Effect::WithdrawFence { ticket });
         }

@@ -12,6 +12,7 @@ use membership_base::Guarantee;
 use super::*;
 use crate::{MemberFence, Seen};
 
+mod blocked;
 mod fences;
 mod grace;
 mod joining;
