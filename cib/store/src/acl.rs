@@ -127,10 +127,13 @@ pub fn may_be_filtered(view: &Doc) -> bool {
         of_all_users.add(permission);
     }
 
-    // A denial leaves at most the id of an element. So one whose elements have more is meant for other users.
+    // A denial leaves at most the id of an element. So one whose elements have more is meant for other users, unless
+    // it selects by position or by relatives: another element may have taken the place of the hidden one.
     let is_intact = |id: NodeId| view.node(id).attrs().any(|(name, _)| name != "id");
     let may_apply = |denial: &Permission| {
-        !Rules::matches(view, &denial.xpath).unwrap_or_default().into_iter().any(is_intact)
+        let is_stable = XPath::parse(&denial.xpath).is_ok_and(|path| path.ignores_other_elements());
+        let selected = Rules::matches(view, &denial.xpath).unwrap_or_default();
+        !is_stable || !selected.into_iter().any(is_intact)
     };
     let mut denials = of_all_users.0.iter().filter(|permission| permission.mode == Mode::Deny);
     !reads_root || denials.any(may_apply)

@@ -4,6 +4,7 @@
 //! is limited: an expression may be [`EXPRESSION_BYTES_MAX`] long, nested [`NESTING_MAX`] deep, and
 //! visit [`VISITS_MAX`] nodes, or what is left of a [`Budget`].
 
+mod context;
 mod eval;
 mod parse;
 
@@ -96,6 +97,12 @@ impl XPath {
     /// If it is not XPath 1.0.
     pub fn parse(expression: &str) -> Result<XPath, XPathError> {
         parse::parse(expression).map(XPath)
+    }
+
+    /// Whether the expression selects an element only by the names and attributes of that element and its ancestors.
+    /// Such an expression selects no other elements once some are removed. `//node[2]` does.
+    pub fn ignores_other_elements(&self) -> bool {
+        context::ignores_other_elements(&self.0)
     }
 
     /// Evaluates on `doc`, with the document as context.

@@ -17,9 +17,11 @@ fn seen_by_ann(cib: &Doc, permissions: &str) -> ClusterState {
 #[test]
 fn a_hidden_node_is_not_lost_and_its_resources_are_not_stopped() {
     let cib = cluster(3, &format!("{WEB}location home web node=n2 score=100"));
-    for permissions in
-        ["read xpath=/cib deny xpath=//node_state[@id=2]", "read xpath=//configuration"]
-    {
+    for permissions in [
+        "read xpath=/cib deny xpath=//node_state[@id=2]",
+        "read xpath=/cib deny xpath=//node_state[2]",
+        "read xpath=//configuration",
+    ] {
         let mut state = seen_by_ann(&cib, permissions);
         for is_member in [true, false] {
             state = changed(state, |facts| facts.info.nodes[1].2 = is_member);

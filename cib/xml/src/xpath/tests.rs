@@ -165,3 +165,29 @@ fn quoting_prevents_injection() {
         assert_eq!(ids, [name.as_str()], "{expression}");
     }
 }
+
+#[test]
+fn positions_and_relatives_make_a_selection_depend_on_other_elements() {
+    let ignores_others = |expression| XPath::parse(expression).unwrap().ignores_other_elements();
+
+    for expression in [
+        "/cib",
+        "//node_state[@id=2]",
+        "//group[@id='g']/primitive[not(@class) or starts-with(@id, 'p')]",
+        "//nvpair[@name='password']/@value | //acls",
+    ] {
+        assert!(ignores_others(expression), "{expression}");
+    }
+    for expression in [
+        "//node_state[2]",
+        "//node_state[1 + 1]",
+        "//node_state[position() > 1]",
+        "//node_state[last()]/lrm",
+        "(//node_state)[2]",
+        "//node[@id=1]/following-sibling::node",
+        "//primitive[not(meta_attributes)]",
+        "//acls | //node[@id=/cib/@dc-uuid]",
+    ] {
+        assert!(!ignores_others(expression), "{expression}");
+    }
+}
