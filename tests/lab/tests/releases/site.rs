@@ -129,3 +129,65 @@ fn a_site_of_an_earlier_version_is_upgraded_under_systemd() {
     assert!(db.fenced(since).is_empty(), "{}", db.logs());
     println!("the longest time without a commit: {:.1?}", db.writers().longest_gap(since));
 }
+
+/// The node that runs the application's container, and that container's id, start time and image.
+fn container(db: &Database) -> Option<(String, [String; 3])> {
+    let script = "podman ps --quiet | xargs -r podman inspect --format '{{.Id}} {{.State.StartedAt.UnixNano}} {{.Image}}'";
+    db.nodes().iter().find_map(|node| {
+        let output = db.must_sh(node, script);
+        let words = Vec::from_iter(output.split_whitespace().map(str::to_owned));
+        Some((node.clone(), words.try_into().ok()?))
+    })
+}
+
+/// The container's own node is upgraded in maintenance mode, so that this version's agent and DC find the container
+/// that the earlier one has created.
+#[test]
+#[ignore = "needs root and packages"]
+fn a_container_of_an_earlier_version_keeps_running_and_keeps_its_image() {
+    let [earlier, current] = programs();
+    let directory = tempfile::tempdir().unwrap();
+    let groups = ControlGroups::default();
+    let db = &Database::start(lab(&earlier, directory.path()), "").unwrap();
+    deploy_application(db, directory.path());
+    db.wait_redundant();
+    groups.note(db);
+
+    let (host, original) = container(db).expect("the application runs");
+    let since = Instant::now();
+
+    // The tag moves to another image.
+    for node in db.nodes() {
+        db.must_sh(node, &MAKE_IMAGE.replace("hostname", "echo newer"));
+    }
+
+    let upgrade = |node: &str| {
+        let current = current.display();
+        db.must_sh(node, &format!("ln -sfn {current} {PROGRAM}; systemctl restart systole"));
+        db.wait_formed();
+        db.must_sh(node, "crm_resource --wait");
+        assert_eq!(container(db), Some((host.clone(), original.clone())), "after {node}");
+    };
+    for node in db.nodes().iter().filter(|node| **node != host) {
+        upgrade(node);
+        db.wait_redundant();
+
+        let refusal = db.must_fail(node, "drill --yes");
+        assert!(refusal.contains("finish the upgrade first"), "{refusal}");
+    }
+
+    db.must(&host, "property set maintenance-mode=true");
+    upgrade(&host);
+    db.must(&host, "property set maintenance-mode=false");
+    db.must_sh(&host, "crm_resource --wait");
+    db.wait_redundant();
+    assert_eq!(container(db), Some((host.clone(), original.clone())));
+
+    db.must(&host, "app restart shop");
+    groups.note(db);
+    let (_, [_, started, image]) = container(db).expect("the application runs again");
+    let [_, first_started, first_image] = original;
+    assert_ne!(started, first_started);
+    assert_eq!(image, first_image);
+    assert!(db.fenced(since).is_empty(), "{}", db.logs());
+}
