@@ -26,9 +26,9 @@ use crate::session::Session;
 /// last entries may be missing.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The daemon's state directory
-    #[arg(long, global = true, default_value = record::STATE_DIR)]
-    state_dir: PathBuf,
+    /// The daemon's state directory (default: /var/lib/pacemaker)
+    #[arg(long, global = true)]
+    state_dir: Option<PathBuf>,
     #[command(subcommand)]
     verb: Option<Verb>,
 }
@@ -57,8 +57,9 @@ enum Verb {
 }
 
 pub(crate) fn run(args: Args, json: bool, force: bool) -> anyhow::Result<i32> {
-    common_fs::format::STATE.check(&args.state_dir)?;
-    let record = Record::of(&args.state_dir);
+    let record = args.state_dir.as_deref().map_or_else(Record::of_daemon, Record::of);
+    common_fs::format::STATE.check(&record.state_dir)?;
+
     match args.verb.unwrap_or_else(|| Verb::List(list::Args::default())) {
         Verb::List(args) => list::run(&record, &context(), &args, json)?,
         Verb::Show { id } => show::run(&record.find(&id)?, &context(), json),

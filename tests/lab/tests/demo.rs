@@ -17,6 +17,11 @@ use tests_lab::TIME_LIMIT;
 /// The uid of `nobody`.
 const NOBODY: u32 = 65534;
 
+/// Makes a mount namespace look like a host that is a node of another cluster.
+const HAS_OWN_HISTORY: &str =
+    "set -e; mount -t tmpfs new /var/lib; mkdir -p /var/lib/pacemaker/systole
+    touch /var/lib/pacemaker/systole/history.jsonl";
+
 /// A directory with the program, for a user.
 struct Place {
     user: u32,
@@ -222,7 +227,12 @@ fn is_tried(user: u32) {
     }
     let status = place.shell(&advice("cluster status"));
     assert!(status.contains("has quorum (3 of 3 votes"), "{status}");
-    assert!(place.shell(&advice("systole history")).contains("fence"));
+    let history = advice("systole history");
+    assert!(place.shell(&history).contains("fence"));
+    if user == 0 {
+        let on_a_node = format!("unshare --mount sh -c '{HAS_OWN_HISTORY}; {history}'");
+        assert!(place.shell(&on_a_node).contains("fence"));
+    }
     assert!(place.shell(&advice("crm_mon -1")).contains("Online: [ alpha beta gamma ]"));
     let power = place.shell(&advice("chassis power status"));
     assert_eq!(power, "Chassis Power is on\n");

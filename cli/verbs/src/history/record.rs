@@ -10,18 +10,31 @@ use crm_history::{Entry, files, missed};
 use crate::session::Session;
 
 /// The daemon's default.
-pub(super) const STATE_DIR: &str = "/var/lib/pacemaker";
-/// How many entries the daemon is asked for if its files cannot be found.
+const STATE_DIR: &str = "/var/lib/pacemaker";
+/// The daemon's default.
+const RUN_DIR: &str = "/run/systole";
+/// How many entries the daemon is asked for if its files are not read.
 const ASKED_MAX: u32 = 1000;
 
 pub(super) struct Record {
     pub(super) state_dir: PathBuf,
     dir: PathBuf,
+    /// The files may be those of another daemon.
+    ignores_files: bool,
 }
 
 impl Record {
     pub(super) fn of(state_dir: &Path) -> Record {
-        Record { state_dir: state_dir.to_owned(), dir: state_dir.join("systole") }
+        let dir = state_dir.join("systole");
+        Record { state_dir: state_dir.to_owned(), dir, ignores_files: false }
+    }
+
+    /// The history of the daemon that the commands talk to. One with a socket directory of its own, such as one of the
+    /// demo, may have its state elsewhere too.
+    pub(super) fn of_daemon() -> Record {
+        let has_own_socket = crm_ipc::run_dir() != Path::new(RUN_DIR);
+        let ignores_files = has_own_socket && Session::connect(false).is_ok();
+        Record { ignores_files, ..Record::of(Path::new(STATE_DIR)) }
     }
 
     /// The newest `limit` entries that match, including those that this node has missed, oldest first. Reading
@@ -46,18 +59,23 @@ impl Record {
             anyhow::Ok(found)
         };
         let own = read(self, true)?;
+
         let others =
-            Record { state_dir: self.state_dir.clone(), dir: self.dir.join(missed::DIRECTORY) };
-        let mut all = missed::merge(
-            own,
-            if others.dir.exists() { read(&others, false)? } else { Vec::new() },
-        );
+            Record { dir: self.dir.join(missed::DIRECTORY), ..Record::of(&self.state_dir) };
+        let has_missed = !self.ignores_files && others.dir.exists();
+        let missed = if has_missed { read(&others, false)? } else { Vec::new() };
+
+        let mut all = missed::merge(own, missed);
         all.drain(..all.len().saturating_sub(limit));
         Ok(all)
     }
 
     /// Passes this node's own entries to `wanted`, newest first, until it returns false.
     pub(super) fn newest_first(&self, mut wanted: impl FnMut(Entry) -> bool) -> anyhow::Result<()> {
+        if self.ignores_files {
+            return self.ask_daemon(wanted);
+        }
+
         let mut found = false;
         for name in files::newest_first() {
             let path = self.dir.join(name);
@@ -86,7 +104,6 @@ impl Record {
         Ok(())
     }
 
-    /// A daemon with a socket directory of its own, such as one of the demo, has its state elsewhere too.
     fn ask_daemon(&self, mut wanted: impl FnMut(Entry) -> bool) -> anyhow::Result<()> {
         let ask = || history::from_daemon(&mut *Session::connect(false)?, ASKED_MAX);
         let entries = if self.state_dir == Path::new(STATE_DIR) {
