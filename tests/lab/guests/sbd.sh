@@ -8,7 +8,10 @@ if [ -e "$directory/ready" ]; then
     exec poweroff -f
 fi
 mount -t sysfs sys /sys
-for place in /run /etc/default /etc/systemd/system /var/lib/pacemaker /var/log; do mount -t tmpfs new "$place"; done
+for place in /run /etc/default /etc/systemd/system /var/lib/pacemaker /var/log; do
+    mkdir -p "$place"
+    mount -t tmpfs new "$place"
+done
 hostname alpha
 ip link set lo up
 insmod "$(find /usr/lib/uml/modules -name softdog.ko)" nowayout=0
