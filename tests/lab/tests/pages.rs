@@ -39,7 +39,7 @@ fn the_commands_on_general_pages_work() {
     assert!(follow(page, 0).contains("database runs on"));
     let page = include_str!("../../../manual/src/introduction.md");
     assert!(follow(page, 2).contains("no-quorum-policy"));
-    follow(include_str!("../../../manual/src/virtual-nodes.md"), 1);
+    follow(include_str!("../../../manual/src/virtual-nodes.md"), 2);
     follow(include_str!("../../../manual/src/virtual-machines.md"), 4);
     assert!(cluster.must("node2", "config show").contains("remote-allow-migrate=true"));
     cluster.sh("node1", &format!("echo '{COMPOSE}' >/run/compose.yaml")).unwrap();

@@ -94,7 +94,14 @@ fn a_short_pause_and_a_daemon_restart_change_nothing() {
 fn a_primary_whose_storage_hangs_fails_over() {
     let db = start("db-storage", 3, "response_timeout=3");
     let old = db.wait_redundant();
-    db.must_sh(&old, &format!("cd {HOME}/data; mkfifo -m 666 pipe; mv pipe pgsql_tmp.systole"));
+
+    // The agent's probe writes to a full pipe. `sleep` keeps the pipe open, and so full.
+    let block = format!(
+        "cd {HOME}/data; mkfifo -m 666 pipe; exec 3<>pipe; (cd /; exec sleep 999 >/dev/null 2>&1) &
+         dd if=/dev/zero of=pipe bs=4k oflag=nonblock 2>/dev/null || true
+         mv pipe pgsql_tmp.systole"
+    );
+    db.must_sh(&old, &block);
     db.until("another node is the primary", || {
         db.status()["primary"].as_str().is_some_and(|node| node != old)
     });
