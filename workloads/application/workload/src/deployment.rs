@@ -443,10 +443,13 @@ impl Deployment {
             watched.extend(self.bystanders.iter().map(|id| (id, Tolerance::All)));
         }
 
+        let current = self.tasks.get(self.position).filter(starts);
+        let starting = current.and_then(|task| self.order.wanted.get(&task.service));
         let deadline = self.deadline();
         for (id, tolerance) in watched {
             let Some(service) = self.order.wanted.get(id) else { continue };
-            let note = self.work.watch(seen, service, tolerance, deadline);
+            let patience = recovery::patience(service, starting).min(deadline);
+            let note = self.work.watch(seen, service, tolerance, patience);
             if let Some(note) = note.map_err(|reason| Cause::Failed.because(reason))? {
                 return Ok(Some(Action::new(note).into()));
             }

@@ -372,14 +372,14 @@ fn a_service_has_time_to_migrate_the_data_of_another() {
 
     let empty = Doc::parse(CLUSTER).unwrap();
     assert_eq!(limits(&empty, "image: x", ""), ["66s", "0s"]);
-    assert_eq!(limits(&empty, "image: x", DATA), ["600s", ""]);
+    assert_eq!(limits(&empty, "image: x", DATA), ["10min", ""]);
     assert_eq!(limits(&empty, "image: x, x-systole: {start_timeout: 30s}", DATA), ["30s", ""]);
 
     // A service that runs is not restarted for this alone.
     let running = deployed(&file("image: x", "")).cib;
     assert_eq!(limits(&running, "image: x", DATA), ["66s", "0s"]);
-    assert_eq!(limits(&running, "image: y", DATA), ["600s", ""]);
-    assert_eq!(limits(&running, "image: x, pull_policy: always", DATA), ["600s", ""]);
+    assert_eq!(limits(&running, "image: y", DATA), ["10min", ""]);
+    assert_eq!(limits(&running, "image: x, pull_policy: always", DATA), ["10min", ""]);
 }
 
 #[test]

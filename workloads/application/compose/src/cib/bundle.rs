@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use anyhow::Context;
-use application_workload::application::exits::RESTART_LIMIT;
+use application_workload::application::exits::{MIGRATION_TIMEOUT, RESTART_LIMIT};
 use application_workload::application::{
     CONSTRAINT_PREFIX, Definition, address_id, storage_tie_prefix,
 };
@@ -28,8 +28,6 @@ use crate::output::Source;
 /// Outweighs any usual stickiness. A mandatory colocation would stop a service along with the other one.
 const TOGETHER: &str = "100000";
 const JOB_TIMEOUT_S: u64 = 3600;
-/// The least start timeout in an application with data. A broken update is down for so long, unless it exits.
-const MIGRATION_S: u64 = 600;
 /// Long enough for a load balancer that checks twice a second.
 const DRAIN_PERIOD_S: u64 = 3;
 /// The parameters that the import of an earlier release made from a `healthcheck`.
@@ -133,9 +131,9 @@ fn allow_for_migration(project: &Project<'_>, service: &Service, all: &mut Vec<(
 
     all.retain(|(name, _)| *name != START_PERIOD);
     if let Some((_, timeout)) = all.iter_mut().find(|(name, _)| *name == START_TIMEOUT)
-        && timeout.trim_end_matches('s').parse().is_ok_and(|seconds: u64| seconds < MIGRATION_S)
+        && cib_model::parse_ms(timeout) < cib_model::parse_ms(MIGRATION_TIMEOUT)
     {
-        *timeout = format!("{MIGRATION_S}s");
+        MIGRATION_TIMEOUT.clone_into(timeout);
     }
 }
 

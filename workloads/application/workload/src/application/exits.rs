@@ -10,6 +10,9 @@ use cib_xml::{Doc, Node};
 pub const PREFIX: &str = "systole-exits-";
 /// The parameter with the number of restarts that a service's policy allows.
 pub const RESTART_LIMIT: &str = "restart_limit";
+/// The least start timeout in an application with data. A broken update is down for so long, unless it exits. A timeout
+/// that comes from a Compose file is stored in seconds, so the unit tells the two apart.
+pub const MIGRATION_TIMEOUT: &str = "10min";
 
 pub fn block<'a>(cib: &'a Doc, service: &str) -> Option<Node<'a>> {
     let id = format!("{PREFIX}{service}");

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cib_model::container::START_TIMEOUT;
 use cib_model::{RecordedNode, exit};
 use crm_procedures::observation::{FailedOperation, Observation};
 use serde::{Deserialize, Serialize};
 
 use crate::application::Service;
-use crate::application::exits::RESTART_LIMIT;
+use crate::application::exits::{MIGRATION_TIMEOUT, RESTART_LIMIT};
 
 /// How long a service may keep failing, unless its start timeout is longer. This is the default of that timeout.
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
@@ -45,6 +46,22 @@ impl Recovery {
     }
 }
 
+pub(super) fn start_timeout(service: Option<&Service>) -> Duration {
+    let text = service.and_then(|service| service.parameter(START_TIMEOUT));
+    let ms = text.and_then(|text| cib_model::parse_ms(&text)).and_then(|ms| u32::try_from(ms).ok());
+    Duration::from_millis(ms.unwrap_or(0).into())
+}
+
+/// How long a service may keep failing. A container that exits is not migrating, so the time for a migration counts only
+/// if it is that of another service, which is `starting` and for which this one may be waiting.
+pub(super) fn patience(service: &Service, starting: Option<&Service>) -> Duration {
+    let is_for_migration = service.parameter(START_TIMEOUT).as_deref() == Some(MIGRATION_TIMEOUT);
+    let own = if is_for_migration { Duration::ZERO } else { start_timeout(Some(service)) };
+    let other = starting.filter(|starting| starting.id != service.id);
+
+    PATIENCE.max(own).max(start_timeout(other))
+}
+
 /// Whether a failure is an exit of the container, after which the cluster restarts it.
 pub(super) fn is_retried_exit(
     seen: &Observation<'_>,
@@ -67,4 +84,32 @@ pub(super) fn is_retried_exit(
         }
     }
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use cib_xml::Doc;
+
+    use super::*;
+
+    fn service(id: &str, timeout: &str) -> Service {
+        let xml = format!(
+            "<cib><configuration><resources><bundle id='{id}'><podman image='x'/><instance_attributes id='p'>\
+             <nvpair id='t' name='{START_TIMEOUT}' value='{timeout}'/></instance_attributes></bundle></resources>\
+             </configuration></cib>"
+        );
+        Service::of(&Doc::parse(&xml).unwrap(), id, &[]).unwrap()
+    }
+
+    #[test]
+    fn the_time_for_a_migration_extends_only_the_exits_of_other_services() {
+        let ten_minutes = Duration::from_secs(600);
+        let web = service("web", MIGRATION_TIMEOUT);
+        assert_eq!(patience(&web, Some(&web)), PATIENCE);
+        assert_eq!(patience(&web, None), PATIENCE);
+        assert_eq!(patience(&service("worker", "66s"), Some(&web)), ten_minutes);
+
+        let set_in_file = service("web", "600s");
+        assert_eq!(patience(&set_in_file, Some(&set_in_file)), ten_minutes);
+    }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cib_model::container::{START_TIMEOUT, VOLUMES};
+use cib_model::container::VOLUMES;
 use cib_xml::Doc;
 use common_text::command;
 use crm_api::Request;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::edit;
 use super::plan::{Goal, Task};
-use super::recovery::{self, PATIENCE, Recovery};
+use super::recovery::{self, Recovery, start_timeout};
 use crate::application::{self, Service, address_id};
 
 /// How long the cluster may be at rest without the result. A cleanup may be on its way.
@@ -218,7 +218,7 @@ impl Work {
         seen: &Observation<'_>,
         service: &Service,
         tolerance: Tolerance,
-        deadline: Duration,
+        patience: Duration,
     ) -> Result<Option<String>, String> {
         let id = &service.id;
         let is_up = running(seen, id) > 0;
@@ -242,7 +242,6 @@ impl Work {
             Tolerance::Exits => recovery::is_retried_exit(seen, service, failure),
             Tolerance::All => !failure.is_fatal,
         };
-        let patience = start_timeout(Some(service)).max(PATIENCE).min(deadline);
         if !is_tolerated || !self.recovery.allows(id, seen.facts.now.seconds, patience) {
             return Err(failure.description.clone());
         }
@@ -484,12 +483,6 @@ impl Work {
             format!("{id} is healthy")
         }))
     }
-}
-
-fn start_timeout(service: Option<&Service>) -> Duration {
-    let text = service.and_then(|service| service.parameter(START_TIMEOUT));
-    let ms = text.and_then(|text| cib_model::parse_ms(&text)).and_then(|ms| u32::try_from(ms).ok());
-    Duration::from_millis(ms.unwrap_or(0).into())
 }
 
 /// An update waits for missing replicas. That is in vain if each node that is left has one already. The last replica is
