@@ -14,7 +14,10 @@ const READ_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 101);
 /// The pause only makes the amount independent of the machine's speed.
 fn give_backlog(db: &Database, primary: &str, standby: &str) -> SlowReplay {
     db.must_sql(standby, "select pg_wal_replay_pause()");
-    db.must_sql(primary, SlowReplay::BULK_LOAD);
+    // The replay must outlast a fence and the promotion's timeout, also on a fast processor.
+    for _ in 0..3 {
+        db.must_sql(primary, SlowReplay::BULK_LOAD);
+    }
     let slow = SlowReplay::of(db, standby).unwrap();
     db.must_sql(standby, "select pg_wal_replay_resume()");
 
