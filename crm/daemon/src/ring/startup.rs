@@ -121,12 +121,15 @@ impl Prepared {
             progress: Arc::clone(&progress),
         };
         let report = move |event| translator.handle(event, &sink);
-        let mut library_clients = None;
+        let library_clients;
         let transport: Box<dyn transport::Membership> = if on_corosync {
             #[cfg(not(feature = "corosync"))]
             bail!("this program was built without the feature 'corosync'");
             #[cfg(feature = "corosync")]
-            self.join_corosync(pulse, was_last, Box::new(report))?
+            {
+                library_clients = None;
+                self.join_corosync(pulse, was_last, Box::new(report))?
+            }
         } else {
             let (run_dir, file) = (&self.options.run_dir, &self.options.config);
             let clients = Clients::start(self.local, run_dir, file, &self.config, orders)
