@@ -24,12 +24,7 @@ pub enum Occasion {
 
 /// The nodes whose unpromoted instance of the primitive `id` could not take over, each with the reason.
 pub fn barred(view: &Overview, id: &str, occasion: Occasion) -> BTreeMap<String, String> {
-    let mut promoted = Vec::new();
-    let mut others = Vec::new();
-    for (ix, rsc) in view.resources.iter().enumerate().filter(|(_, rsc)| *rsc.def.id == *id) {
-        let list = if rsc.role == Role::Promoted { &mut promoted } else { &mut others };
-        list.extend(rsc.nodes.iter().map(|&node| Instance { view, ix, node }));
-    }
+    let (promoted, others): (Vec<_>, Vec<_>) = instances(view, id).partition(Instance::is_promoted);
 
     let mut found = BTreeMap::new();
     for instance in &others {
@@ -41,29 +36,49 @@ pub fn barred(view: &Overview, id: &str, occasion: Occasion) -> BTreeMap<String,
     found
 }
 
-/// As [`barred`] for a switchover, and with the standbys whose bid the scheduler would pass over for the sake of other
-/// resources.
+/// As [`barred`] for a switchover, and with the standbys that the scheduler would not promote for the sake of other
+/// resources, or would demote again for the sake of a preferred node.
 pub fn barred_from_switchover(cluster: &ClusterState, id: &str) -> BTreeMap<String, String> {
-    let mut found = barred(&cluster.view, id, Occasion::Switchover);
+    let view = &cluster.view;
+    let mut found = barred(view, id, Occasion::Switchover);
 
     // A plan for a part of the CIB would differ from the DC's.
-    let has_primary = cluster.instances_of(id).any(|rsc| rsc.role == Role::Promoted);
-    if !has_primary || cluster.has_partial_cib() || !may_depend_on_others(cluster, id) {
+    if cluster.has_partial_cib() {
         return found;
     }
+    let Some(primary) = instances(view, id).find(Instance::is_promoted) else { return found };
 
-    for standby in cluster.instances_of(id).filter(|rsc| rsc.role != Role::Promoted) {
-        let Some(node) = cluster.host(standby) else { continue };
-        if !found.contains_key(&*node.name) && ignores_bid(cluster, id, &node.name) {
+    let depends_on_others = may_depend_on_others(cluster, id);
+    for standby in instances(view, id).filter(|instance| !instance.is_promoted()) {
+        let node = standby.node_name();
+        let is_running = cluster.host(&view.resources[standby.ix]).is_some();
+        if !is_running || found.contains_key(node) {
+            continue;
+        }
+
+        if depends_on_others && ignores_bid(cluster, id, node) {
             let reason = format!(
-                "a colocation or a lack of capacity bars {} from promotion (see {})",
-                node.name,
+                "a colocation or a lack of capacity bars {node} from promotion (see {})",
                 command!("systole explain {}", id)
             );
-            found.insert(node.name.to_string(), reason);
+            found.insert(node.to_owned(), reason);
+        } else if let Some(location) = primary.preference_over(&standby)
+            && would_return(cluster, &primary, &standby)
+        {
+            let reason = format!(
+                "the constraint {} would move the primary from {node} back to {}",
+                location.id,
+                primary.node_name()
+            );
+            found.insert(node.to_owned(), reason);
         }
     }
     found
+}
+
+fn instances<'a>(view: &'a Overview, id: &str) -> impl Iterator<Item = Instance<'a>> {
+    let own = view.resources.iter().enumerate().filter(move |(_, rsc)| *rsc.def.id == *id);
+    own.flat_map(move |(ix, rsc)| rsc.nodes.iter().map(move |&node| Instance { view, ix, node }))
 }
 
 /// Whether the place of other resources can decide a promotion. If not, a plan for each standby can be saved: the
@@ -83,30 +98,65 @@ fn may_depend_on_others(cluster: &ClusterState, id: &str) -> bool {
 
 /// Whether the scheduler would leave all roles of the primitive `id` as they are, although its instance on `node` bids.
 fn ignores_bid(cluster: &ClusterState, id: &str, node: &str) -> bool {
-    let Some(cib) = with_bid(&cluster.cib, id, node) else { return false };
+    let mut cib = Doc::clone(&cluster.cib);
+    let has_score = set_score(&mut cib, id, node, BID_SCORE.into()).is_some();
+    has_score && !changes_primary(cluster, cib, id)
+}
+
+/// Whether the scheduler would undo a switchover, once the two instances have their ordinary scores again.
+fn would_return(cluster: &ClusterState, primary: &Instance<'_>, standby: &Instance<'_>) -> bool {
+    // A standby that bids does not show its ordinary score.
+    if standby.score() >= primary.score() {
+        return false;
+    }
+    after_switchover(&cluster.cib, primary, standby)
+        .is_some_and(|cib| changes_primary(cluster, cib, primary.id()))
+}
+
+/// The CIB once two nodes have exchanged their resources and promotion scores. What follows the primary is then on
+/// the standby's node, and its stickiness counts there.
+fn after_switchover(cib: &Doc, primary: &Instance<'_>, standby: &Instance<'_>) -> Option<Doc> {
+    let state_of = |instance: &Instance<'_>| {
+        let mut states = cib.root().child("status")?.children_named("node_state");
+        states.find(|state| state.attr("uname") == Some(instance.node_name()))
+    };
+
+    let mut changed = cib.clone();
+    for (from, to) in [(primary, standby), (standby, primary)] {
+        for name in ["id", "uname"] {
+            changed.set_attr(state_of(from)?.id(), name, state_of(to)?.attr(name)?);
+        }
+    }
+    for (from, to) in [(primary, standby), (standby, primary)] {
+        set_score(&mut changed, from.id(), to.node_name(), from.score().into())?;
+    }
+    Some(changed)
+}
+
+/// Whether the plan for this CIB promotes or demotes an instance of the primitive `id`.
+fn changes_primary(cluster: &ClusterState, cib: Doc, id: &str) -> bool {
     let model = Arc::new(Model::from_doc(&Arc::new(cib), cluster.now));
     let plan = schedule_model(model, cluster.now, PlanFlags::for_live_cluster(), 0);
 
     // A blocked change counts too: it may only wait for a probe or a fence.
-    !plan.summary().iter().any(|change| {
+    plan.summary().iter().any(|change| {
         let (before, after) = change.roles;
         change.resource.as_deref().map(base_name) == Some(id)
             && (before == Role::Promoted || after == Role::Promoted)
     })
 }
 
-/// The CIB once the instance on `node` has raised its promotion score; `None` if it has no score.
-fn with_bid(cib: &Doc, id: &str, node: &str) -> Option<Doc> {
+/// Changes the promotion score of the instance on `node`; `None` if it has no score.
+fn set_score(cib: &mut Doc, id: &str, node: &str, score: i64) -> Option<()> {
     let name = format!("master-{id}");
     let permanent = cib_model::section(cib.root(), "nodes")?.children();
     let transient = cib.root().child("status")?.children_named("node_state");
     let holders = transient.chain(permanent).filter(|holder| holder.attr("uname") == Some(node));
-    let score =
-        holders.flat_map(Node::descendants).find(|pair| pair.attr("name") == Some(&name))?;
+    let pair =
+        holders.flat_map(Node::descendants).find(|pair| pair.attr("name") == Some(&name))?.id();
 
-    let mut changed = cib.clone();
-    changed.set_attr(score.id(), "value", &BID_SCORE.to_string());
-    Some(changed)
+    cib.set_attr(pair, "value", &score.to_string());
+    Some(())
 }
 
 /// The standbys that have the data to replace a service's primary, and that the cluster would promote.
@@ -133,6 +183,10 @@ impl Instance<'_> {
 
     fn node_name(&self) -> &str {
         &self.view.nodes[self.node].name
+    }
+
+    fn is_promoted(&self) -> bool {
+        self.view.resources[self.ix].role == Role::Promoted
     }
 
     fn unmanaged(&self) -> Option<String> {
@@ -190,6 +244,24 @@ impl Instance<'_> {
             }
         }
         self.unmanaged()
+    }
+
+    /// The location constraint that favours the node of this promoted instance most, compared with that of `other`.
+    fn preference_over(&self, other: &Instance<'_>) -> Option<&LocationView> {
+        let view = self.view;
+        let advantage = |location: &LocationView| {
+            let score_of = |wanted: usize| {
+                let here = location.nodes.iter().filter(|(node, _)| *node == wanted);
+                here.map(|(_, score)| *score).fold(0, add_scores)
+            };
+            score_of(self.node) - score_of(other.node)
+        };
+
+        let resources = self.partners().into_iter().chain([self.ix]);
+        let with_containers = resources.flat_map(|ix| lineage(view, ix));
+        let locations = with_containers.flat_map(|ix| &view.resources[ix].locations);
+        let strongest = locations.map(|ix| &view.locations[*ix]).max_by_key(|one| advantage(one));
+        strongest.filter(|location| advantage(location) > 0)
     }
 
     /// The agent's promotion score, or 0.
