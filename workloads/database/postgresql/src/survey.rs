@@ -1,6 +1,7 @@
 //! Checks, without side effects, whether this node could run a database, or adopt the one that it has.
 
 mod adoption;
+mod locales;
 
 use std::fs;
 use std::io::ErrorKind;
@@ -35,6 +36,9 @@ fn survey(config: &Config) -> anyhow::Result<Survey> {
     crate::processes::become_user(&config.place.user)?;
 
     let mut survey = inspect(config, installation.version);
+    if survey.is_empty {
+        locales::ensure_installed(&config.initdb_options)?;
+    }
     if survey.system.is_some() {
         adoption::examine(config, &installation, &node, &mut survey);
     }
