@@ -681,6 +681,49 @@ fn a_switchover_foresees_colocations_and_capacity() {
     }
 }
 
+/// Checks each prediction against a simulated switchover to `n2`, after which both nodes have their ordinary scores.
+#[test]
+fn a_switchover_foresees_that_a_preference_would_undo_it() {
+    let prefers_n1 = "location l pgs node=n1 score=2000 role=Promoted";
+    for (entries, returns) in [
+        (prefers_n1.to_owned(), true),
+        ("location l pgs node=n1 score=50 role=Promoted".to_owned(), false),
+        ("location l vip node=n1 score=2000".to_owned(), true),
+        ("location l pgs node=n2 score=-2000 role=Promoted".to_owned(), true),
+        (format!("{prefers_n1}\ndefaults resource-stickiness=5000"), false),
+    ] {
+        let before = database(&entries);
+
+        let with_scores = |cib: &Doc, scores: [&str; 2]| {
+            let mut cib = cib.clone();
+            for (id, score) in ["m1", "m2"].into_iter().zip(scores) {
+                let pair = cib.root().descendants().find(|pair| pair.attr("id") == Some(id));
+                cib.set_attr(pair.unwrap().id(), "value", score);
+            }
+            settled(cib, &[], &[])
+        };
+        let switched = with_scores(&before.cib, ["1000", "900000"]);
+        let after = facts(with_scores(&switched, ["100", "1000"]));
+        let role = serving(&after, "pg", "n2").unwrap().role;
+        assert_eq!(role != Some(Role::Promoted), returns, "{entries}");
+
+        let reason = barred_from_switchover(&before, "pg").remove("n2");
+        assert_eq!(reason.is_some(), returns, "{entries}");
+        assert!(reason.is_none_or(|reason| reason.contains("constraint l would move")));
+    }
+}
+
+#[test]
+fn check_names_a_fence_device_that_has_not_answered_a_recheck() {
+    let state = changed(facts(cluster(3, WEB)), |facts| {
+        facts.prospects.get_or_insert_default().rechecked_devices = vec!["bmc".to_owned()];
+    });
+
+    let report = check::Report::of(&state, &check::Host::default(), &[]);
+    let problem = report.problems.iter().find(|one| one.subject.resource.as_deref() == Some("bmc"));
+    assert_eq!(problem.unwrap().severity, Severity::Unknown, "{report:?}");
+}
+
 #[test]
 fn a_running_node_that_cannot_join_need_not_be_started() {
     for (attribute, code) in [

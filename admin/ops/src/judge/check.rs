@@ -19,8 +19,8 @@ use crate::fence::audit;
 use crate::judge::{faults, readiness, verify};
 
 /// The checks, in the order in which problems of the same severity are listed.
-const CHECKS: [fn(&Input<'_>) -> Vec<Problem>; 5] =
-    [present, failover, at_stake, host, configuration];
+const CHECKS: [fn(&Input<'_>) -> Vec<Problem>; 6] =
+    [present, silent_devices, failover, at_stake, host, configuration];
 
 /// The result of all checks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -132,6 +132,18 @@ fn join_unmonitored(problems: &mut Vec<Problem>) {
 fn present(input: &Input<'_>) -> Vec<Problem> {
     let is_omitted = |code| matches!(code, Code::SettingIgnored | Code::StateUnavailable);
     input.known.iter().filter(|problem| !is_omitted(problem.code)).cloned().collect()
+}
+
+/// A fence device that does not answer keeps its earlier result for longer than `--recheck` waits.
+fn silent_devices(input: &Input<'_>) -> Vec<Problem> {
+    let Some(prospects) = &input.cluster.prospects else { return Vec::new() };
+
+    let problem = |device: &String| {
+        let cause = format!("The fence device {device} has not answered its repeated check yet");
+        let remedy = Remedy::watch(command!("systole stonith readiness"));
+        Problem::new(Code::FencingUnchecked, cause, remedy).of(device)
+    };
+    prospects.rechecked_devices.iter().map(problem).collect()
 }
 
 /// Only running nodes check whether they could take over.
