@@ -233,6 +233,7 @@ impl Case<'_> {
 
                 // A pause or a network fault may have kept clients out. A crash of the daemon has not.
                 it.to = Some(it.from.clone());
+                it.has_resumed = true;
                 it.downtime_ms = Some(at_ms.saturating_sub(it.since_ms));
                 fault.restart.is_none()
             });

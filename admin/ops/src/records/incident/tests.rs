@@ -144,7 +144,8 @@ fn a_pause_may_have_interrupted_services_and_is_not_a_network_failure() {
     );
     assert_eq!(
         incident.summary,
-        "a stopped responding; db recovered on a; vip recovered on a; 0 ms to 2.1 s down; a rejoined after 1.1 s"
+        "a stopped responding; db available again on a; vip available again on a; 0 ms to 2.1 s down; \
+         a rejoined after 1.1 s"
     );
 }
 
