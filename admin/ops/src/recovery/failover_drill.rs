@@ -141,7 +141,9 @@ fn ensure_healthy(state: &ClusterState, policy: DisruptionPolicy) -> anyhow::Res
         Severity::Notice => false,
     };
 
-    let mut problems = health.problems.iter().filter(|problem| !FINDINGS.contains(&problem.code));
+    // A certificate or token that is still valid does not make a drill less safe, and would prevent one for a month.
+    let is_harmless = |code: Code| FINDINGS.contains(&code) || code == Code::ExpiresSoon;
+    let mut problems = health.problems.iter().filter(|problem| !is_harmless(problem.code));
     let Some(problem) = problems.find(|problem| stands_in_the_way(problem.severity)) else {
         return Ok(());
     };
@@ -404,4 +406,48 @@ pub fn cancel(cluster: &mut Cluster) -> anyhow::Result<bool> {
     };
     procedure::order(cluster, &crm_api::ProcedureOrder::Cancel(progress.id))?;
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use admin_base::dates::Date;
+    use crm_api::Info;
+    use crm_health::Facts;
+    use crm_service::expiry::{Expiry, Kind, OF_WEB_SERVER};
+    use membership_base::NodeId;
+
+    use super::*;
+    use crate::judge::readiness::tests::cluster;
+
+    fn with_token(ends_in_s: i64) -> ClusterState {
+        let now = Date::now().time();
+        let name = "abc".to_owned();
+        let token =
+            Expiry { ends_s: now.seconds + ends_in_s, begins_s: None, kind: Kind::Token, name };
+        let value = serde_json::to_string(&token).unwrap();
+
+        let mut cib = cluster(1, "");
+        let state = cib.root().child("status").unwrap().child("node_state").unwrap().id();
+        let transient = cib.append_with(state, "transient_attributes", &[("id", "t")]);
+        let block = cib.append_with(transient, "instance_attributes", &[("id", "b")]);
+        let name = format!("{OF_WEB_SERVER}0");
+        cib.append_with(block, "nvpair", &[("id", "e"), ("name", &name), ("value", &value)]);
+
+        let nodes = vec![(NodeId(1), "n1".to_owned(), true)];
+        let info = Info { nodes, dc: Some("n1".to_owned()), quorate: true, ..Info::default() };
+        ClusterState::of(workloads_list::ALL, Facts::new(info, Arc::new(cib), now))
+    }
+
+    #[test]
+    fn only_a_token_that_has_expired_stands_in_the_way() {
+        let state = with_token(3600);
+        let problems = Status::of(&state).health.problems;
+        assert!(problems.iter().any(|problem| problem.code == Code::ExpiresSoon), "{problems:?}");
+        ensure_healthy(&state, DisruptionPolicy::NOW).unwrap();
+
+        let error = ensure_healthy(&with_token(-3600), DisruptionPolicy::NOW).unwrap_err();
+        assert!(error.to_string().contains("The API token abc on n1 expired"), "{error}");
+    }
 }
