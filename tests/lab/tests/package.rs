@@ -200,9 +200,9 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     let right = format!("\n{second}\n\n{BMC_PASSWORD}\n\nn\n");
     // The README has a third node.
     let from_readme = crate::readme::commands()[0].replace(" gamma=10.77.0.3", "");
+    let from_readme = from_readme.replace("@devices", "@/run/fences");
     let setup = format!(
-        "printf '\n{wrong}{right}' | script --quiet --return --command \"{from_readme} --fence @/run/fences\" \
-         /dev/null"
+        "printf '\n{wrong}{right}' | script --quiet --return --command \"{from_readme}\" /dev/null"
     );
     let said =
         cluster.exec("node1", &["sh", "-c", &setup], Duration::from_secs(300)).unwrap().stdout;
