@@ -384,3 +384,22 @@ fn a_database_is_measured_by_commits_that_are_removed_afterwards() {
     assert_eq!(db.must_sql(&primary, "select count(*) from pg_largeobject_metadata").trim(), "0");
     assert!(db.lost(&primary).unwrap().is_empty());
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_database_that_clients_cannot_reach_is_moved_back_and_cleaned_up() {
+    let db = Database::start(Database::lab("drill-unreachable", 2), "").unwrap();
+    let primary = db.wait_redundant();
+    let standby = db.another(&[&primary]).to_owned();
+    let firewall = "nft add table inet site; nft add chain inet site in '{ type filter hook input priority 0; }'; \
+        nft add rule inet site in iifname != lo ip daddr 10.77.0.100 drop";
+    db.must_sh(&standby, firewall);
+
+    let (status, report) = drill(&db, &primary, "--force");
+    let first = &steps(&report)[0];
+    assert_eq!((&*status, &first["verdict"]), ("1", &"failed".into()), "{first}");
+    assert!(first["reason"].as_str().unwrap().contains("check the firewall"), "{first}");
+
+    assert_eq!(first["aftermath"], format!("pg is back on {primary}"));
+    assert_eq!(db.must_sql(&primary, "select count(*) from pg_largeobject_metadata").trim(), "0");
+}

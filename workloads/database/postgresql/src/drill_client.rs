@@ -62,6 +62,15 @@ pub(super) fn watch(context: &Context) -> Result<(), Failure> {
     drop(idle);
 
     let acknowledged = acknowledged.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let is_single_try = client::value(context, parameter::LIMIT)? == "0";
+
+    // The users' clients are kept out too, and the drill moves the primary back only once it has this result.
+    if measurement.unserved.is_some() && !is_single_try {
+        measurement.commits = Some(Commits { acknowledged: acknowledged.len() as u64, lost: None });
+        client::print(&measurement);
+        return Ok(());
+    }
+
     let found = persistently(|| server.marks());
     let lost = found.as_ref().ok().map(|found| acknowledged.difference(found).count() as u64);
     measurement.commits = Some(Commits { acknowledged: acknowledged.len() as u64, lost });
@@ -69,7 +78,7 @@ pub(super) fn watch(context: &Context) -> Result<(), Failure> {
 
     // A single try is the drill's last chance to remove the objects, so it must say if that has failed.
     let removal = persistently(|| server.remove_objects());
-    if client::value(context, parameter::LIMIT)? == "0" {
+    if is_single_try {
         removal.map_err(Failure::generic)?;
     }
     client::print(&measurement);
