@@ -66,7 +66,11 @@ const IMPATIENT: &str = "services:
 
 fn a_service_that_exits_is_retried_until_its_dependency_is_back(runtime: Runtime) {
     let shop = start(runtime);
-    let output = deploy(&shop, IMPATIENT);
+    write(&shop, IMPATIENT);
+    // The healthy time must outlast the 3 s for which the first request may hang.
+    let command =
+        format!("systole app deploy --yes --healthy-time 10s --engine {}", runtime.name());
+    let output = shop.run("node1", &command).unwrap();
     assert_says(&output, "Waiting for a restart of shop-api");
     assert_says(&output, "at revision 1");
     assert_eq!(inside(&shop, "api", "wget -qO- store/www").unwrap(), "1");
