@@ -197,7 +197,8 @@ fn the_daemon_waits_for_its_own_name_to_resolve() {
         run(&cluster, &format!("systemctl stop {names} && ! systemctl is-active systole"));
         cluster
             .wait("no job is left", || run(&cluster, "systemctl list-jobs --no-legend").is_empty());
-        assert!(all_are(&cluster, "is-active", "inactive"), "{names}");
+        let states = run(&cluster, &format!("systemctl is-active {}; true", NAMES.join(" ")));
+        assert_eq!(states, "inactive\n".repeat(NAMES.len()), "after a stop of {names}");
     }
 
     start();
