@@ -7,6 +7,7 @@ use anyhow::ensure;
 
 use crate::installation::run_within;
 
+/// Far more than `locale` needs, and well within the limit of a survey. Without an answer, nothing is refused.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn ensure_installed(initdb_options: &[String]) -> anyhow::Result<()> {
