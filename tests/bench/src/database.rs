@@ -115,9 +115,13 @@ struct Subject<'a> {
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let mut report = Report::default();
-    with_systole(args, &mut report)?;
-    if let Some(patroni) = &args.patroni {
-        with_patroni(args, patroni, &mut report)?;
+    if args.scenario == Scenario::Idle {
+        measure_idle_cost(args, &mut report)?;
+    } else {
+        with_systole(args, &mut report)?;
+        if let Some(patroni) = &args.patroni {
+            with_patroni(args, patroni, &mut report)?;
+        }
     }
     report.print(args.json);
     Ok(())
@@ -131,14 +135,29 @@ pub(crate) fn create(db: &Database) -> anyhow::Result<()> {
     db.run("node1", &create).map(drop)
 }
 
-fn with_systole(args: &Args, report: &mut Report) -> anyhow::Result<()> {
-    let mut db = Database::without_database(Database::lab("bench-db", 3))?;
+fn start_systole() -> anyhow::Result<Database> {
+    let db = Database::without_database(Database::lab("bench-db", 3))?;
     create(&db)?;
     db.sql("node1", Writers::TABLE)?;
-    if args.scenario == Scenario::Idle {
-        return idle::measure("Systole", &db, args.runs, report);
-    }
+    Ok(db)
+}
 
+fn start_patroni(args: &Args, patroni: &Path) -> anyhow::Result<Cluster> {
+    patroni::start(Lab::builder("bench-patroni", 3), patroni, &args.etcd)
+}
+
+fn measure_idle_cost(args: &Args, report: &mut Report) -> anyhow::Result<()> {
+    let db = start_systole()?;
+    let Some(patroni) = &args.patroni else {
+        return idle::measure(&[("Systole", &db)], args.runs, report);
+    };
+
+    let baseline = start_patroni(args, patroni)?;
+    idle::measure(&[("Systole", &db), ("Patroni", &baseline)], args.runs, report)
+}
+
+fn with_systole(args: &Args, report: &mut Report) -> anyhow::Result<()> {
+    let mut db = start_systole()?;
     db.start_writers(1, PAUSE)?;
     let subject = Subject {
         name: "Systole",
@@ -153,11 +172,7 @@ fn with_systole(args: &Args, report: &mut Report) -> anyhow::Result<()> {
 }
 
 fn with_patroni(args: &Args, patroni: &Path, report: &mut Report) -> anyhow::Result<()> {
-    let cluster = patroni::start(Lab::builder("bench-patroni", 3), patroni, &args.etcd)?;
-    if args.scenario == Scenario::Idle {
-        return idle::measure("Patroni", &cluster, args.runs, report);
-    }
-
+    let cluster = start_patroni(args, patroni)?;
     let control = format!("{}ctl -c /var/lib/postgresql/patroni.yml", patroni.display());
     let primary = || patroni::primary(&cluster);
     let addresses =

@@ -22,9 +22,10 @@ struct Usage {
 }
 
 /// Adds the mean of the nodes for each run, in seconds per hour.
+///
+/// The clusters are measured at the same time, because the speed of a virtual machine's processors varies.
 pub(super) fn measure(
-    stack: &'static str,
-    cluster: &Cluster,
+    clusters: &[(&'static str, &Cluster)],
     runs: u32,
     report: &mut Report,
 ) -> anyhow::Result<()> {
@@ -32,21 +33,26 @@ pub(super) fn measure(
 
     for _ in 0..runs {
         let began = Instant::now();
-        let before = usage(cluster)?;
+        let mut usages_before = Vec::new();
+        for (_, cluster) in clusters {
+            usages_before.push(usage(cluster)?);
+        }
         std::thread::sleep(MEASURING_TIME);
-        let after = usage(cluster)?;
 
-        let node_hours = began.elapsed().as_secs_f64() / 3600.0 * cluster.nodes().len() as f64;
-        for (name, ticks) in [
-            ("CPU seconds per hour and node", after.all.saturating_sub(before.all)),
-            (
-                "of these, the server and its supervisor",
-                after.database.saturating_sub(before.database),
-            ),
-        ] {
-            let seconds = tick()?.as_secs_f64() * ticks as f64 / node_hours;
-            eprintln!("{stack}, {name}: {seconds:.1}");
-            report.add(stack, name, "", seconds);
+        for ((stack, cluster), before) in clusters.iter().zip(usages_before) {
+            let after = usage(cluster)?;
+            let node_hours = began.elapsed().as_secs_f64() / 3600.0 * cluster.nodes().len() as f64;
+            for (name, ticks) in [
+                ("CPU seconds per hour and node", after.all.saturating_sub(before.all)),
+                (
+                    "of these, the server and its supervisor",
+                    after.database.saturating_sub(before.database),
+                ),
+            ] {
+                let seconds = tick()?.as_secs_f64() * ticks as f64 / node_hours;
+                eprintln!("{stack}, {name}: {seconds:.1}");
+                report.add(*stack, name, "", seconds);
+            }
         }
     }
     Ok(())
