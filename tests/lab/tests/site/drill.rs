@@ -19,7 +19,9 @@ fn drill(site: &Site, command: &str) -> Value {
     let previous = report();
 
     let said = site.try_run("node1", &format!("{} --yes", command.trim()));
-    println!("{}", said.unwrap_or_else(|error| error.to_string()));
+    let said = said.unwrap_or_else(|error| error.to_string());
+    println!("{said}");
+    assert!(!said.contains("a drill needs"), "the drill was refused");
 
     let mut last = Value::Null;
     site.until("the drill has ended", || {
