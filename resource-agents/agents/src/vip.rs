@@ -3,6 +3,7 @@
 mod announce;
 mod binding;
 mod config;
+mod connection_cache;
 mod frame;
 mod gateway;
 pub(crate) mod own;

@@ -19,6 +19,7 @@ use resource_agents_netlink::{Changes, Error, Netlink, Route};
 
 use super::binding::Binding;
 use super::config::Config;
+use super::connection_cache::ConnectionCache;
 use super::gateway::{Ping, Target};
 use super::own::{Record, default_context};
 use super::{METADATA, announce, tickle};
@@ -172,6 +173,7 @@ struct Worker {
     read_due: Due,
     ping_due: Due,
     connections_due: Due,
+    connection_cache: ConnectionCache,
 }
 
 impl Worker {
@@ -188,6 +190,7 @@ impl Worker {
             read_due: Due::default(),
             ping_due: Due::default(),
             connections_due: Due::default(),
+            connection_cache: ConnectionCache::default(),
         }
     }
 
@@ -264,7 +267,7 @@ impl Worker {
         let (ids, ips): (Vec<String>, Vec<IpAddr>) = tracked.unzip();
         self.connections.retain(|id, _| ids.contains(id));
         if !ids.is_empty() && self.connections_due.has_come(now, CONNECTIONS_EVERY) {
-            let found = tickle::connections(&ips);
+            let found = self.connection_cache.connections(now, &ips);
             if let Some(at) = found.iter().position(|all| all.len() >= tickle::CONNECTIONS_MAX) {
                 let (id, max) = (&ids[at], tickle::CONNECTIONS_MAX);
                 self.warn_once(format!("only {max} connections of {id} are reset after a move"));
