@@ -7,7 +7,7 @@ use anyhow::Context;
 use crate::{in_repository, output, plain_cargo, quiet, run, target};
 
 /// The commit of the last release.
-pub(crate) const LAST_RELEASE: &str = "e497c681";
+pub(crate) const LAST_RELEASE: &str = "61645839";
 
 /// Whether an end-to-end test needs the program of an earlier version.
 pub(crate) fn is_upgrade_test(name: &str) -> bool {
