@@ -26,7 +26,7 @@ use membership_base::{NodeId, Versions};
 use serde::{Deserialize, Serialize};
 
 /// Supported protocol versions. See `CONTRIBUTING.md` for how to change a message and when to raise them.
-pub const PROTOCOL: Versions = Versions::new(3, 9);
+pub const PROTOCOL: Versions = Versions::new(3, 10);
 
 /// Error returned when a remote node of a Pacemaker cluster rejects a transaction. Tools match on this text.
 pub const ONLY_ON_CLUSTER_NODES: &str = "this change of the CIB can only be made on a cluster node";

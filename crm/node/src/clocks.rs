@@ -176,7 +176,6 @@ impl Clocks {
         self.ask(now);
     }
 
-    /// Takes the members that can compare their clocks.
     pub(crate) fn view_changed(&mut self, now: Instant, members: &[NodeId]) {
         if self.started_at.is_none() {
             self.started_at = Some(now);

@@ -10,6 +10,4 @@ pub struct Inquiry {
     pub question: Question,
     /// The asker's number for the question.
     pub(crate) number: u64,
-    /// The question came in a message of the previous release, and is answered in the same form.
-    pub(crate) is_earlier: bool,
 }

@@ -136,15 +136,15 @@ enum Message {
         view: u64,
         nodes: Vec<NodeId>,
     },
-    /// A question about logs, while a member runs the previous release.
-    Log(node::LogMessage),
+    /// No supported release sends this. It keeps the positions of the later variants.
+    Log,
     /// Determines whether the cluster is idle, for a tool that waits for that.
     Barrier(node::BarrierMessage),
     Ping(node::PingMessage),
     Readiness(crm_readiness::Message),
     Incident(crm_history::incident::Message),
-    /// A question about watchdogs, while a member runs the previous release.
-    Survey(node::SurveyMessage),
+    /// Unused, like [`Message::Log`].
+    Survey,
     /// See [`crm_api::Request::ExpireWatchdog`].
     ExpireWatchdog {
         target: String,

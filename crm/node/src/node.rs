@@ -102,7 +102,7 @@ use crate::watchdog::Watchdogs;
 use crate::{Effect, Exit, Input, MESSAGE_MAX, Message, Setup, cib, history};
 
 pub(crate) use self::barrier::BarrierMessage;
-pub(crate) use self::inquiries::{InquiryMessage, LogMessage, SurveyMessage};
+pub(crate) use self::inquiries::InquiryMessage;
 pub(crate) use self::ping::PingMessage;
 pub use self::sbd::{SbdOrder, SbdTerms};
 pub use self::self_fence::{DiskTimeouts, SelfFencing};
@@ -891,7 +891,7 @@ impl Node {
                 self.readiness_input(now, crm_readiness::Input::Delivered(sender, message));
             }
             Ok(Message::Name(name)) => self.named(now, sender, name),
-            Ok(Message::Log(message)) => self.log_delivered(now, sender, message),
+            Ok(Message::Log | Message::Survey) => {}
             Ok(Message::Drill(order)) => self.drill_order_delivered(now, order),
             Ok(Message::Clock(message)) => self.clocks.delivered(now, sender, message),
             Ok(Message::Inquiry(message)) => self.inquiry_delivered(now, sender, message),
@@ -899,7 +899,6 @@ impl Node {
                 let input = incident::Input::Delivered { sender: name, message };
                 self.record(now, Fact::Incident(input));
             }
-            Ok(Message::Survey(message)) => self.survey_delivered(now, sender, message),
             Ok(Message::ExpireWatchdog { target }) => self.begin_watchdog_drill(now, &target),
             Ok(Message::Requested(request)) => self.author_delivered(now, sender, request),
             // The sender keeps its own stakes, which a later plan may have updated since.

@@ -16,10 +16,9 @@ impl Message {
         match self {
             Message::Cib(message) => message.since(),
             Message::Fencer(message) => message.since(),
-            Message::Log(message) => message.since(),
             Message::Readiness(message) => message.since(),
             Message::Barrier(_) | Message::Ping(_) | Message::Incident(_) => 12,
-            Message::Survey(_) | Message::Controller(crm_controller::Message::Watchdogs(_)) => 14,
+            Message::Survey | Message::Controller(crm_controller::Message::Watchdogs(_)) => 14,
             Message::Controller(
                 crm_controller::Message::Precedence { .. }
                 | crm_controller::Message::PrecedenceSeen { .. }
@@ -43,11 +42,9 @@ impl Message {
             Message::History(_)
                 | Message::Requested(_)
                 | Message::VotesOnly { .. }
-                | Message::Log(_)
                 | Message::Incident(_)
                 | Message::Barrier(_)
                 | Message::Ping(_)
-                | Message::Survey(_)
                 | Message::Stakes(_)
                 | Message::Inquiry(_)
                 | Message::Clock(_)

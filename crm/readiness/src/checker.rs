@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crm_executor::{Operation, Outcome, code};
-use membership_base::{Feature, Instant, NodeId, View};
+use membership_base::{Instant, NodeId, View};
 
 use crate::starts::StartLog;
 use crate::{CHECKS_MAX, Check, CheckId, Message, NodeResults, Requirement, Starts, Verdict};
@@ -227,9 +227,7 @@ impl Checker {
         if self.keep_starts_at.take_if(|at| *at <= now).is_some() {
             self.effects.push_back(Effect::Keep(self.start_log.starts().clone()));
         }
-        if self.send_starts_at.take_if(|at| *at <= now).is_some()
-            && self.view.supports(Feature::START_RECORDS)
-        {
+        if self.send_starts_at.take_if(|at| *at <= now).is_some() {
             let starts = self.start_log.starts().clone();
             self.effects.push_back(Effect::Broadcast(Message::Starts(starts)));
         }
@@ -295,16 +293,10 @@ impl Checker {
         if self.results.len() < members.len() {
             self.sends_all = true;
             no_later_than(&mut self.send_at, now + SETTLE);
-        }
-        if self.results.len() < members.len() || old.version != self.view.version {
             no_later_than(&mut self.send_starts_at, now + SETTLE);
         }
         for node in members {
-            let results = self.results.entry(*node).or_default();
-            // The records would go out of date.
-            if !self.view.supports(Feature::START_RECORDS) {
-                results.starts = None;
-            }
+            self.results.entry(*node).or_default();
         }
         self.run_after = self.run_after.max(now + SETTLE);
     }

@@ -43,7 +43,7 @@ pub struct NodeResults {
     pub verdicts: BTreeMap<CheckId, Verdict>,
     /// The verdicts that predate the latest [`Message::Recheck`].
     pub stale: BTreeSet<CheckId>,
-    /// `None` while a member runs an earlier release. Tools get the records with a request of their own, because
+    /// `None` until the member has sent them. Tools get the records with a request of their own, because
     /// the encoding of the other fields has been released.
     #[serde(skip)]
     pub starts: Option<Starts>,

@@ -93,7 +93,9 @@ impl Host {
 fn checks_recur_but_only_changes_are_sent() {
     let mut host = Host::with(1, Some(Verdict::Passed));
     host.wait(1000);
-    assert_eq!((host.runs, host.messages), (4, 1));
+
+    // One message has the verdict, and one the records of starts.
+    assert_eq!((host.runs, host.messages), (4, 2));
 }
 
 #[test]

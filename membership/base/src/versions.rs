@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 /// The cluster protocol: ring frames and everything sent over the ring.
 ///
 /// See `CONTRIBUTING.md` for how to change a message and when to raise these numbers.
-pub const PROTOCOL: Versions = Versions::new(16, 17);
+pub const PROTOCOL: Versions = Versions::new(17, 18);
 
 /// The previous release, which added the lowest version of [`PROTOCOL`].
-const PREVIOUS_RELEASE: &str = "0.5.0";
+const PREVIOUS_RELEASE: &str = "0.6.0";
 
 /// Behaviour that members of the previous release lack. Each constant is a row of the table of fallbacks: it
 /// says what the members do until all of them [support](crate::View::supports) the feature.
@@ -32,19 +32,7 @@ macro_rules! features {
 }
 
 // A row is a doc comment with the fallback, followed by `NAME since VERSION;`.
-features! {
-    /// Watchdogs and logs are asked for with the messages in `crm/node/src/node/inquiries/earlier.rs`. To any other
-    /// question, the other members count as silent.
-    INQUIRIES since 17;
-    /// The members keep their records of starts to themselves, so no recovery is shown as proven.
-    START_RECORDS since 17;
-    /// The members do not compare their clocks, and each dates events by its own.
-    CLOCK_ROUNDS since 17;
-    /// A failover drill is refused.
-    FAILOVER_DRILLS since 17;
-    /// The members send heartbeats at the full rate, because the others would take longer gaps for lost packets.
-    CALM_RINGS since 17;
-}
+features! {}
 
 /// An inclusive range of supported protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

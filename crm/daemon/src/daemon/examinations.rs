@@ -76,7 +76,6 @@ async fn resource_logs(
     let (own, mut logs) =
         tokio::join!(read_logs(own_log, &agents.logs, selection), remote_nodes.logs(selection));
 
-    // The previous release takes a member's own log for the end of its answer.
     logs.push(own);
     Answer::Logs(logs)
 }

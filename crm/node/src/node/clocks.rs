@@ -3,7 +3,7 @@
 use cib_model::clock_offset;
 use crm_history::Fact;
 use crm_history::incident::{Input, Kind};
-use membership_base::{Feature, Instant};
+use membership_base::Instant;
 
 use super::Node;
 use crate::clocks::Effect;
@@ -13,11 +13,6 @@ use crate::{Message, Observed};
 const UNDATED_MAX: usize = 1024;
 
 impl Node {
-    /// Whether all members take part in the comparison of clocks.
-    pub fn compares_clocks(&self) -> bool {
-        self.view.supports(Feature::CLOCK_ROUNDS)
-    }
-
     /// The date that an event of the incident log would get, in milliseconds since the epoch.
     pub fn incident_time_ms(&self, now: Instant) -> u64 {
         self.clocks.log_ms(now)
@@ -32,12 +27,8 @@ impl Node {
 
     /// Call before the view is recorded in the incident log.
     pub(super) fn compare_clocks_in_view(&mut self, now: Instant) {
-        let mut members = Vec::new();
-        if self.compares_clocks() {
-            members.extend(&self.view.members);
-        }
         self.clocks.note_trouble(now);
-        self.clocks.view_changed(now, &members);
+        self.clocks.view_changed(now, &self.view.members);
     }
 
     /// Passes an input to the incident log, dated by the log clock.

@@ -5,7 +5,6 @@
 //! - a node that has not answered is reported as silent;
 //! - nothing else in the cluster waits for an answer, so a stuck node delays only the tool.
 
-mod earlier;
 mod replies;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,13 +14,11 @@ use crm_api::inquiry::{Answer, CALLS_MAX, Call, Encoded, Question, Silence};
 use crm_api::watchdog::State;
 use crm_api::{LogSelection, exit};
 use membership_base::mutant::{Mutant, mutant};
-use membership_base::{Feature, Instant, NodeId, timers};
+use membership_base::{Instant, NodeId, timers};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
 use crate::{Effect, Inquiry, Message};
-
-pub(crate) use self::earlier::{LogMessage, SurveyMessage};
 
 /// Maximum number of inquiries that one node has in progress.
 const OPEN_MAX: usize = 64;
@@ -58,8 +55,6 @@ struct Open {
 pub(super) struct Inquiries {
     open: BTreeMap<u64, Open>,
     last_number: u64,
-    /// See [`earlier`].
-    remote_logs: earlier::RemoteLogs,
 }
 
 impl Inquiries {
@@ -92,25 +87,20 @@ impl Node {
         let number = self.wall_ms(now).max(self.inquiries.last_number + 1);
         self.inquiries.last_number = number;
 
-        let asked = self.concerned_by(&question);
-        let mut answers = BTreeMap::new();
-        if self.view.supports(Feature::INQUIRIES) {
-            let question = Encoded::of(&question);
-            self.send(Message::Inquiry(InquiryMessage::Ask { number, question }));
-        } else if let Some(message) = earlier::ask(number, &question) {
-            self.send(message);
-        } else {
-            let others = self.view.members.iter().filter(|node| **node != self.setup.local);
-            answers.extend(others.map(|node| (*node, Err(Silence::EarlierRelease))));
-        }
+        let ask = InquiryMessage::Ask { number, question: Encoded::of(&question) };
+        self.send(Message::Inquiry(ask));
 
-        let until = now + question.deadline();
-        let open =
-            Open { question: question.clone(), clients: vec![client], until, asked, answers };
+        let open = Open {
+            question: question.clone(),
+            clients: vec![client],
+            until: now + question.deadline(),
+            asked: self.concerned_by(&question),
+            answers: BTreeMap::new(),
+        };
         self.inquiries.open.insert(number, open);
 
         // This node answers itself directly, so that its log is available even without a ring.
-        self.examine(now, Inquiry { asker: self.setup.local, question, number, is_earlier: false });
+        self.examine(now, Inquiry { asker: self.setup.local, question, number });
     }
 
     /// The exit status and the reason, if a question is not put.
@@ -202,10 +192,7 @@ impl Node {
             InquiryMessage::Ask { .. } if sender == self.setup.local => {}
             InquiryMessage::Ask { number, question } => match question.decode() {
                 Some(question) => {
-                    self.examine(
-                        now,
-                        Inquiry { asker: sender, question, number, is_earlier: false },
-                    );
+                    self.examine(now, Inquiry { asker: sender, question, number });
                 }
                 None => {
                     let unknown = InquiryMessage::Answer { asker: sender, number, answer: None };
@@ -250,8 +237,6 @@ impl Node {
         let Inquiry { asker, number, .. } = inquiry;
         if asker == self.setup.local {
             self.note_answer(now, number, asker, Ok(answer));
-        } else if inquiry.is_earlier {
-            self.answer_as_earlier(inquiry, answer);
         } else {
             let answer = Some(Encoded::of(&answer));
             self.send(Message::Inquiry(InquiryMessage::Answer { asker, number, answer }));
@@ -293,8 +278,6 @@ impl Node {
             let is_reusable = matches!(open.question, Question::Log { .. });
             if !is_late && (is_reusable || !is_complete) {
                 self.inquiries.open.insert(number, open);
-            } else {
-                self.inquiries.remote_logs.forget(number);
             }
         }
     }

@@ -6,7 +6,7 @@ use cib_model::container::bundle_of;
 use crm_api::{Response, exit};
 use crm_executor::Report;
 use crm_readiness::{Checker, Effect as E, Input, Results, Starts};
-use membership_base::{Feature, Instant};
+use membership_base::Instant;
 
 use super::Node;
 use crate::{Effect, Message, ReadinessJob};
@@ -71,11 +71,6 @@ impl Node {
             && !self.is_known_node(node)
         {
             return self.fail(client, exit::NOSUCH, &format!("node {node} is not known"));
-        }
-        if !self.view.supports(Feature::START_RECORDS) {
-            let reason =
-                "failed starts can be declared repaired only once all nodes run this release";
-            return self.fail(client, exit::PROTOCOL, reason);
         }
 
         self.send(Message::Readiness(crm_readiness::Message::Repaired { node, resource }));

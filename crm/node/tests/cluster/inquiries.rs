@@ -59,15 +59,8 @@ fn each_node_answers_or_is_silent_with_a_reason() {
 }
 
 #[test]
-fn beside_the_previous_release_logs_are_answered_and_new_questions_are_unknown() {
+fn all_members_answer_for_their_logs_and_watchdogs() {
     let mut cluster = started();
-    cluster.version = PROTOCOL.lowest;
-    cluster.view(&[1, 2, 3]);
-    cluster.run(cluster.now + 1000);
-
-    ask(&mut cluster, &Question::Host(HostQuestion::default()));
-    let earlier = Some(Silence::EarlierRelease);
-    assert_eq!(silences(&mut cluster), [earlier, None, earlier]);
 
     ask(&mut cluster, &Question::Log { span: (0, 9) });
     cluster.run(cluster.now + 10);

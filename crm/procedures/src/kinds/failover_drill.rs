@@ -30,7 +30,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use cib_store::{Operation, Target};
 use cib_xml::Doc;
 use crm_api::Request;
-use membership_base::Feature;
 use serde::{Deserialize, Serialize};
 
 use self::clients::Round;
@@ -349,10 +348,6 @@ impl<S: Switch> Kind for FailoverDrill<S> {
             }));
         }
         Ok(requests)
-    }
-
-    fn feature(&self) -> Option<Feature> {
-        Some(Feature::FAILOVER_DRILLS)
     }
 
     fn is_new(&self) -> bool {

@@ -5,8 +5,6 @@
 
 use std::time::Duration;
 
-use membership_base::Feature;
-
 use super::Totem;
 use super::peers::{Liveness, Peer};
 use crate::wire::Phase;
@@ -46,9 +44,7 @@ impl Totem {
     fn is_undisturbed(&self) -> bool {
         let is_sound_member = |peer: &Peer| self.ring.contains(peer.id) && is_sound(peer);
 
-        self.phase == Phase::Operational
-            && self.versions.highest >= Feature::CALM_RINGS.since
-            && self.peers.values().all(is_sound_member)
+        self.phase == Phase::Operational && self.peers.values().all(is_sound_member)
     }
 }
 

@@ -19,7 +19,7 @@ impl World {
 
         for (host, node) in replicas(&self.hosts) {
             // Such a host drifts by seconds between two rounds, which no real one does.
-            if host.slow_percent != 0 || !node.compares_clocks() {
+            if host.slow_percent != 0 {
                 return;
             }
             log_times.push(node.incident_time_ms(host.local(self.now)));
