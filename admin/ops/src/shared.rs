@@ -11,3 +11,4 @@ pub mod edit;
 pub mod error;
 pub(crate) mod on_corosync;
 pub(crate) mod random;
+pub mod waits;

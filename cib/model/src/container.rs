@@ -122,7 +122,7 @@ pub fn needs_native_agent(def: &ResourceDef) -> bool {
         && pairs.any(|pair| is_bundle_parameter(&pair.name))
 }
 
-/// A parameter of a bundle, whatever the rules of its block.
+/// A parameter of a bundle or primitive, whatever the rules of its block.
 pub fn parameter<'a>(bundle: &'a ResourceDef, name: &str) -> Option<&'a str> {
     let mut pairs = bundle.params.0.iter().flat_map(|block| &block.pairs);
     pairs.find(|pair| *pair.name == *name).map(|pair| &*pair.value)
@@ -142,20 +142,47 @@ pub fn secret_owner<'a>(resource: &'a str, params: &'a [(String, String)]) -> &'
 /// The timeout of the stop of a bundle's container, with the native agent.
 pub fn stop_timeout_ms(bundle: &ResourceDef) -> u64 {
     const LEAST_MS: u64 = 90_000;
+
+    let options = bundle.bundle.as_ref().and_then(|settings| settings.options.as_deref());
+    let grace_period_ms = grace_period_ms(bundle, options).unwrap_or(GRACE_PERIOD_MS);
+    time_to_stop_ms(bundle, grace_period_ms).max(LEAST_MS)
+}
+
+/// The stop timeout that lets a primitive's container or process use its whole grace period; 0 if it has none.
+pub(crate) fn graceful_stop_ms(def: &ResourceDef) -> u64 {
+    let own = || grace_period_ms(def, parameter(def, "run_opts"));
+    let grace_period_ms = match (def.provider.as_deref(), def.agent.as_deref()) {
+        (Some("systole"), Some("container")) => own().or(Some(GRACE_PERIOD_MS)),
+        (Some("systole"), Some("process")) | (Some("heartbeat"), Some("docker" | "podman")) => {
+            own()
+        }
+        _ => None,
+    };
+    grace_period_ms.map_or(0, |ms| time_to_stop_ms(def, ms))
+}
+
+/// The parameter [`STOP_TIMEOUT`], or else the engine's own option among `run_options`.
+fn grace_period_ms(def: &ResourceDef, run_options: Option<&str>) -> Option<u64> {
+    let words: Vec<&str> = run_options.unwrap_or_default().split_whitespace().collect();
+    let of_runtime = RunOptions::parse(&words).stop_timeout;
+    duration_ms(parameter(def, STOP_TIMEOUT).or(of_runtime.as_deref()))
+}
+
+fn time_to_stop_ms(def: &ResourceDef, grace_period_ms: u64) -> u64 {
     const ENGINE_MS: u64 = 10_000;
 
-    let duration_ms = |text: Option<&str>| u64::try_from(parse_ms(text?)?).ok();
-    let options = bundle.bundle.as_ref().and_then(|settings| settings.options.as_deref());
-    let words: Vec<&str> = options.unwrap_or_default().split_whitespace().collect();
-    let of_runtime = RunOptions::parse(&words).stop_timeout;
-    let grace_period = parameter(bundle, STOP_TIMEOUT).or(of_runtime.as_deref());
-
-    let grace_period_ms = duration_ms(grace_period).unwrap_or(GRACE_PERIOD_MS);
-    let drain_ms = duration_ms(parameter(bundle, DRAIN_PERIOD)).unwrap_or(0);
+    let drain_ms = duration_ms(parameter(def, DRAIN_PERIOD)).unwrap_or(0);
     // The agent uses at most three quarters of its timeout for both.
     let needed_ms = (grace_period_ms.saturating_add(drain_ms) / 3).saturating_mul(4);
-    needed_ms.saturating_add(ENGINE_MS).max(LEAST_MS)
+    needed_ms.saturating_add(ENGINE_MS)
 }
+
+fn duration_ms(text: Option<&str>) -> Option<u64> {
+    u64::try_from(parse_ms(text?)?).ok()
+}
+
+/// The executor sets this parameter of a stop if the previous one has timed out. The service is then killed at once.
+pub const FORCED_STOP: &str = "CRM_meta_forced_stop";
 
 /// The default of [`STOP_TIMEOUT`] for a container that handles its stop signal.
 pub const GRACE_PERIOD_MS: u64 = 60_000;

@@ -57,6 +57,7 @@ mod sites;
 mod status;
 pub mod text;
 mod time;
+pub mod timeouts;
 mod transient_changes;
 mod unprotected;
 mod unsupported;

@@ -15,6 +15,7 @@ use crate::rule::{NextChange, RuleInput};
 use crate::status::{HistorySource, NodeState};
 use crate::text::{eq_ci, is_true, scan_int};
 use crate::time::Time;
+use crate::timeouts::ServiceTimeouts;
 use crate::update::Staged;
 
 /// The two types of configured nodes.
@@ -107,6 +108,8 @@ pub struct Model {
     /// States of nodes, in document order.
     pub node_states: Vec<NodeState>,
     pub tickets: Vec<TicketState>,
+    /// What the services say that they need; see [`Model::timeout`].
+    pub service_timeouts: ServiceTimeouts,
     /// Problems in the CIB.
     pub notes: Vec<Note>,
 }
@@ -230,6 +233,7 @@ impl Model {
             configuration,
             node_states: Vec::new(),
             tickets: Vec::new(),
+            service_timeouts: ServiceTimeouts::default(),
         };
         let source = HistorySource::new(doc);
         for node in root.child("status").into_iter().flat_map(Node::children) {
@@ -239,6 +243,7 @@ impl Model {
                 _ => {}
             }
         }
+        model.service_timeouts = ServiceTimeouts::read(&model.node_states);
         model.notes.extend(reader.into_notes());
         model
     }

@@ -253,7 +253,7 @@ pub const OPTIONS: &[OptionDef] = &[
         .about(Part::Controller, "Timeout for the election of a designated controller")
         .advanced(),
     option("shutdown-escalation", "20min", Check::Duration)
-        .about(Part::Controller, "Timeout for a graceful shutdown, after which the daemon exits anyway")
+        .about(Part::Controller, "Timeout for a graceful shutdown, after which the daemon exits anyway. The default grows with the longest stop timeout")
         .advanced(),
     renamed("join-integration-timeout", "crmd-integration-timeout", "3min", Check::Duration)
         .about(Part::Controller, "Timeout for a joining node to respond")

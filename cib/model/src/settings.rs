@@ -144,7 +144,7 @@ pub const OPERATION: &[OptionDef] = &[
         "Interval at which the operation recurs, 0 for a one-time operation",
     ),
     option("timeout", "20s", Check::PlainDuration)
-        .about(Part::Executor, "Timeout after which the operation is terminated"),
+        .about(Part::Executor, "Timeout after which the operation is terminated. If it is not set, a longer one of the unit, agent or container applies"),
     option("enabled", "true", Check::Bool)
         .about(Part::Scheduler, "Whether the operation is enabled"),
     option("role", "", ROLES)

@@ -29,9 +29,6 @@ use crate::print_done;
 use crate::resource::logs::Selection;
 use crate::session::Session;
 
-/// The time limit for each stop and each start.
-const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
-
 #[derive(Subcommand)]
 pub(crate) enum Verb {
     /// Make the cluster run a Compose file, and roll back if a service does not become healthy
@@ -214,12 +211,14 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<i32> {
         Verb::Restart { name, services } => restart(session, &name, &services),
         Verb::Stop { name, services } => {
             let transaction = Transaction::new(session.consent(Duration::ZERO));
-            let ids = application::stop(session, &transaction, &name, &services, RESTART_TIMEOUT)?;
+            let timeout = session.wait_for_services(crate::resource::RESTART_TIMEOUT)?;
+            let ids = application::stop(session, &transaction, &name, &services, timeout)?;
             Ok(report(session, "stopped", "Stopped", &ids))
         }
         Verb::Start { name, services } => {
             let transaction = Transaction::new(session.consent(Duration::ZERO));
-            let ids = application::start(session, &transaction, &name, &services, RESTART_TIMEOUT)?;
+            let timeout = session.wait_for_services(crate::resource::RESTART_TIMEOUT)?;
+            let ids = application::start(session, &transaction, &name, &services, timeout)?;
             Ok(report(session, "started", "Started", &ids))
         }
         Verb::Exec { options, replica, words } => {
@@ -466,7 +465,8 @@ fn restart(session: &mut Session, name: &str, services: &[String]) -> anyhow::Re
     let json = session.json;
     let policy = session.consent(Duration::ZERO);
     let mut on_step = |step: &str| progress!(json, "{}", single_line(step));
-    let ids = application::restart(session, name, services, RESTART_TIMEOUT, policy, &mut on_step)?;
+    let timeout = session.wait_for_services(crate::resource::RESTART_TIMEOUT)?;
+    let ids = application::restart(session, name, services, timeout, policy, &mut on_step)?;
     Ok(report(session, "restarted", "Restarted", &ids))
 }
 

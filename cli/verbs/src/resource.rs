@@ -5,6 +5,7 @@
 
 pub(crate) mod logs;
 mod show;
+mod timeouts;
 
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ use common_text::command;
 use crm_scheduler::overview::RscView;
 
 use crate::session::Session;
-use crate::{agents, objects, print_json, print_list, print_pairs};
+use crate::{agents, objects, print_list, print_pairs};
 
 #[derive(Args)]
 pub(crate) struct Create {
@@ -110,7 +111,7 @@ pub(crate) enum Verb {
         /// The agent: CLASS:PROVIDER:NAME, CLASS:NAME, or an OCF agent's name alone
         agent: String,
     },
-    /// Show a resource's configuration and state; redirected output is its XML
+    /// Show a resource's configuration, timeouts and state; redirected output is XML
     Show {
         /// Resource name
         id: String,
@@ -167,9 +168,9 @@ pub(crate) enum Verb {
         ids: Vec<String>,
         /// Timeout in seconds for each resource to stop, and for all to start. If the command is interrupted,
         /// a stopped resource starts again within this time. If a hold or disruption-min-running blocks the
-        /// restart, it first waits up to the same time
-        #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=86_400))]
-        timeout: u64,
+        /// restart, it first waits up to the same time. The default is 600, and more if a service needs it
+        #[arg(long, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+        timeout: Option<u64>,
         /// Restart the instances of a clone one at a time, promoted ones last. The timeout applies to each
         /// instance; if one fails to start again, the others are left running
         #[arg(long)]
@@ -386,6 +387,9 @@ pub(crate) enum Op {
     },
 }
 
+/// The default timeout of a restart of ordinary services.
+pub(crate) const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
+
 impl Verb {
     /// Runs the verb if it needs no cluster; otherwise returns it as `Err`.
     pub(crate) fn run_offline(self, json: bool) -> Result<anyhow::Result<()>, Verb> {
@@ -442,10 +446,6 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
             session.change_as(&|cib| each(cib, &ids, |cib, id| resource::delete(cib, id)))
         }
         Verb::List => show::list(session),
-        Verb::Show { id } if session.json => {
-            print_json(&crate::cib::as_json(find(&session.cib()?, &id)?));
-            Ok(())
-        }
         Verb::Show { id } => show::one(session, &id),
         Verb::Update { id, words, rolling } if rolling.rolling => {
             let words = resource::interpreted_for(find(&session.cib()?, &id)?, &words);
@@ -460,11 +460,16 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
         Verb::Disable { ids } => act_on_each(session, &ids, &ResourceAction::Disable),
         Verb::Manage { ids } => act_on_each(session, &ids, &ResourceAction::Manage),
         Verb::Unmanage { ids } => act_on_each(session, &ids, &ResourceAction::Unmanage),
-        Verb::Restart { ids, timeout, rolling: true } => {
-            restart_rolling(session, &ids, Duration::from_secs(timeout))
-        }
-        Verb::Restart { ids, timeout, rolling: false } => {
-            restart(session, ids, Duration::from_secs(timeout))
+        Verb::Restart { ids, timeout, rolling } => {
+            let timeout = match timeout {
+                Some(seconds) => Duration::from_secs(seconds),
+                None => session.wait_for_services(RESTART_TIMEOUT)?,
+            };
+            if rolling {
+                restart_rolling(session, &ids, timeout)
+            } else {
+                restart(session, ids, timeout)
+            }
         }
         Verb::Hold { id, period, reason } => begin_hold(session, &id, &period, &reason),
         Verb::Release { id } => {

@@ -277,6 +277,11 @@ impl Session {
         Ok(())
     }
 
+    /// Lengthens a default wait by what the cluster's slowest services need.
+    pub(crate) fn wait_for_services(&mut self, ordinary: Duration) -> anyhow::Result<Duration> {
+        Ok(admin_ops::shared::waits::for_services(&self.cib()?, ordinary))
+    }
+
     pub(crate) fn command(&mut self, command: &Command) -> anyhow::Result<()> {
         self.command_within(command, self.wait.unwrap_or_default())
     }

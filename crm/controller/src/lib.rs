@@ -126,8 +126,6 @@ pub struct Options {
     pub recheck_ms: u64,
     /// `fencing-timeout`.
     pub fencing_timeout_ms: u64,
-    /// `shutdown-escalation`: timeout for a node's resources to stop during its shutdown.
-    pub shutdown_escalation_ms: u64,
     /// `cluster-delay`: added to an operation's timeout before its node is considered unresponsive.
     pub cluster_delay_ms: u64,
     /// `fence-limit`: how many times the failures of one resource, or on one node, may cause fencing; 0 for
@@ -177,7 +175,6 @@ impl Default for Options {
             dc_deadtime_ms: 20_000,
             recheck_ms: 15 * 60_000,
             fencing_timeout_ms: 60_000,
-            shutdown_escalation_ms: 20 * 60_000,
             cluster_delay_ms: 60_000,
             fence_limit: 2,
             fence_limit_interval_ms: 3_600_000,
@@ -611,8 +608,8 @@ pub enum Input {
     Fenced(Fenced),
     /// The load of this host.
     Load(Load),
-    /// Leave the cluster gracefully.
-    Shutdown,
+    /// Leave the cluster gracefully, and after `limit` even if resources are left.
+    Shutdown { limit: Duration },
 }
 
 /// The severity of a log line.

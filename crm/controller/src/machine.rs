@@ -206,7 +206,7 @@ impl Controller {
             }
             Input::Fenced(fenced) => self.handle_fence_result(now, fenced),
             Input::Load(load) => self.note_load(load),
-            Input::Shutdown => self.shutdown(now),
+            Input::Shutdown { limit } => self.shutdown(now, limit),
         }
 
         self.report_remote_nodes();
@@ -1026,7 +1026,7 @@ impl Controller {
 
     /// Begins a graceful shutdown by setting the node attribute `shutdown`. The DC then stops or
     /// moves this node's resources, and answers with [`Message::LeaveGranted`].
-    fn shutdown(&mut self, now: Instant) {
+    fn shutdown(&mut self, now: Instant, limit: Duration) {
         if self.shutdown_deadline.is_some() {
             return;
         }
@@ -1042,8 +1042,7 @@ impl Controller {
             return;
         }
 
-        let escalation = Duration::from_millis(self.cluster.options.shutdown_escalation_ms);
-        self.shutdown_deadline = Some(now + escalation);
+        self.shutdown_deadline = Some(now + limit);
         self.log(Level::Notice, "leaving: stopping or moving resources first");
 
         let at = self.cluster.wall_s(now).to_string();

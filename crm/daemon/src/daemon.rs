@@ -378,13 +378,24 @@ impl Daemon {
     fn handle_pending_inputs(&mut self) {
         while let Some(input) = self.pending_inputs.pop_front() {
             if matches!(input, Input::Shutdown | Input::NotPersisted { .. }) {
-                notify_manager(NotifyState::Stopping);
+                self.announce_stop();
             }
             Step::of(&input).run(|| {
                 self.node.handle(self.clock.now(), input);
                 self.execute_effects();
             });
         }
+    }
+
+    /// Tells the service manager that the daemon is leaving, and how long that may take. Its own timeout does not
+    /// know those of the resources.
+    fn announce_stop(&self) {
+        // After its limit, the daemon still has to leave the ring and to write its state.
+        const EXIT_TIME: Duration = Duration::from_secs(60);
+
+        let limit = self.node.shutdown_limit(self.clock.now()) + EXIT_TIME;
+        notify_manager(NotifyState::Stopping);
+        notify_manager(NotifyState::Custom(&format!("EXTEND_TIMEOUT_USEC={}", limit.as_micros())));
     }
 
     /// Executes all pending effects of the node, and starts the queries for which a thread is free.

@@ -23,6 +23,11 @@ impl Agent {
         parts == ("ocf", Some("pacemaker"), "remote")
     }
 
+    /// Whether a systemd unit may do this agent's work. On a host with systemd, that includes init scripts.
+    pub fn may_be_unit(&self) -> bool {
+        matches!(self.class.as_str(), "systemd" | "service" | "lsb")
+    }
+
     /// Whether `name` is a valid file name in an agent directory. Unit names may contain additional
     /// characters.
     fn is_possible(&self, name: &str) -> bool {

@@ -11,6 +11,7 @@
 //!   [`Effect::Tolerated`]);
 //! - a run that exceeds its timeout is killed once, and reported as timed out however its process exits. For a
 //!   built-in agent, delays from an overloaded host extend the timeout, by at most [`Operation::allowance`];
+//! - a stop of a unit or container that times out is followed by one forced stop, if a fence would follow;
 //! - a resource's start parameters are persisted before its agent is called, and are used for its stop;
 //! - an agent with an invalid name is never called;
 //! - a stop that the agent refuses fails only if the resource may be active (`activity.rs`).
@@ -83,6 +84,12 @@ impl Operation {
         self.action == "monitor" && self.interval_ms == 0 && self.tag.trim_end().ends_with(':')
     }
 
+    /// Whether this is the probe or start of a unit, with which its timeouts are read.
+    pub fn precedes_use_of_unit(&self) -> bool {
+        let is_probe = self.action == "monitor" && self.interval_ms == 0;
+        self.agent.may_be_unit() && (is_probe || self.action == "start")
+    }
+
     /// Whether this operation can make the resource active or promoted.
     pub fn may_activate(&self) -> bool {
         matches!(self.action.as_str(), "start" | "promote" | "migrate_from")
@@ -98,7 +105,7 @@ impl Operation {
     /// The longest time from the request to the result, in milliseconds, not counting any wait
     /// behind other operations of the resource.
     pub fn limit_ms(&self) -> u64 {
-        let allowance_ms = self.allowance().as_secs() * 1000;
+        let allowance_ms = (self.allowance() + self.forced_stop_time()).as_secs() * 1000;
         self.timeout_ms.saturating_add(self.start_delay_ms).saturating_add(allowance_ms)
     }
 

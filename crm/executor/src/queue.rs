@@ -10,6 +10,7 @@
 
 mod emergency_stop;
 mod events;
+mod forced_stop;
 mod retries;
 mod survivors;
 
@@ -21,10 +22,12 @@ use membership_base::Instant;
 use crate::activity::Activity;
 use crate::started::{Started, StartedWith, finds};
 use crate::{
-    Effect, Input, Operation, Outcome, RecurringKey, RecurringTable, Report, RunId, Status, code,
+    Agent, Effect, Input, Operation, Outcome, RecurringKey, RecurringTable, Report, RunId, Status,
+    code,
 };
 
 use emergency_stop::EmergencyStop;
+use forced_stop::TimedOutStop;
 use retries::Retries;
 use survivors::Survivors;
 
@@ -63,6 +66,8 @@ pub(crate) struct Job {
     /// A probe whose parameters differ from the start parameters. Its result counts only if it finds the
     /// resource running; otherwise it is repeated with the start parameters.
     tentative: bool,
+    /// Set if this is a forced stop.
+    timed_out_stop: Option<TimedOutStop>,
 }
 
 /// One run of an agent.
@@ -226,6 +231,11 @@ impl Executor {
         self.started.iter().next().is_some() || self.pending().next().is_some()
     }
 
+    /// Whether a resource of this agent has been started here, and not stopped.
+    pub fn has_started(&self, agent: &Agent) -> bool {
+        self.started.iter().any(|(_, with)| with.agent == *agent)
+    }
+
     /// Like [`Executor::runs_anything`], but ignores agents that cannot make a resource active, such as probes.
     pub fn holds_resources(&self) -> bool {
         self.started.iter().next().is_some() || self.pending().any(Operation::may_activate)
@@ -316,6 +326,7 @@ impl Executor {
             queued_at: now,
             not_before,
             tentative: false,
+            timed_out_stop: None,
         });
     }
 
@@ -511,11 +522,16 @@ impl Executor {
 
         self.runs += 1;
         let run = RunId(self.runs);
-        let operation = job.operation.clone();
+        let operation = job.call();
         self.activity.begins(&operation);
+
+        let mut limit = Duration::from_millis(operation.timeout_ms.max(1)) + self.network_delay;
+        if self.is_remote {
+            limit += operation.forced_stop_time();
+        }
         queue.current = Some(Run {
             id: run,
-            deadline: now + Duration::from_millis(operation.timeout_ms.max(1)) + self.network_delay,
+            deadline: now + limit,
             job,
             started: now,
             extension: Duration::ZERO,
@@ -564,6 +580,14 @@ impl Executor {
                 Outcome { output, ..Outcome::broken(Status::TimedOut, code::ERROR, reason) }
             }
         };
+        if self.force_stop(&run, &outcome) {
+            return;
+        }
+
+        let (started, outcome) = match &run.job.timed_out_stop {
+            Some(stop) => (stop.started(), stop.outcome(&outcome)),
+            None => (run.started, outcome),
+        };
         let outcome = self.record_outcome(&run, outcome);
 
         // The result of a cancelled operation is no longer wanted.
@@ -580,9 +604,9 @@ impl Executor {
             operation,
             call,
             outcome,
-            started: run.started,
-            ran: now - run.started,
-            queued: run.started - queued_at,
+            started,
+            ran: now - started,
+            queued: started - queued_at,
         };
         if report.operation.interval_ms > 0 {
             self.report_recurring(now, report, run.abandoned.is_some());
@@ -687,7 +711,6 @@ fn recurring_key(operation: &Operation) -> RecurringKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Agent;
 
     fn at(ms: u64) -> Instant {
         Instant(ms * 1_000_000)

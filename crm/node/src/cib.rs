@@ -40,6 +40,11 @@ pub(crate) fn internal(client: &str) -> Requester {
     }
 }
 
+/// The typed view of the whole CIB, which is slow to build.
+pub(crate) fn model(cib: &cib_xml::Doc, now: cib_model::Time) -> cib_model::Model {
+    cib_model::Model::from_doc(&std::sync::Arc::new(cib.clone()), now)
+}
+
 /// Converts changed attributes to CIB updates.
 pub(crate) fn attribute_updates(
     written: Vec<Written>,
@@ -187,7 +192,6 @@ pub(crate) fn controller_options(options: &cib_model::Options) -> Options {
         dc_deadtime_ms: ms("dc-deadtime"),
         recheck_ms: ms("cluster-recheck-interval"),
         fencing_timeout_ms: ms("fencing-timeout"),
-        shutdown_escalation_ms: ms("shutdown-escalation"),
         cluster_delay_ms: ms("cluster-delay"),
         fence_limit: fence_limit.unwrap_or(0),
         fence_limit_interval_ms: ms("fence-limit-interval"),

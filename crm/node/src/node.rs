@@ -53,6 +53,7 @@ mod restarts;
 mod saved_attributes;
 mod sbd;
 mod self_fence;
+mod service_timeouts;
 mod shared_disks;
 mod silences;
 mod splits;
@@ -188,6 +189,7 @@ pub struct Node {
 
     // The configuration, and planned changes to it.
     config_cache: ConfigCache,
+    declared_timeouts: service_timeouts::DeclaredTimeouts,
     /// The unsupported configuration items that have been logged.
     unsupported: Vec<String>,
     /// The change that is rolled back unless it is confirmed in time.
@@ -299,6 +301,7 @@ impl Node {
             own_messages: OwnMessages::default(),
             plan_request: PlanRequest::default(),
             config_cache: ConfigCache::default(),
+            declared_timeouts: BTreeMap::new(),
             sync_unreported: false,
             unsupported: Vec::new(),
             unconfirmed: unconfirmed::Waiting::default(),
@@ -409,11 +412,12 @@ impl Node {
                 self.executor.handle(now, crm_executor::Input::HeldUp { resource, time });
             }
             Input::Metadata { agent, text } => {
-                self.controller.handle(now, crm_controller::Input::Metadata { agent, text });
+                let node = self.name().to_owned();
+                self.note_metadata(now, &node, agent, text);
             }
             Input::RemoteMetadata { node, agent, text } => {
                 self.remotes.note_metadata(&node, &agent, &text);
-                self.controller.handle(now, crm_controller::Input::Metadata { agent, text });
+                self.note_metadata(now, &node, agent, text);
             }
             Input::RemoteFinished { node, run, outcome } => {
                 self.remotes.handle(now, &node, crm_executor::Input::Finished { run, outcome });
@@ -498,6 +502,11 @@ impl Node {
             .handle(now, crm_controller::Input::Planned { plan, result, input: input_file });
     }
 
+    fn begin_to_leave(&mut self, now: Instant) {
+        let limit = self.shutdown_limit(now);
+        self.controller.handle(now, crm_controller::Input::Shutdown { limit });
+    }
+
     /// Begins a graceful shutdown. A vote-only node has no resources to stop, so it exits at once.
     fn shut_down(&mut self, now: Instant) {
         if self.only_votes() {
@@ -506,7 +515,7 @@ impl Node {
             if let Some(checker) = &mut self.readiness {
                 checker.flush_starts(now);
             }
-            self.controller.handle(now, crm_controller::Input::Shutdown);
+            self.begin_to_leave(now);
         }
     }
 

@@ -21,6 +21,8 @@ use crate::step::{Action, Age, Cause, Failure, Step};
 const RECORD_AGE_MAX_S: i64 = 3600;
 /// The record of a long step is written again at this age, so that the next DC does not take it for outdated.
 const RENEWAL_AGE_S: i64 = 600;
+/// The most time that stops can add to one wait. Each stop has its timeout, but a resource may be stopped again and again.
+const STOPS_MAX: Duration = Duration::from_secs(86_400);
 /// Maximum length of the reason for a failure, in characters. It may quote servers and agents.
 const REASON_MAX: usize = 2000;
 
@@ -33,10 +35,13 @@ pub struct Timer {
     stuck_since: Option<Instant>,
     /// The step whose request this driver has sent.
     requested: usize,
+    /// For how long resources have been stopping during this step, and since when one still is.
+    stopping: (Duration, Option<Instant>),
 }
 
 impl Timer {
-    pub const NEW: Timer = Timer { position: None, stuck_since: None, requested: 0 };
+    pub const NEW: Timer =
+        Timer { position: None, stuck_since: None, requested: 0, stopping: (Duration::ZERO, None) };
 
     /// Call when the request of a record's latest step has been sent.
     pub fn note_request(&mut self, steps: usize) {
@@ -50,10 +55,22 @@ impl Timer {
             _ => {
                 self.position = Some((position, now));
                 self.stuck_since = None;
+                self.stopping = (Duration::ZERO, None);
                 now
             }
         };
         Age { elapsed: now.since(since), is_inherited: self.requested != record.steps }
+    }
+
+    /// The time that this step has spent waiting for stops. A stop cannot be called off, and its service has said
+    /// how long it may take, so that time does not count against the step's limit.
+    fn time_in_stops(&mut self, is_stopping: bool, now: Instant) -> Duration {
+        let (mut total, since) = self.stopping;
+        if let Some(since) = since {
+            total = STOPS_MAX.min(total + now.since(since));
+        }
+        self.stopping = (total, is_stopping.then_some(now));
+        total
     }
 
     fn is_stuck_for(&mut self, limit_s: u64, now: Instant) -> bool {
@@ -134,6 +151,7 @@ fn decide(
     let age = timer.age(record, now);
     let mut next = record.clone();
     let kind = next.intent.work.kind_mut();
+    let waits_for_stops = !kind.limits_stops();
     let step = match &record.failure {
         None => kind.step(seen, age)?,
         Some(_) if kind.is_new() || mutant(Mutant::NoUndo) => Step::Done(String::new()),
@@ -144,7 +162,9 @@ fn decide(
         Step::Done(observed) => Ok(end(record, &observed)),
         Step::Wait { limit_s, failure } => {
             timer.stuck_since = None;
-            if age.elapsed >= Duration::from_secs(limit_s) {
+            let is_stopping = waits_for_stops && seen.stopping().is_some();
+            let waited = age.elapsed.saturating_sub(timer.time_in_stops(is_stopping, now));
+            if waited >= Duration::from_secs(limit_s) {
                 return Err(failure);
             }
             Ok(Decision::Wait)

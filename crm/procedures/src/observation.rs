@@ -87,6 +87,21 @@ impl Observation<'_> {
         !self.is_in_flux && !self.busy.contains(id)
     }
 
+    /// The id of a resource whose stop has begun and not ended, on a node that is present.
+    pub fn stopping(&self) -> Option<&str> {
+        let status = self.facts.cib.root().child("status")?;
+        let is_present = |state: &cib_xml::Node<'_>| {
+            state.attr("uname").is_some_and(|node| !self.facts.is_absent(node))
+        };
+
+        let mut elements =
+            status.children().filter(is_present).flat_map(cib_xml::Node::descendants);
+        let stop = elements.find(|element| {
+            element.attr("op-status") == Some("-1") && element.attr("operation") == Some("stop")
+        })?;
+        stop.parent()?.attr("id")
+    }
+
     pub fn is_idle(&self) -> bool {
         !self.is_in_flux && self.busy.is_empty()
     }

@@ -65,6 +65,11 @@ pub trait Kind {
         false
     }
 
+    /// Whether its time limits include the stops of resources, because the user has chosen them for that.
+    fn limits_stops(&self) -> bool {
+        false
+    }
+
     /// Measurements for the client, by name.
     fn figures(&self) -> BTreeMap<String, u64> {
         BTreeMap::new()

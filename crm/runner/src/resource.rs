@@ -34,6 +34,7 @@ use crate::process::{self, Ended};
 use crate::secrets::Secrets;
 use crate::service_logs::ServiceLogs;
 use crate::sink::Inputs;
+use crate::systemd::timeouts::DescribedUnits;
 use crate::{bundles, fence, lookup, stderr, systemd, tasks};
 
 /// Directory for agent state that must not survive a reboot (`HA_RSCTMP`). Usually created by systemd.
@@ -63,6 +64,7 @@ pub struct Agents {
     inputs: Inputs,
     /// Agents whose metadata was requested, so that each is asked only once.
     described: Arc<Mutex<BTreeSet<Agent>>>,
+    units: DescribedUnits,
     pub secrets: Secrets,
     pub worker: FileWorker,
     pub logs: ServiceLogs,
@@ -82,6 +84,7 @@ impl Agents {
         Ok(Agents {
             devices: Arc::default(),
             exits: ExitWatcher::new(inputs.clone()),
+            units: DescribedUnits::new(inputs.clone()),
             inputs,
             described: Arc::default(),
             secrets,
@@ -96,8 +99,14 @@ impl Agents {
         let agents = self.clone();
         tasks::spawn(async move {
             let agent = operation.agent.clone();
-            let (outcome, metadata) =
-                tokio::join!(agents.run(operation, kill), agents.metadata(&agent));
+            let describes_unit = operation.precedes_use_of_unit();
+            let metadata = async {
+                match describes_unit {
+                    true => agents.units.add(&agent).await,
+                    false => agents.metadata(&agent).await,
+                }
+            };
+            let (outcome, metadata) = tokio::join!(agents.run(operation, kill), metadata);
             if let Some(text) = metadata {
                 agents.inputs.send(Input::Metadata { agent, text }).await;
             }
@@ -189,6 +198,9 @@ impl Agents {
         let exits = &self.exits;
         self.logs.before(&operation, &hidden);
         let outcome = match operation.agent.class.as_str() {
+            _ if operation.agent.may_be_unit() && operation.action == "meta-data" => {
+                describe_unit(&operation.agent).await
+            }
             "ocf" => {
                 let run = self.run_ocf_with_overload_reports(&operation, &hidden, kill);
                 exits.during(&operation, run).await
@@ -587,11 +599,28 @@ fn exit_reason(stderr: &str) -> String {
     common_text::shortened(reason, cib_model::EXIT_REASON_MAX).into_owned()
 }
 
+/// Answers the member that is connected to this remote node.
+async fn describe_unit(agent: &Agent) -> Outcome {
+    match systemd::timeouts::metadata(agent).await {
+        Some(output) => Outcome { output, ..Outcome::done(code::OK) },
+        None => Outcome::done(code::UNIMPLEMENTED),
+    }
+}
+
 async fn run_lsb(
     operation: &Operation,
     secrets: &[String],
     kill: oneshot::Receiver<()>,
 ) -> Outcome {
+    // Only a unit tells which processes belong to an init script.
+    if operation.is_forced_stop() {
+        if systemd::does_work_of_script(&operation.agent.name).await {
+            return systemd::run(operation, kill).await;
+        }
+        let reason = "the processes of its init script are not known";
+        return Outcome::broken(Status::Done, code::ERROR, reason);
+    }
+
     let name = &operation.agent.name;
     let action = if operation.action == "monitor" { "status" } else { operation.action.as_str() };
     let mut command = Command::new(Path::new("/etc/init.d").join(name));

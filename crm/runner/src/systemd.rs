@@ -12,10 +12,13 @@
 
 mod bus;
 mod jobs;
+mod leftovers;
 pub(crate) mod needs;
 mod protocol;
 mod reconnect;
+mod service;
 mod signals;
+pub(crate) mod timeouts;
 mod unit;
 
 use std::io;
@@ -41,6 +44,8 @@ const DROP_IN: &str = "50-systole.conf";
 const PACEMAKER_DROP_IN: &str = "50-pacemaker.conf";
 /// The units of the daemon. Those with Pacemaker's names follow them.
 const DAEMON_UNITS: [&str; 2] = ["systole.service", "systole-remote.service"];
+/// The name of the action for [`Operation::is_forced_stop`].
+const FORCED_STOP: &str = "forced-stop";
 /// The pause of a watch that has lost its connection.
 const WATCH_PAUSE: Duration = Duration::from_millis(500);
 /// Polling interval for a unit in a transitional state.
@@ -48,8 +53,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A service that fails within this time after its start job has failed to start.
 const SETTLE: Duration = Duration::from_millis(100);
 
-/// Executes `operation` on a unit. A kill only cancels the wait: the unit's processes belong to systemd,
-/// whose own timeouts apply.
+/// Executes `operation` on a unit. `kill` only cancels the wait: the unit's processes end with a forced stop.
 pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> Outcome {
     let (action, unit) = (operation.action.as_str(), unit_name(&operation.agent.name));
     if unit.contains('/') {
@@ -62,6 +66,8 @@ pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> O
             format!("this node is not running systemd, so {unit} is not available"),
         );
     }
+
+    let action = if operation.is_forced_stop() { FORCED_STOP } else { action };
 
     // Give up just before the timeout, which would hide the reason.
     let timeout = Duration::from_millis(operation.timeout_ms);
@@ -79,10 +85,13 @@ pub(crate) async fn run(operation: &Operation, kill: oneshot::Receiver<()>) -> O
 
 /// Kills all processes of a unit.
 pub(crate) async fn kill(agent: &str) -> zbus::Result<()> {
-    let unit = Unit::load(&unit_name(agent)).await?;
-    let arguments = (unit.name.clone(), "all", nix::libc::SIGKILL);
-    unit.bus.call(protocol::MANAGER_PATH, protocol::MANAGER, "KillUnit", arguments).await?;
-    Ok(())
+    Unit::load(&unit_name(agent)).await?.kill().await
+}
+
+/// Whether an init script has passed its work to a unit, which has not ended cleanly.
+pub(crate) async fn does_work_of_script(script: &str) -> bool {
+    let state = async { Unit::load(&unit_name(script)).await?.active_state().await };
+    Path::new(BOOTED).exists() && state.await.is_ok_and(|state| state != "inactive")
 }
 
 /// The reason why systemd would refuse to start a unit, if any.
@@ -138,6 +147,7 @@ async fn execute_action(action: &str, name: &str) -> zbus::Result<Outcome> {
     match action {
         "start" => start(&unit).await,
         "stop" => stop(&unit).await,
+        FORCED_STOP => leftovers::force_stop(&unit).await,
         "monitor" => monitor(&unit).await,
         _ => Ok(Outcome::done(code::UNIMPLEMENTED)),
     }
@@ -182,11 +192,12 @@ async fn stop(unit: &Unit) -> zbus::Result<Outcome> {
         warn!("systemd may still apply the cluster's drop-in to {name}: {error}");
     }
 
+    let was_down = unit.activity().await? == Activity::Down;
     let result = jobs::run(unit, "stop").await?;
     if !is_success(&result) {
         return Ok(failed(format!("{name} did not stop (job {result}); {}", journal(name))));
     }
-    Ok(Outcome::done(code::OK))
+    leftovers::after_stop(unit, was_down).await
 }
 
 fn is_success(job_result: &str) -> bool {

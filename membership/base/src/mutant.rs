@@ -55,6 +55,10 @@ mutants! {
     RepairInSplit = "repair-in-split",
     /// Nobody tracks a migration with a remote node at either end.
     UntrackedMigration = "untracked-migration",
+    /// Every operation without a configured timeout gets 20 s.
+    NoServiceTimeouts = "no-service-timeouts",
+    /// A unit whose stop has timed out is not killed.
+    NoForcedStop = "no-forced-stop",
     /// A BMC's "off" reading ends the whole wait for a node that fences first.
     ReadingEndsRace = "reading-ends-race",
     /// A check of a BMC is killed before a fence, although its agent does not log out.

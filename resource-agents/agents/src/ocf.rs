@@ -174,6 +174,11 @@ impl Context {
         Duration::from_millis(milliseconds)
     }
 
+    /// Whether an earlier stop has timed out, so that this one is to kill at once.
+    pub fn is_forced_stop(&self) -> bool {
+        self.variable(&format!("OCF_RESKEY_{}", cib_model::container::FORCED_STOP)).is_some()
+    }
+
     /// How thorough `validate-all` and `monitor` should be (`OCF_CHECK_LEVEL`).
     pub fn check_level(&self) -> u32 {
         self.variable("OCF_CHECK_LEVEL").and_then(|text| text.parse().ok()).unwrap_or(0)

@@ -58,7 +58,7 @@ pub(crate) const METADATA: Metadata = Metadata {
     ],
     actions: &[
         Action::new("start", 20),
-        Action::new("stop", 30),
+        Action::new("stop", 20),
         Action::monitor(20, 10, None),
         Action::new("reload-agent", 20),
         Action::new("validate-all", 20),
@@ -221,7 +221,9 @@ fn stop(context: &Context, state: &StateFile) -> Result<(), Failure> {
 /// Returns once no process of the program is left.
 fn end(context: &Context, mut program: Program) -> Result<(), Failure> {
     let grace_s = context.parsed_or_default::<u64>("stop_timeout").unwrap_or(STOP_TIMEOUT_S);
-    let grace = Duration::from_secs(grace_s).min(context.timeout() / 10 * 9);
+    let available =
+        if context.is_forced_stop() { Duration::ZERO } else { context.timeout() / 10 * 9 };
+    let grace = Duration::from_secs(grace_s).min(available);
     let begun = Instant::now();
 
     let mut left = program.living()?;

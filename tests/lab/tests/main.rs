@@ -84,6 +84,7 @@ mod storm;
 mod systemd;
 mod systemd_shutdown;
 mod takeover;
+mod timeouts;
 mod tools;
 mod traces;
 mod verbs;

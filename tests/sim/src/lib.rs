@@ -45,15 +45,15 @@ pub use world::{
     forgetful_node, incompatible_release, late_return, one_stop_fails_everywhere, past, play,
     play_recorded, preferences, procedure_pairs, refused_everywhere, remote_life, rolling_update,
     rolling_upgrade, run, run_with_readiness, short_disturbances, short_outages, sites, slow_start,
-    splits, switch_outage, two_nodes_apart, upgrade_from_previous, verdicts, volume_splits,
-    volumes,
+    slow_stops, splits, switch_outage, two_nodes_apart, upgrade_from_previous, verdicts,
+    volume_splits, volumes,
 };
 
 /// A run with predefined events.
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 27] = [
+pub const SCRIPTS: [(&str, Script); 28] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -73,6 +73,7 @@ pub const SCRIPTS: [(&str, Script); 27] = [
     ("forecasts", forecasts),
     ("splits", splits),
     ("remote-life", remote_life),
+    ("slow-stops", slow_stops),
     ("short-disturbances", short_disturbances),
     ("verdicts", verdicts),
     ("volumes", volumes),

@@ -218,6 +218,7 @@ fn hunts(options: &Options, mutant: Mutant) -> Vec<Job> {
         Mutant::NoClaims | Mutant::NoUndo => Some("procedures"),
         Mutant::FenceDuringRepair | Mutant::RepairInSplit => Some("bad-storage"),
         Mutant::UntrackedMigration => Some("remote-life"),
+        Mutant::NoServiceTimeouts | Mutant::NoForcedStop => Some("slow-stops"),
         Mutant::WrongCleanup | Mutant::WrongResumption => Some("past"),
         Mutant::ForecastPoweredBmc
         | Mutant::ForecastWithoutRace

@@ -42,6 +42,7 @@ mod scenario;
 mod script;
 mod secrets;
 mod sites;
+mod slow_stops;
 mod surroundings;
 mod updates;
 mod volumes;
@@ -92,6 +93,7 @@ pub use script::{
     all_stops_fail, cut_off_migration, fence_that_does_nothing, one_stop_fails_everywhere,
     refused_everywhere, short_outages, slow_start, two_nodes_apart,
 };
+pub use slow_stops::slow_stops;
 use surroundings::Surroundings;
 pub use updates::rolling_update;
 pub use volumes::{volume_splits, volumes};
@@ -231,6 +233,7 @@ struct World {
     array: array::Array,
     /// Whether the current event follows from a message delivered now.
     delivering: bool,
+    unit: slow_stops::Unit,
     /// Fixed durations of agents, by resource and action.
     durations: BTreeMap<(String, String), Duration>,
     /// Fixed results of agents, by resource and action. These agents have no effect.
@@ -407,6 +410,7 @@ impl World {
             once_dead_bmcs: BTreeSet::new(),
             array: array::Array::default(),
             delivering: false,
+            unit: slow_stops::Unit::default(),
             durations: BTreeMap::new(),
             answers: BTreeMap::new(),
             hooks: procedures::AgentHooks::default(),

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use cib_model::{Model, OpDef, ResourceDef, Role, capabilities, eq_ci, parse_ms, timeout_ms};
+use cib_model::{Model, OpDef, ResourceDef, Role, capabilities, eq_ci, parse_ms};
 use common_text::command;
 use crm_service::{Code, Remedy};
 
-use super::resources::{Resource, Resources, pairs, value};
+use super::resources::{Resource, Resources, pairs};
 use super::{Finding, Input, doubtful, impossible, settings};
 
 /// Actions that the scheduler refuses to repeat.
@@ -154,14 +154,11 @@ fn monitors(resource: &Resource<'_>, found: &mut Vec<Finding>) {
 /// Start timeouts that are shorter than a recorded start.
 pub(super) fn short_start_timeouts(input: &Input<'_>) -> Vec<Finding> {
     let model = input.model();
-    let default = value(&model.op_defaults, "timeout");
     let longest = longest_starts(model);
 
     let mut found = Vec::new();
     for def in super::primitives(&model.resources) {
-        let start = def.ops.iter().find(|op| &*op.name == "start");
-        let own = start.and_then(|op| op.timeout.as_deref().or(value(&op.meta, "timeout")));
-        let timeout = i64::from(timeout_ms(own.or(default)));
+        let timeout = i64::from(model.timeout(def, "start", 0).ms);
         let Some(taken) = longest.get(&*def.id).filter(|taken| **taken > timeout) else { continue };
 
         let what = format!(

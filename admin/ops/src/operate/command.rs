@@ -247,7 +247,7 @@ impl Command {
         }
     }
 
-    /// Executes or previews the command. A restart waits up to `stop_timeout` for the stop.
+    /// Executes or previews the command. A restart waits up to `stop_timeout` for the stop of an ordinary service.
     ///
     /// # Errors
     /// If the command is invalid, or as [`Transaction::apply`].
@@ -259,8 +259,9 @@ impl Command {
     ) -> anyhow::Result<Changed> {
         match self {
             Command::Resource(id, ResourceAction::Restart) if !transaction.dry_run => {
-                transaction.read(cluster)?;
-                resource::restart(cluster, id, stop_timeout, transaction.policy)?;
+                let timeout =
+                    crate::shared::waits::for_services(&transaction.read(cluster)?, stop_timeout);
+                resource::restart(cluster, id, timeout, transaction.policy)?;
                 let version = version(&transaction.read_any_version(cluster)?);
                 Ok(Changed { applied: true, version, ..Changed::default() })
             }

@@ -125,11 +125,13 @@ pub fn plan(cluster: &mut Cluster, new: &New, force: bool) -> anyhow::Result<Pla
     }
 
     let (first, pending) = nodes.split_first().context("the cluster has no node to reboot")?;
+    let ordinary = std::time::Duration::from_secs(TIMEOUT_S.into());
+    let default_s = crate::shared::waits::for_services(&facts.cib, ordinary).as_secs();
     let reboot = Reboot {
         id: now_ms(),
         node: first.clone(),
         pending: pending.to_vec(),
-        timeout_s: new.timeout_s.unwrap_or(TIMEOUT_S).into(),
+        timeout_s: new.timeout_s.map_or(default_s, u64::from),
         is_forced: force,
         baseline: seen.redundancy.clone(),
         ..Reboot::default()

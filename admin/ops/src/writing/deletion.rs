@@ -20,12 +20,13 @@ use crm_scheduler::DELETING;
 use crm_scheduler::overview::{Overview, RscView};
 
 use crate::shared::edit::{KINDS, after};
+use crate::shared::waits;
 use crate::state::node;
 use crate::state::status::{primitives, view_of};
 use crate::writing::disruption;
 use crate::{Cluster, ErrorKind};
 
-/// Timeout for the stops. The stop requests expire after it, even if the command is killed.
+/// Timeout for the stops of ordinary services. The stop requests expire after it, even if the command is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum interval between checks for whether the resources have stopped.
 const POLL: Duration = Duration::from_millis(500);
@@ -64,7 +65,8 @@ impl Stops {
         if ids.is_subset(&self.0) {
             return Ok(false);
         }
-        let until = Date::now().epoch().saturating_add_unsigned(STOP_TIMEOUT.as_secs());
+        let timeout = waits::for_services(before, STOP_TIMEOUT);
+        let until = Date::now().epoch().saturating_add_unsigned(timeout.as_secs());
         let updates = updates(&ids, &Change::Set(until.to_string()));
         let info = cluster.info()?;
         if let Ok(recorded) = node::recorded(before, &info, &info.name, &updates) {
@@ -76,7 +78,7 @@ impl Stops {
             return Ok(false);
         }
         self.0.extend(ids.iter().cloned());
-        let cib = wait_until_stopped(cluster, &ids)?;
+        let cib = wait_until_stopped(cluster, &ids, timeout)?;
         ensure_stoppable(&cib, &view_of(cib.clone()), &deleted)?;
         Ok(true)
     }
@@ -198,7 +200,11 @@ fn ensure_stoppable(cib: &Doc, view: &Overview, deleted: &[Node<'_>]) -> anyhow:
 }
 
 /// Also returns if the cluster does not stop them.
-fn wait_until_stopped(cluster: &mut Cluster, ids: &BTreeSet<String>) -> anyhow::Result<Doc> {
+fn wait_until_stopped(
+    cluster: &mut Cluster,
+    ids: &BTreeSet<String>,
+    timeout: Duration,
+) -> anyhow::Result<Doc> {
     let since = Instant::now();
     loop {
         let idle = cluster.await_idle(POLL)?;
@@ -206,10 +212,10 @@ fn wait_until_stopped(cluster: &mut Cluster, ids: &BTreeSet<String>) -> anyhow::
         let view = view_of(cib.clone());
         let mut running = ids.iter().filter(|id| is_running(&view, id));
         let (Some(id), Idle::Busy(why)) = (running.next(), idle) else { return Ok(cib) };
-        if since.elapsed() + 2 * POLL >= STOP_TIMEOUT {
+        if since.elapsed() + 2 * POLL >= timeout {
             let reason = format!(
                 "nothing was deleted: {id} did not stop within {} s ({why}); stop it with {} first, or use --force",
-                STOP_TIMEOUT.as_secs(),
+                timeout.as_secs(),
                 command!("systole resource disable {} --wait=SECONDS", id)
             );
             return Err(ErrorKind::Timeout.error(reason));

@@ -13,7 +13,6 @@ use cib_model::ResourceKind;
 use common_text::{escaped, shortened};
 use crm_executor::Status;
 use crm_executor::environment::EXIT_REASON_PREFIX;
-use crm_scheduler::overview::RscView;
 
 use super::{CommandContext, agent_name, usage};
 use crate::args::ParsedArgs;
@@ -70,11 +69,6 @@ fn target(command: &str, work: &CommandContext<'_>) -> Result<usize, ToolError> 
     Err(ToolError::new(exit::UNIMPLEMENTED, text))
 }
 
-/// An action's configured timeout: the operation's own, or the default.
-fn configured_timeout(work: &CommandContext<'_>, rsc: &RscView, action: &str) -> Option<String> {
-    admin_base::timeouts::configured(&work.cluster.model, &rsc.def, action, 0)
-}
-
 fn timeout(text: Option<&str>) -> Duration {
     Duration::from_millis(cib_model::timeout_ms(text).unsigned_abs().into())
 }
@@ -114,7 +108,7 @@ pub(super) fn configured(
     let at = target(command, work)?;
     let rsc = work.cluster.rsc(at);
     let node = work.node_name().unwrap_or_else(admin_base::nvattrs::local_node);
-    let configured = configured_timeout(work, rsc, action(command));
+    let in_effect = work.cluster.model.timeout(&rsc.def, action(command), 0).duration();
     let text = |value: &Option<cib_model::Str>| value.as_ref().map(|v| v.to_string());
     let call = Call {
         resource: Some(agent_name(rsc).to_owned()),
@@ -127,7 +121,7 @@ pub(super) fn configured(
         node,
         overrides: overrides(command, work.given)?,
         check_level: check_level(command, work.given)?,
-        timeout: timeout(work.given.get("timeout").or(configured.as_deref())),
+        timeout: work.given.get("timeout").map_or(in_effect, |text| timeout(Some(text))),
     };
     call.run(command, out)
 }

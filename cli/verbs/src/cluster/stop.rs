@@ -18,8 +18,8 @@ use nix::unistd::{Pid, Uid, User};
 use crate::session::Session;
 use crate::{note, print_done};
 
-/// The default of `--wait`, in seconds: longer than the default of `shutdown-escalation`.
-const TIMEOUT_S: &str = "1800";
+/// The default wait for ordinary services: longer than the default of `shutdown-escalation`.
+const TIMEOUT: Duration = Duration::from_secs(1800);
 /// How long `--no-wait` checks whether the shutdown is blocked.
 const DECISION_TIME: Duration = Duration::from_secs(1);
 /// How often a stop that takes long says which fence it waits for. Long enough that an ordinary
@@ -29,10 +29,10 @@ const POLL: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Time to wait for the node to stop; on timeout, the exit status is 124
+    /// Time to wait for the node to stop: by default 1800, and more if a service needs it. On timeout, the exit
+    /// status is 124
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true)]
-    #[arg(default_value = TIMEOUT_S, default_missing_value = TIMEOUT_S)]
-    wait: u64,
+    wait: Option<Option<u64>>,
     /// Return as soon as the shutdown has begun
     #[arg(long, conflicts_with = "wait")]
     no_wait: bool,
@@ -44,10 +44,15 @@ pub(crate) struct Args {
 /// Stops the session's daemon, which listens on `socket`.
 pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::Result<()> {
     let daemon = Daemon::at(socket);
+    let mut default_wait = TIMEOUT;
     // A timeout would break the connection, and the node must still be able to leave.
     if let Ok(mut other) = Session::connect(session.json) {
         admin_ops::operate::objections::ensure_none_outlast_the_stop(&mut other)?;
+        default_wait = other.wait_for_services(TIMEOUT).unwrap_or(TIMEOUT);
     }
+    let wait = args.wait.flatten().unwrap_or(default_wait.as_secs());
+    let args = &Args { wait: Some(Some(wait)), ..*args };
+
     let has_begun = if args.all {
         for name in stop_all(session)? {
             session.warn(&format!("{name} is not a member, so this command does not stop it"));
@@ -68,6 +73,7 @@ pub(super) fn run(session: &mut Session, args: &Args, socket: &Path) -> anyhow::
 /// warning, if that daemon cannot pass the request on.
 pub(super) fn try_to_stop_all(session: &mut Session, timeout: Duration) -> anyhow::Result<bool> {
     let daemon = Daemon::at(&crm_ipc::socket_path());
+    let timeout = session.wait_for_services(timeout).unwrap_or(timeout);
     session.force = true;
     if let Err(error) = stop_all(session) {
         session.warn(&format!("this node cannot stop the other members: {error:#}"));
@@ -76,7 +82,7 @@ pub(super) fn try_to_stop_all(session: &mut Session, timeout: Duration) -> anyho
 
     // An idle node may have left already.
     let _ = session.ask(Request::Shutdown);
-    let args = Args { wait: timeout.as_secs(), no_wait: false, all: true };
+    let args = Args { wait: Some(Some(timeout.as_secs())), no_wait: false, all: true };
     wait_for_exit(session, &args, &daemon)?;
     Ok(true)
 }
@@ -139,7 +145,8 @@ fn request_and_wait(
 fn wait_for_exit(session: &mut Session, args: &Args, daemon: &Daemon) -> anyhow::Result<()> {
     let name = local_node_name();
     let began = Instant::now();
-    let timeout = if args.no_wait { DECISION_TIME } else { Duration::from_secs(args.wait) };
+    let wait_s = args.wait.flatten().unwrap_or(TIMEOUT.as_secs());
+    let timeout = if args.no_wait { DECISION_TIME } else { Duration::from_secs(wait_s) };
     let mut obstacle = None;
     let mut look_at = LOOK_INTERVAL;
     while daemon.is_running() {
@@ -161,7 +168,7 @@ fn wait_for_exit(session: &mut Session, args: &Args, daemon: &Daemon) -> anyhow:
         } else if is_late {
             let why = obstacle.unwrap_or_else(|| "see 'systole status'".to_owned());
             let reason =
-                format!("{name} did not stop within {} s and is still trying: {why}", args.wait);
+                format!("{name} did not stop within {wait_s} s and is still trying: {why}");
             return Err(refusal(exit::TIMEOUT, reason));
         }
         std::thread::sleep(POLL);
@@ -265,7 +272,7 @@ mod tests {
             tool.write_all(&encode(&crm_api::Response::Done).unwrap()).unwrap();
             decode::<Request>(&body).unwrap()
         });
-        let args = Args { wait, no_wait, all: false };
+        let args = Args { wait: Some(Some(wait)), no_wait, all: false };
         let result = request_and_wait(&mut session, &args, &Daemon::at(&path), false);
         assert_eq!(daemon.join().unwrap(), Request::Shutdown);
         result

@@ -52,13 +52,31 @@ pub(super) fn list(session: &mut Session) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Prints a resource as text with its state on a terminal, and otherwise as XML.
+/// Prints a resource with its timeouts: as text with its state on a terminal, and otherwise as XML.
 pub(super) fn one(session: &mut Session, id: &str) -> anyhow::Result<()> {
+    let cib = session.cib()?;
+    let timeouts = super::timeouts::of(&cib, id)?;
+    if session.json {
+        let mut element = crate::cib::as_json(find(&cib, id)?);
+        element["timeouts"] = serde_json::to_value(timeouts)?;
+        print_json(&element);
+        return Ok(());
+    }
+
+    let timeouts = super::timeouts::text(&timeouts);
     if !std::io::stdout().is_terminal() {
-        return session.print_configuration(false, |cib| Ok(find(cib, id)?.to_xml(Style::Pretty)));
+        session.print_configuration(false, |cib| Ok(find(cib, id)?.to_xml(Style::Pretty)))?;
+        if let Some(text) = timeouts {
+            // An id may contain two hyphens in a row, but a comment may not.
+            outln!("<!-- {}\n-->", text.replace("--", "-\u{2010}"));
+        }
+        return Ok(());
     }
 
     session.print_configuration(false, |cib| Ok(text::of_resource(find(cib, id)?)))?;
+    if let Some(text) = timeouts {
+        outln!("\n{text}");
+    }
     if let Some(status) = listing::status_for_terminal(session)
         && let Some(resource) = listing::find(&status.resources, id)
     {

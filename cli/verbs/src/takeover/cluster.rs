@@ -221,6 +221,17 @@ pub(super) fn change_record(verb: &str, record: &Record) -> anyhow::Result<()> {
     output(&mut cibadmin, &record.to_doc().to_compact_xml()).map(drop)
 }
 
+/// Writes the timeouts that come from the services into the configuration, because Pacemaker would allow each of
+/// them 20 s. Returns how many there were.
+pub(super) fn write_timeouts(cib: &Doc) -> anyhow::Result<usize> {
+    let edits = admin_base::timeouts::for_pacemaker(&model(cib));
+    for edit in &edits {
+        let mut cibadmin = command("cibadmin", &["--modify", "--scope=resources", "--xml-pipe"]);
+        output(&mut cibadmin, &edit.to_compact_xml())?;
+    }
+    Ok(edits.len())
+}
+
 pub(super) fn restore(Attribute { node, name, value }: &Attribute) -> anyhow::Result<()> {
     let args = [format!("--node={node}"), format!("--name={name}"), format!("--update={value}")];
     output(command("attrd_updater", &[]).args(args), "").map(drop)

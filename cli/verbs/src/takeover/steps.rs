@@ -40,6 +40,14 @@ impl Switch {
         fetched.context("the packages are not available")?;
         let cib = Live::query()?.cib;
         progress!(self.json, "Saved a backup in {}.", files::back_up(&cib.to_compact_xml())?);
+
+        if self.target == Stack::Pacemaker {
+            let count = cluster::write_timeouts(&cib).context("the timeouts cannot be written")?;
+            if count > 0 {
+                progress!(self.json, "Wrote {count} timeouts of services into the configuration.");
+            }
+        }
+
         let earlier = files::at_boot()?.filter(|_| cluster::is_ready(&cib));
         files::set_at_boot(earlier.or_else(|| Some(old.starts_at_boot())))
     }

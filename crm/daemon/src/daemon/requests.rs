@@ -5,11 +5,9 @@ use crm_api::{Request, Response, exit};
 use crm_node::{Authorization, Input};
 use membership_conf::CmapEntry;
 use membership_transport as transport;
-use sd_notify::NotifyState;
 use tokio::sync::mpsc;
 
 use super::Daemon;
-use crate::heartbeat::notify_manager;
 use crate::ipc::{self, failed, reply};
 use crate::self_fence::sbd::Disks;
 use crate::statistics;
@@ -67,7 +65,7 @@ impl Daemon {
         }
         // From here on, a start by the service manager waits until the daemon has left.
         if request == Request::Shutdown {
-            notify_manager(NotifyState::Stopping);
+            self.announce_stop();
         }
         self.client_count += 1;
         self.clients.insert(self.client_count, answer);

@@ -357,8 +357,13 @@ impl Link {
         }
 
         let agent = operation.agent.clone();
-        if agent.class == "ocf" && self.described.insert(agent.clone()) {
-            self.describing.insert(agent.clone());
+        let needs_metadata = match agent.class.as_str() {
+            "ocf" => self.described.insert(agent.clone()),
+            // Pacemaker's daemon would pass the request on to an init script.
+            "systemd" => operation.precedes_use_of_unit(),
+            _ => operation.precedes_use_of_unit() && self.is_systole(),
+        };
+        if needs_metadata && self.describing.insert(agent.clone()) {
             // Use a separate resource, so that the operation is not queued behind this call.
             let execution = Execution {
                 resource: format!("meta-data.{agent}"),

@@ -187,6 +187,7 @@ impl Node {
         }
         if change.config_changed {
             self.forget_starts_of_deleted(now);
+            self.withdraw_timeouts_of_deleted();
         }
 
         let impact = self.impact_of(&change);
@@ -292,6 +293,7 @@ impl Node {
             E::Broadcast(message) => self.send(Message::Attributes(message)),
             E::Write(written) => {
                 self.alert_attributes(now, &written);
+                self.replan_for_timeouts(now, &written);
                 let updates = cib::attribute_updates(written, &self.setup.nodes);
                 let operation = Operation::record(&updates);
                 let who = cib::internal(cib::ATTRIBUTES);
@@ -535,12 +537,16 @@ impl Node {
             }
             E::Execute(input) => {
                 let mut input = self.complete_probe(now, None, input);
+                self.renew_timeouts(None, &input);
+                self.note_failure_policy(now, &mut input);
                 self.slow_down_crash_loop(now, None, &mut input);
                 self.remotes.note_result_timeout(&input, self.setup.grace_period);
                 self.executor.handle(now, input);
             }
             E::ExecuteRemotely { node, input } => {
                 let mut input = self.complete_probe(now, Some(&node), input);
+                self.renew_timeouts(Some(&node), &input);
+                self.note_failure_policy(now, &mut input);
                 self.slow_down_crash_loop(now, Some(&node), &mut input);
                 self.remotes.handle(now, &node, input);
             }

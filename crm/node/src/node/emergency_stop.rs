@@ -53,7 +53,7 @@ impl Node {
              cluster: check that the disk works and has free space. The restarted daemon waits for space"
         );
         self.log(Level::Error, text);
-        self.controller.handle(now, crm_controller::Input::Shutdown);
+        self.begin_to_leave(now);
     }
 
     /// Handles input during the emergency stop, when only agent results matter.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cib_model::{Attrs, Model, OpDef, ResourceDef, RuleInput, Time, container, timeout_ms};
+use cib_model::{Attrs, Model, OpDef, ResourceDef, RuleInput, Time, container};
 use cib_xml::Doc;
 use crm_executor::{Input, code};
 use membership_base::Instant;
@@ -25,7 +25,7 @@ struct Settings {
 
 impl Timeouts {
     fn read(cib: &Doc, time: Time, action: &str) -> Timeouts {
-        configured(&Model::from_doc(&Arc::new(cib.clone()), time), action)
+        configured(&crate::cib::model(cib, time), action)
     }
 
     fn settings(&self, resource: &str) -> Option<&Settings> {
@@ -111,16 +111,14 @@ fn configured(model: &Model, action: &str) -> Timeouts {
             meta.remove("interval");
             meta
         };
-        let timeout = |op: Option<&OpDef>| {
-            timeout_ms(op.and_then(|op| op.timeout.as_deref()).or(meta_of(op).get("timeout")))
-        };
 
         let ops = || def.ops.iter().filter(|op| *op.name == *action);
-        let longest = ops().map(Some).map(timeout).max().unwrap_or_else(|| timeout(None));
+        let intervals = ops().map(|op| op.interval_ms).chain([0]);
+        let longest = intervals.map(|interval| model.timeout(def, action, interval).ms).max();
         let meta = meta_of(ops().find(|op| op.interval_ms == 0));
         found.insert(
             def.id.to_string(),
-            Settings { timeout_ms: longest.unsigned_abs().into(), meta },
+            Settings { timeout_ms: longest.unwrap_or_default().into(), meta },
         );
     }
     Timeouts(found)

@@ -212,6 +212,10 @@ impl Kind for Restart {
         format!("{}restart of {}", if self.is_rolling { "rolling " } else { "" }, self.resource)
     }
 
+    fn limits_stops(&self) -> bool {
+        true
+    }
+
     fn claims(&self) -> Claims {
         Claims::on_resources([&self.resource])
     }

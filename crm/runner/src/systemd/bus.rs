@@ -1,7 +1,7 @@
 //! The connection to systemd, which all operations and watches of this process share.
 //!
 //! The system bus limits the connections of a user, and the match rules and pending replies of a connection. So
-//! nothing of the bus is taken for each unit: there is one connection with three match rules, and a limited number of
+//! nothing of the bus is taken for each unit: there is one connection with four match rules, and a limited number of
 //! calls at a time.
 //!
 //! Invariant: a [`Bus`] has received every signal since it was opened, or it is lost. It is lost when either side's

@@ -64,7 +64,11 @@ pub(super) async fn run(unit: &Unit, action: &str) -> zbus::Result<String> {
     }
 }
 
-async fn queue(unit: &Unit, action: &str, mode: &'static str) -> zbus::Result<OwnedObjectPath> {
+pub(super) async fn queue(
+    unit: &Unit,
+    action: &str,
+    mode: &'static str,
+) -> zbus::Result<OwnedObjectPath> {
     let method = if action == "start" { "StartUnit" } else { "StopUnit" };
     let reply = unit.bus.call(MANAGER_PATH, MANAGER, method, (unit.name.clone(), mode)).await?;
     reply.body().deserialize()

@@ -10,6 +10,7 @@ use zbus::OwnedVariant;
 
 use super::BOOTED;
 use super::protocol::{Activity, SERVICE, UNIT};
+use super::service::ExecCommand;
 use super::unit::{Unit, property};
 
 /// Where systemd looks for a program that is not given by its path.
@@ -30,8 +31,6 @@ const REQUIRED_MAX: usize = 32;
 
 const MOUNT: &str = "org.freedesktop.systemd1.Mount";
 
-/// An element of `ExecStart`: the program, the arguments, whether a failure is ignored, and the last run.
-type ExecCommand = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
 /// An element of `Conditions`: the setting, whether it is one of several alternatives, whether it is negated, its
 /// value, and the last result.
 type RawCondition = (String, bool, bool, String, i32);

@@ -31,11 +31,12 @@ pub(super) struct Signals {
     job_ends: broadcast::Sender<JobEnd>,
     /// By the object path of the unit.
     watched: Mutex<BTreeMap<String, watch::Sender<()>>>,
+    reloads: watch::Sender<()>,
     is_lost: watch::Sender<bool>,
 }
 
 /// What the bus has to deliver for [`Signals`].
-pub(super) fn match_rules() -> [String; 3] {
+pub(super) fn match_rules() -> [String; 4] {
     let rule = |sender: &str, interface: &str, member: &str| {
         format!("type='signal',sender='{sender}',interface='{interface}',member='{member}'")
     };
@@ -43,6 +44,7 @@ pub(super) fn match_rules() -> [String; 3] {
         format!("{},arg0='{SYSTEMD}'", rule(DBUS, DBUS, "NameOwnerChanged")),
         format!("{},arg0='{UNIT}'", rule(SYSTEMD, PROPERTIES, "PropertiesChanged")),
         rule(SYSTEMD, MANAGER, "JobRemoved"),
+        rule(SYSTEMD, MANAGER, "Reloading"),
     ]
 }
 
@@ -52,6 +54,7 @@ impl Signals {
             systemd: OnceLock::new(),
             job_ends: broadcast::Sender::new(JOB_ENDS_MAX),
             watched: Mutex::default(),
+            reloads: watch::Sender::new(()),
             is_lost: watch::Sender::new(false),
         }
     }
@@ -63,6 +66,11 @@ impl Signals {
     /// The ends of all jobs from now on.
     pub(super) fn job_ends(&self) -> broadcast::Receiver<JobEnd> {
         self.job_ends.subscribe()
+    }
+
+    /// The receiver is notified when systemd begins or ends a reload.
+    pub(super) fn reloads(&self) -> watch::Receiver<()> {
+        self.reloads.subscribe()
     }
 
     /// The receiver is notified whenever the unit may have ceased to be active.
@@ -134,6 +142,7 @@ impl Signals {
                     let _ = self.job_ends.send(JobEnd { job, result });
                 }
             }
+            "Reloading" if is_from_systemd => self.reloads.send_replace(()),
             "PropertiesChanged" if is_from_systemd => {
                 // Each reload causes this signal for every unit. If all watches asked for the state then, their calls
                 // would delay the operations.

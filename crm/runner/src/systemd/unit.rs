@@ -24,7 +24,17 @@ impl Unit {
     }
 
     pub(super) async fn activity(&self) -> zbus::Result<Activity> {
-        Ok(Activity::of(&self.text(UNIT, "ActiveState").await?))
+        Ok(Activity::of(&self.active_state().await?))
+    }
+
+    pub(super) async fn active_state(&self) -> zbus::Result<String> {
+        self.text(UNIT, "ActiveState").await
+    }
+
+    /// Sends SIGKILL to all its processes.
+    pub(super) async fn kill(&self) -> zbus::Result<()> {
+        let arguments = (self.name.clone(), "all", libc::SIGKILL);
+        self.bus.call(MANAGER_PATH, MANAGER, "KillUnit", arguments).await.map(drop)
     }
 
     pub(super) async fn load_state(&self) -> zbus::Result<String> {

@@ -70,6 +70,7 @@ impl World {
         }
         if self.run_drill_client(id, incarnation, run, operation)
             || self.run_recorder((id, incarnation), run, operation)
+            || self.run_unit((id, incarnation), run, operation)
         {
             return;
         }

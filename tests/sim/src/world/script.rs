@@ -215,7 +215,7 @@ pub fn fence_that_does_nothing(scenario: &Scenario, reaction: &str) -> Report {
 
 impl World {
     /// Sends an operator's request without waiting for the reply.
-    fn ask_for(&mut self, at: NodeId, request: Request) {
+    pub(super) fn ask_for(&mut self, at: NodeId, request: Request) {
         self.input(at, Input::Client { id: 0, who: operator(), request });
     }
 

@@ -9,7 +9,8 @@ use admin_ops::syntax::entry;
 use admin_ops::workloads::application::{self, ServiceState};
 use askama::Template;
 use axum::extract::{Path, Query, State as Shared};
-use cib_model::{INFINITY, Model, ResourceDef, exit_status_text, timeout_ms};
+use cib_model::timeouts::Source;
+use cib_model::{INFINITY, Model, ResourceDef, exit_status_text};
 use cib_xml::Node;
 use crm_history::Entry;
 use crm_scheduler::explain::Explanation;
@@ -247,9 +248,13 @@ fn recovery(record: &[Entry], resource: &ResourceDef) -> Option<String> {
 
 /// An operation's effective timeout.
 fn limit(model: &Model, resource: &ResourceDef, action: &str, interval_ms: u32) -> String {
-    let configured = admin_base::timeouts::configured(model, resource, action, interval_ms);
-    let time = duration(timeout_ms(configured.as_deref()).unsigned_abs().into());
-    if configured.is_some() { time } else { format!("{time} (default)") }
+    let timeout = model.timeout(resource, action, interval_ms);
+    let time = duration(timeout.ms.into());
+    match timeout.source {
+        Source::Operation | Source::OperationDefaults => time,
+        Source::Default => format!("{time} (default)"),
+        source => format!("{time} ({})", admin_base::timeouts::origin(source)),
+    }
 }
 
 /// A failed start or stop sets the count to `INFINITY`, which is not a number of failures.

@@ -40,7 +40,9 @@ pub(super) fn stop(context: &Context, config: &Config) -> Result<(), Failure> {
     let stop = Stop { instance, config, kill_timeout: KILL_TIMEOUT.min(context.timeout() / 5) };
 
     stop.thaw(&state);
-    if state.may_have_processes() {
+    if state.may_have_processes() && context.is_forced_stop() {
+        stop.end(Duration::ZERO);
+    } else if state.may_have_processes() {
         // A wait for the engine must not make the stop time out.
         let waited = Duration::from_secs(began.elapsed().as_secs());
         stop.end((context.timeout() * 3 / 4).saturating_sub(waited));

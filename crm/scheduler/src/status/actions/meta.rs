@@ -1,6 +1,6 @@
 //! Configured operations: selects the applicable definition and its meta-attributes.
 
-use cib_model::{Attrs, Role, RuleInput, Time, capabilities, parse_ms, seconds_of_ms, timeout_ms};
+use cib_model::{Attrs, Role, RuleInput, Time, capabilities, parse_ms, seconds_of_ms, timeouts};
 
 use crate::base::{NodeIx, OnFail, RscFlags, RscIx};
 use crate::status::Status;
@@ -95,7 +95,8 @@ impl Status {
                 meta.set("timeout", &timeout);
             }
         }
-        let timeout = timeout_ms(meta.get("timeout"));
+        let timeout = timeouts::configured_ms(meta.get("timeout"))
+            .unwrap_or_else(|| model.service_timeouts.of(&def, name).ms);
         let text = self.names.number(timeout.into());
         meta.set_str(&self.names.shared("timeout"), &text);
         self.validate_on_fail(rsc, name, config, &mut meta);

@@ -1,0 +1,92 @@
+//! What is left of a unit whose stop has timed out, and the forced stop that kills it.
+//!
+//! systemd reports a stop as done even if it has given up on it. With `SendSIGKILL=no` or `KillMode=process`, the
+//! unit's processes are then still running.
+
+use std::path::Path;
+use std::time::Duration;
+
+use crm_executor::{Outcome, Status, code};
+use tokio::time::{Instant, sleep};
+use tracing::{debug, warn};
+
+use super::protocol::{Activity, MANAGER, MANAGER_PATH};
+use super::reconnect::is_interruption;
+use super::service::Service;
+use super::unit::Unit;
+use super::{POLL_INTERVAL, failed, jobs, journal};
+
+/// After a kill, systemd runs the unit's `ExecStopPost`. That gets this long before it is killed too.
+const KILL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A process of a unit: its control group, id and command line.
+type Process = (String, u32, String);
+
+async fn processes(unit: &Unit) -> zbus::Result<Vec<Process>> {
+    match unit.bus.call(MANAGER_PATH, MANAGER, "GetUnitProcesses", unit.name.clone()).await {
+        Ok(reply) => reply.body().deserialize(),
+        // systemd unloads a unit only if it is inactive and its control group is empty.
+        Err(zbus::Error::MethodError(name, ..)) if name.ends_with(".NoSuchUnit") => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+/// The outcome of a stop whose job is done. `was_down` says that the unit had nothing to undo.
+pub(super) async fn after_stop(unit: &Unit, was_down: bool) -> zbus::Result<Outcome> {
+    if unit.result().await.as_deref() != Some("timeout") {
+        return Ok(Outcome::done(code::OK));
+    }
+
+    let name = &unit.name;
+    let service = Service::read(unit).await?.unwrap_or_default();
+    let is_unfinished = !was_down && service.unfinished_work().is_some();
+    if is_unfinished || !processes(unit).await?.is_empty() {
+        let reason = format!("{name} did not stop within its own timeout");
+        return Ok(Outcome::broken(Status::TimedOut, code::ERROR, reason));
+    }
+
+    if was_down {
+        return Ok(Outcome::done(code::OK));
+    }
+    let reason = format!("{name} did not stop within its own timeout, so systemd has killed it");
+    warn!("{reason}; {}", journal(name));
+    Ok(Outcome::broken(Status::Done, code::OK, reason))
+}
+
+/// Kills a unit, and returns once it is down and has no process. The operation's timeout limits the wait.
+pub(super) async fn force_stop(unit: &Unit) -> zbus::Result<Outcome> {
+    let name = &unit.name;
+    warn!("{name} has not stopped in time: killing its processes; {}", journal(name));
+
+    // systemd restarts no unit that has a stop job. The job may be waiting for those of other units.
+    jobs::queue(unit, "stop", "ignore-dependencies").await?;
+
+    // A main process can leave the control group, as through `su`. Its children are then unknown.
+    let group = Service::read(unit).await?.map(|service| service.control_group);
+    let is_outside = |(own, ..): &Process| {
+        group.as_ref().is_some_and(|group| !Path::new(own).starts_with(group))
+    };
+    let has_escaped = processes(unit).await?.iter().any(is_outside);
+
+    let mut kill_at = Instant::now();
+    while unit.activity().await? != Activity::Down || !processes(unit).await?.is_empty() {
+        if Instant::now() >= kill_at {
+            kill_at += KILL_INTERVAL;
+            match unit.kill().await {
+                Err(error) if is_interruption(&error) => return Err(error),
+                // The last process may just have ended, and some types of units have none.
+                Err(error) => debug!("systemd has killed nothing of {name}: {error}"),
+                Ok(()) => {}
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+
+    let service = Service::read(unit).await?.unwrap_or_default();
+    let obstacle = match service.unfinished_work() {
+        None if has_escaped => "it has run processes outside its control group",
+        None => return Ok(Outcome::done(code::OK)),
+        Some(obstacle) => obstacle,
+    };
+    Ok(failed(format!("{name} may still be active: {obstacle}")))
+}
