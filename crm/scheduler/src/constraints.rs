@@ -3,6 +3,7 @@
 
 mod addresses;
 mod changes;
+mod clients;
 mod colocated;
 mod colocation;
 mod criteria;
@@ -81,6 +82,7 @@ impl Constrained {
         constrained.avoid_unreachable_nodes();
         constrained.find_followers();
         constrained.create_internal_constraints();
+        constrained.stop_clients_before_demotion();
         constrained.handle_config_changes();
         constrained
     }

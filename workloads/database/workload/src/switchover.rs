@@ -17,7 +17,11 @@ use crate::refusals::Refusals;
 
 /// A supervisor bids for the promotion for a minute, and its bid cannot be withdrawn.
 const BID_S: u64 = 65;
-/// Longer than that, and than a shutdown may take.
+/// While an application stops, the bid is renewed well before it ends.
+const RENEWAL_S: u64 = 30;
+/// That limits the wait for applications to a day, the longest timeout that a service can ask for.
+const RENEWALS_MAX: u32 = 2880;
+/// Longer than a bid, and than a shutdown may take.
 const PROMOTION_S: u64 = 150;
 /// Several times the 10 s after which a consumer usually reports its position.
 const CATCH_UP_S: u64 = 60;
@@ -56,6 +60,9 @@ pub struct Switchover {
     /// The log offset that the primary's account of what is at stake must cover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     asked_at: Option<u64>,
+    /// How often the bid has been renewed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    renewals: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,6 +105,7 @@ impl Switchover {
             owed: None,
             shown: None,
             asked_at: None,
+            renewals: None,
         }
     }
 
@@ -334,6 +342,19 @@ impl Kind for Switchover {
             if age.suggests_lost_request() && database.commits_on(from) {
                 return self.request(seen, age);
             }
+        }
+
+        // The demotion waits for the applications that use the database.
+        let renewals = self.renewals.unwrap_or(0);
+        if age.elapsed.as_secs() >= RENEWAL_S
+            && renewals < RENEWALS_MAX
+            && !seen.is_at_rest(id)
+            && database.commits_on(from)
+            && let Some(application) = seen.stopping()
+        {
+            let note = format!("Waiting while writes go on: {application} is still stopping");
+            self.renewals = Some(renewals + 1);
+            return Ok(Action::new(note).request(self.bid()).into());
         }
 
         let reason = format!(
