@@ -549,9 +549,15 @@ impl<'a> Node<'a> {
         self.descendants().zip(other.descendants()).all(alike)
     }
 
-    /// The element with this `id` attribute, at or below this node.
+    /// The element at or below this node that defines an id. The members of sets and tags, and the roles of users, only
+    /// refer to theirs.
+    ///
+    /// Nodes, users and the status section have ids of their own, which may equal that of a resource. So look for a
+    /// resource only in its section.
     pub fn find_id(self, id: &str) -> Option<Node<'a>> {
-        self.descendants().find(|n| n.attr("id") == Some(id))
+        const REFERENCES: [&str; 4] = ["resource_ref", "obj_ref", "role", "role_ref"];
+
+        self.descendants().find(|n| n.attr("id") == Some(id) && !REFERENCES.contains(&n.name()))
     }
 }
 

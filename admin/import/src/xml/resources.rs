@@ -2,10 +2,16 @@
 
 use admin_ops::shared::edit::KINDS;
 use admin_ops::syntax::xml_file::tag;
-use cib_xml::{Node, NodeId};
+use cib_xml::{Doc, Node, NodeId};
 
 use super::Merge;
 use crate::state::members;
+
+/// Whether a file defines a resource anew. It may also have a node or a user of the same name.
+fn is_defined_in(file: &Doc, resource: Node<'_>) -> bool {
+    let mut resources = file.root().descendants().filter(|one| KINDS.contains(&one.name()));
+    resource.attr("id").is_some_and(|id| resources.any(|one| one.attr("id") == Some(id)))
+}
 
 impl Merge<'_> {
     /// Defines a resource, as the last member of `container` if there is one. Returns its element.
@@ -56,9 +62,7 @@ impl Merge<'_> {
             return (section, None);
         };
 
-        let is_redefined =
-            parent.attr("id").is_some_and(|id| source.doc().root().find_id(id).is_some());
-        if is_redefined { (section, None) } else { (parent.id(), old) }
+        if is_defined_in(source.doc(), parent) { (section, None) } else { (parent.id(), old) }
     }
 
     /// Moves the members that the file does not name from `old` to `new`, each behind its former predecessor.
@@ -109,11 +113,9 @@ impl Merge<'_> {
         self.found.doc.detach(old);
 
         let Some(parent) = parent.map(|parent| self.found.doc.node(parent)) else { return Ok(()) };
-        let is_redefined =
-            parent.attr("id").is_some_and(|id| source.doc().root().find_id(id).is_some());
         if matches!(parent.name(), "group" | "clone" | "master")
             && members(parent).is_empty()
-            && !is_redefined
+            && !is_defined_in(source.doc(), parent)
         {
             let reason = format!(
                 "{} would leave {} empty, and an import deletes nothing; dissolve that first",

@@ -84,6 +84,21 @@ fn members_that_the_file_does_not_name_stay() {
 }
 
 #[test]
+fn a_member_stays_in_a_group_that_the_file_only_refers_to() {
+    let group = format!("<group id='store'>{}{}</group>", primitive("files"), primitive("server"));
+    let before = import(&group);
+
+    for reference in [
+        "<rsc_order id='o'><resource_set id='s'><resource_ref id='solo'/><resource_ref id='store'/>\
+         </resource_set></rsc_order>",
+        "<tag id='t'><obj_ref id='store'/></tag>",
+        "<acl_target id='store'/>",
+    ] {
+        before.then(read, &format!("{}{reference}", primitive("server"))).has(&[&group]);
+    }
+}
+
+#[test]
 fn the_former_child_of_a_clone_stays() {
     let clone = |id: &str| format!("<clone id='all'>{}</clone>", primitive(id));
     let replaced = import(&clone("solo")).then(read, &clone("other"));

@@ -154,7 +154,7 @@ fn add_lacking_addresses(
     }
 
     for ((service, ip), nodes) in lacking {
-        let element = after.root().find_id(service);
+        let element = crm_procedures::edit::resource(after, service);
         let is_application =
             element.is_some_and(|one| cib_model::parameter(one, APPLICATION).is_some());
         let class = if is_application { Class::Impossible } else { Class::Doubtful };

@@ -209,7 +209,9 @@ impl XmlFile<'_> {
     fn lost_resource(&self, original: &Doc, upgraded: &Doc, reason: &str) -> anyhow::Error {
         let is_lost = |element: &Node<'_>| {
             matches!(element.name(), "primitive" | "template" | "bundle")
-                && element.attr("id").is_some_and(|id| upgraded.root().find_id(id).is_none())
+                && element
+                    .attr("id")
+                    .is_some_and(|id| crm_procedures::edit::resource(upgraded, id).is_none())
         };
         self.error(original.root().descendants().find(is_lost).unwrap_or(original.root()), reason)
     }

@@ -41,7 +41,7 @@ pub fn stored_secret(resource: &str, parameter: &str) -> Option<String> {
 /// Puts the values into the CIB itself, for one that is in a file.
 pub fn put_into_cib(cib: &mut Doc, source: &Source) {
     for change in &source.secrets {
-        let bundle = cib.root().find_id(change.place.resource());
+        let bundle = crm_procedures::edit::resource(cib, change.place.resource());
         let is_meant = |pair: &Node<'_>| pair.attr("name") == Some(change.place.parameter());
         let pair = bundle.and_then(|bundle| bundle.descendants().find(is_meant)).map(Node::id);
         if let Some((pair, value)) = pair.zip(change.value.as_ref()) {

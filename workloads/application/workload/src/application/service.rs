@@ -424,9 +424,8 @@ pub fn delete(cib: &mut Doc, id: &str) {
     }
 
     let sections = ["resources", "constraints"].map(|name| cib_model::section(cib.root(), name));
-    let is_it = |one: &Node<'_>| one.attr("id") == Some(id) && one.name() != "resource_ref";
     let found =
-        sections.into_iter().flatten().flat_map(Node::descendants).find(is_it).map(Node::id);
+        sections.into_iter().flatten().find_map(|section| section.find_id(id)).map(Node::id);
     if let Some(element) = found {
         crm_procedures::references::delete(cib, element);
     }
