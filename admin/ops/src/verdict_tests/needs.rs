@@ -261,3 +261,71 @@ fn an_application_keeps_the_constraints_and_paths_of_its_deployment() {
     History::note_import(&mut imported_again, "shop");
     assert_eq!(unmet(&imported_again), []);
 }
+
+/// The CIB in which a constraint has these attributes, and sets with those attributes and members.
+fn with_sets(cib: &Doc, id: &str, attributes: &str, sets: &[(&str, &str)]) -> Doc {
+    let element = cib.root().find_id(id).unwrap();
+    let mut xml = format!("<{} id='{id}' {attributes}>", element.name());
+    for (number, (attributes, members)) in sets.iter().enumerate() {
+        xml += &format!("<resource_set id='{id}-{number}' {attributes}>");
+        xml.extend(members.split(' ').map(|member| format!("<resource_ref id='{member}'/>")));
+        xml += "</resource_set>";
+    }
+    xml += &format!("</{}>", element.name());
+    replaced(cib, &element.to_xml(Style::Compact), &xml)
+}
+
+#[test]
+fn a_colocation_with_sets_counts_for_what_the_scheduler_makes_of_it() {
+    const ALWAYS: &str = "score='INFINITY'";
+    const PRIMARY: (&str, &str) = ("role='Promoted'", "pgs");
+    const ADDRESS: (&str, &str) = ("", "pg-address");
+
+    let cib = database_with_addresses();
+    for (attributes, sets, is_enough) in [
+        (ALWAYS, vec![ADDRESS, PRIMARY], true),
+        (ALWAYS, vec![("sequential='false'", "vip pg-address"), PRIMARY], true),
+        (ALWAYS, vec![("", "vip pg-address"), PRIMARY], true),
+        (ALWAYS, vec![ADDRESS, ("", "vip"), PRIMARY], true),
+        (ALWAYS, vec![ADDRESS, ("", "pgs")], false),
+        (ALWAYS, vec![PRIMARY, ADDRESS], false),
+        (ALWAYS, vec![("", "pgs pg-address")], false),
+        (ALWAYS, vec![("sequential='false' role='Promoted'", "pgs pg-address")], false),
+        (ALWAYS, vec![("score='5'", "vip pg-address"), PRIMARY], false),
+        ("score='100'", vec![ADDRESS, PRIMARY], false),
+        ("score='-INFINITY'", vec![ADDRESS, PRIMARY], false),
+    ] {
+        let after = with_sets(&without(&cib, &["c"]), "pg-address-with-primary", attributes, &sets);
+        assert_eq!(refusals(&cib, &after).is_empty(), is_enough, "{attributes} {sets:?}");
+
+        let view = facts(after).view;
+        let primary_of = |id: &str| {
+            let mut binding =
+                view.colocations.iter().filter(|one| one.score == cib_model::INFINITY);
+            let own = binding.find(|one| *view.resources[one.dependent].id == *id)?;
+            Some((&*view.resources[own.primary].id, own.primary_role))
+        };
+        let chain = std::iter::successors(primary_of("pg-address"), |(id, _)| primary_of(id));
+        let is_tied = chain.take(3).any(|primary| primary == ("pgs", Role::Promoted));
+        assert_eq!(is_tied, is_enough, "the scheduler, for {attributes} {sets:?}");
+    }
+}
+
+#[test]
+fn an_order_with_sets_needs_the_same_actions_and_direction() {
+    const PROMOTION: (&str, &str) = ("action='promote'", "pgs");
+    const START: (&str, &str) = ("action='start'", "pg-address");
+
+    let cib = database_with_addresses();
+    for (attributes, sets, is_enough) in [
+        ("", vec![PROMOTION, START], true),
+        ("", vec![PROMOTION, ("sequential='true'", "vip pg-address")], true),
+        ("", vec![START, PROMOTION], false),
+        ("", vec![("", "pgs pg-address")], false),
+        ("", vec![("action='promote' require-all='false'", "pgs vip"), START], false),
+        ("kind='Optional'", vec![PROMOTION, START], false),
+    ] {
+        let after = with_sets(&cib, "pg-address-after-promotion", attributes, &sets);
+        assert_eq!(refusals(&cib, &after).is_empty(), is_enough, "{attributes} {sets:?}");
+    }
+}

@@ -1,5 +1,7 @@
 //! A constraint that a service needs, and whether a CIB has one with that meaning.
 
+mod sets;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use cib_model::{INFINITY, Role, parse_bool, parse_score, section};
@@ -138,6 +140,18 @@ fn role(text: Option<&str>) -> Option<Role> {
     text.and_then(Role::parse).filter(|role| *role != Role::Started)
 }
 
+fn flag(element: Node<'_>, name: &str) -> Option<bool> {
+    element.attr(name).and_then(parse_bool)
+}
+
+/// `None` if an order, or one of its sets, has neither a kind nor a score.
+fn is_mandatory(order: Node<'_>) -> Option<bool> {
+    match order.attr("kind") {
+        Some(kind) => Some(kind == "Mandatory"),
+        None => order.attr("score").map(|score| parse_score(score) != Some(0)),
+    }
+}
+
 impl Meaning {
     fn of(constraint: Node<'_>) -> Option<Meaning> {
         let score = constraint.attr("score").and_then(parse_score);
@@ -153,16 +167,10 @@ impl Meaning {
             "rsc_order" => {
                 let first = constraint.attr("first-action").unwrap_or("start");
                 let then = constraint.attr("then-action").unwrap_or(first);
-                let is_mandatory = match constraint.attr("kind") {
-                    Some(kind) => kind == "Mandatory",
-                    None => score != Some(0),
-                };
-                let is_symmetrical =
-                    constraint.attr("symmetrical").and_then(parse_bool) != Some(false);
                 Some(Meaning::After {
                     actions: [first.into(), then.into()],
-                    is_mandatory,
-                    is_symmetrical,
+                    is_mandatory: is_mandatory(constraint).unwrap_or(true),
+                    is_symmetrical: flag(constraint, "symmetrical").unwrap_or(true),
                 })
             }
             _ => {
@@ -281,16 +289,10 @@ impl<'a> Index<'a> {
                 named.map(top_of) == other
                     && Meaning::of(candidate).is_some_and(|own| own.implies(meaning))
             }
-            // Resource sets are written by hand. One that names both resources is taken to mean the same.
-            (None, meaning) => {
-                let kind = match meaning {
-                    Meaning::With { .. } => "rsc_colocation",
-                    Meaning::After { .. } => "rsc_order",
-                    Meaning::Ban { .. } | Meaning::Any => return false,
-                };
-                candidate.name() == kind
-                    && set_members(candidate).any(|id| Some(top_of(id)) == other)
-            }
+            (None, meaning) => other.is_some_and(|other| {
+                let resource = edit::outermost(self.cib, &wanted.resources.0);
+                sets::demand(candidate, (resource, other), meaning, top_of)
+            }),
         }
     }
 }
