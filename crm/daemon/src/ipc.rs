@@ -7,6 +7,7 @@
 mod account;
 mod connection;
 pub(crate) mod fair_queue;
+mod leftovers;
 mod login;
 mod pam;
 mod peer;

@@ -3,6 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use common_tls::certificate::{make, pem};
+use nix::sys::signal::Signal;
 use tests_lab::{Cluster, Database};
 
 use crate::links::wait_problems;
@@ -64,6 +65,12 @@ fn those_of_the_daemon_and_the_web_server_are_announced() {
     let replacement = create();
     assert!(scrape(replacement.trim()).unwrap().contains(&format!("name=\"{id}\"")));
     cluster.must("node1", &format!("web token revoke {id} --state-dir /run/web"));
+    wait_problems(&cluster, "node2", "expired", &[]);
+
+    // The dates end with their server, even if that cannot say so.
+    issue(&cluster, "/run/web/own", "hacluster", -1);
+    wait_problems(&cluster, "node2", "expired", &["/run/web/own.crt"]);
+    assert!(cluster.signal("node1", "systole-web", Signal::SIGKILL).unwrap() > 0);
     wait_problems(&cluster, "node2", "expired", &[]);
 }
 

@@ -1,11 +1,14 @@
 //! Publishes the end dates of the server's certificate and of its tokens as node attributes, for the health.
+//!
+//! The daemon removes them when the connection that has set them ends, so that stays open while the server runs.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use admin_base::dates::Date;
+use admin_ops::Cluster;
 use anyhow::bail;
 use crm_api::{Request, Response};
 use crm_attributes::{Change, Update};
@@ -16,16 +19,13 @@ use crate::access::Access;
 
 /// A renewal or a revocation ends its problem within this time.
 const POLL: Duration = Duration::from_secs(5);
-/// A restarted daemon has lost the attributes. Unchanged dates are weeks away, so they need not return at once.
-const RESEND: Duration = Duration::from_secs(30);
 /// Only the tokens that end first are published, because each one takes room in the CIB.
 const TOKENS_MAX: usize = 20;
 
 /// Uses a thread, because the daemon and the disk may hang.
 pub(crate) fn publish(certificate: Option<PathBuf>, access: Arc<Access>) -> std::io::Result<()> {
     let poll = move || {
-        let mut published = None;
-        let mut published_at = Instant::now();
+        let mut connection = None;
         loop {
             let mut all = access.tokens.expiries(Date::now().epoch());
             all.truncate(TOKENS_MAX);
@@ -35,14 +35,9 @@ pub(crate) fn publish(certificate: Option<PathBuf>, access: Arc<Access>) -> std:
                 all.push(Expiry::of_certificate(Kind::WebCertificate, file.display(), validity));
             }
 
-            if published.as_ref() != Some(&all) || published_at.elapsed() >= RESEND {
-                match reconcile(&all) {
-                    Ok(()) => {
-                        published = Some(all);
-                        published_at = Instant::now();
-                    }
-                    Err(error) => tracing::debug!("cannot publish the end dates: {error:#}"),
-                }
+            match reconcile(connection.take(), &all) {
+                Ok(open) => connection = Some(open),
+                Err(error) => tracing::debug!("cannot publish the end dates: {error:#}"),
             }
             std::thread::sleep(POLL);
         }
@@ -50,20 +45,27 @@ pub(crate) fn publish(certificate: Option<PathBuf>, access: Arc<Access>) -> std:
     std::thread::Builder::new().name("expiries".to_owned()).spawn(poll).map(drop)
 }
 
-fn reconcile(all: &[Expiry]) -> anyhow::Result<()> {
-    let mut cluster = admin_ops::Cluster::over(Client::connect()?);
+/// Returns the connection, for the next time.
+fn reconcile(connection: Option<Cluster>, all: &[Expiry]) -> anyhow::Result<Cluster> {
+    let is_new = connection.is_none();
+    let mut cluster = match connection {
+        Some(cluster) => cluster,
+        None => Cluster::over(Client::connect()?),
+    };
     let node = cluster.info()?.name;
     let query = Request::QueryAttributes { name: None, node: Some(node.clone()) };
     let Response::Attributes(present) = cluster.ask(query)? else {
         bail!("unexpected response from the daemon");
     };
 
-    let present = present.into_iter().map(|(name, _, value)| (name, value)).collect();
+    // A new connection sets all values again, because the daemon removes only what a connection has set.
+    let known = |value: String| if is_new { String::new() } else { value };
+    let present = present.into_iter().map(|(name, _, value)| (name, known(value))).collect();
     let updates = updates(&node, all, &present);
     if !updates.is_empty() {
         cluster.ask(Request::UpdateAttributes(updates))?;
     }
-    Ok(())
+    Ok(cluster)
 }
 
 /// The updates after which `node`, whose attributes are `present`, reports exactly these dates.

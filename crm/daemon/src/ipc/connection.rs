@@ -15,6 +15,7 @@ use tokio::sync::mpsc::error::TryRecvError;
 use tokio::time::timeout;
 use tracing::info;
 
+use super::leftovers::Leftovers;
 use super::login;
 use super::peer::{self, PeerResolver, is_trusted};
 use super::requests::{ClientRequest, Requests, failed};
@@ -147,8 +148,14 @@ impl IpcContext {
     ) -> anyhow::Result<()> {
         let (replies, answers) = mpsc::channel(limits.ahead);
         let (reader, writer) = (BufReader::new(reader), BufWriter::new(writer));
-        tokio::try_join!(self.take(reader, limits, who, sink, replies), answer(writer, answers))?;
-        Ok(())
+        let mut leftovers = Leftovers::default();
+        let taking = self.take(reader, limits, who, sink, replies, &mut leftovers);
+        let ended = tokio::try_join!(taking, answer(writer, answers));
+
+        if let Some(removal) = leftovers.removal() {
+            sink.send(removal).await?;
+        }
+        ended.map(drop)
     }
 
     /// Authenticates a user on another host, and returns the identity and user id.
@@ -189,6 +196,7 @@ impl IpcContext {
         peer: Requester,
         sink: &mpsc::Sender<ClientRequest>,
         replies: mpsc::Sender<Answers>,
+        leftovers: &mut Leftovers,
     ) -> anyhow::Result<()> {
         let mut begin = limits.begin;
         let mut who = peer.clone();
@@ -211,6 +219,7 @@ impl IpcContext {
                     self.check_login(&peer, login, &from).await
                 }
                 Ok(Some(request)) => {
+                    leftovers.note(&who, &request);
                     let (answer, answers) =
                         mpsc::channel(if request.subscribes() { BACKLOG_MAX } else { 1 });
                     replies.send(answers).await?;
