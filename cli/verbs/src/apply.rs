@@ -13,7 +13,7 @@ use admin_ops::configure::resource::placement::end_of;
 use admin_ops::recovery::expected_data;
 use admin_ops::shared::edit::{delete, difference, refusal};
 use admin_ops::syntax::replace::with_file;
-use admin_ops::syntax::text;
+use admin_ops::syntax::text::{self, completeness};
 use admin_ops::syntax::xml_file::{XmlFile, is_xml};
 use admin_ops::workloads::application::Stored;
 use admin_ops::writing::{disruption, summary};
@@ -89,6 +89,12 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     if let Some(xml) = &xml {
         xml.validate(&after).context("nothing was changed")?;
         notes.is_validated = true;
+    }
+    if !session.force {
+        match xml {
+            Some(_) => completeness::check_xml(&before, &after)?,
+            None => completeness::check_text(&before, &after, &file)?,
+        }
     }
 
     let rolling = if args.rolling.rolling { Some(&args.rolling) } else { None };

@@ -116,6 +116,10 @@ fn replace(
     let mut left_alone = Vec::new();
     // If the replacement is invalid, send it anyway: the cluster reports the error.
     if let Ok(requested) = preview::after(&before, &replacement) {
+        if !session.force {
+            admin_ops::syntax::text::completeness::check_xml(&before, &requested)?;
+        }
+
         let mut merged = requested.clone();
         left_alone = agent_state.keep(&before, &mut merged);
 

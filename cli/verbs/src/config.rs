@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal;
 
+use admin_ops::ErrorKind;
 use admin_ops::configure::addition;
 use admin_ops::syntax::text;
 use anyhow::anyhow;
@@ -54,7 +55,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
                 Ok(commands(cib).into_iter().map(|line| line + "\n").collect())
             }),
         Verb::Show { kinds, show_secrets, .. } if kinds.is_empty() && !session.json => {
-            session.print_configuration(show_secrets, |cib| Ok(text::print(cib)))
+            session.print_configuration(show_secrets, |cib| Ok(text::print_file(cib)))
         }
         Verb::Show { kinds, show_secrets, .. } => {
             let kinds: Vec<&str> = kinds.iter().map(String::as_str).collect();
@@ -87,15 +88,18 @@ fn commands(cib: &Doc) -> Vec<String> {
 /// Opens the text configuration in an editor, and applies it after a preview. Returns the exit status.
 pub(crate) fn edit(session: &mut Session, asking: &ConfirmOptions) -> anyhow::Result<i32> {
     let before = session.cib()?;
-    let draft = Draft::new(".txt", &format!("{HEAD}{}", text::print(&before)))?;
+    let draft = Draft::new(".txt", &format!("{HEAD}{}", text::print_file(&before)))?;
     let result = loop {
         let edited = draft.edit().and_then(|()| crate::cib::read(draft.path()));
         let after = edited
             .map_err(|error| (error, false))
-            .and_then(|new| text::parse(&before, &new).map_err(|error| (error, true)));
+            .and_then(|new| parse_edited(session, &before, &new).map_err(|error| (error, true)));
         match after {
             Ok(after) => break change_cib(session, &before, &after, asking),
             Err((error, is_mistake)) if is_mistake && prompt_edit_again(&error)? => {}
+            Err((error, _)) if ErrorKind::of(&error) == Some(ErrorKind::Refused) => {
+                break Err(error);
+            }
             Err((error, _)) => break Err(anyhow!("{error:#}; nothing was changed")),
         }
     };
@@ -109,6 +113,15 @@ pub(crate) fn edit(session: &mut Session, asking: &ConfirmOptions) -> anyhow::Re
         }
         result => draft.end(result),
     }
+}
+
+/// An editor leaves a part of the file if its disk is full.
+fn parse_edited(session: &Session, before: &Doc, edited: &str) -> anyhow::Result<Doc> {
+    let after = text::parse(before, edited)?;
+    if !session.force {
+        text::completeness::check_text(before, &after, edited)?;
+    }
+    Ok(after)
 }
 
 fn prompt_edit_again(error: &anyhow::Error) -> anyhow::Result<bool> {

@@ -8,6 +8,7 @@
 //! are unchanged keeps its element as it is. A changed entry is built anew, and reuses the ids of the element that it
 //! replaces. Finally, resources are nested in their groups, clones and bundles, which list them by id.
 
+pub mod completeness;
 mod unmatched;
 mod words;
 
@@ -166,6 +167,11 @@ pub fn print(cib: &Doc) -> String {
         text.extend([&*rendered.text(cib), "\n"]);
     }
     text
+}
+
+/// The configuration as a file, between the comments that show whether it is [complete](completeness).
+pub fn print_file(cib: &Doc) -> String {
+    format!("{}\n{}{}\n", completeness::FIRST_LINE, print(cib), completeness::LAST_LINE)
 }
 
 /// The entries of a resource and of its members.

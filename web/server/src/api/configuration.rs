@@ -51,6 +51,7 @@ pub(crate) async fn replace(
         .restore(resets_agent_state, move |_, cib| {
             let mut after =
                 replace::with_file(cib, &Doc::parse(&common_text::decode(body.to_vec())?)?)?;
+            admin_ops::syntax::text::completeness::check_xml(cib, &after)?;
             admin_ops::operate::update::keep_digests(cib, &mut after);
             Ok(after)
         })

@@ -39,11 +39,16 @@ impl New {
             (None, None, Some(file)) => {
                 admin_base::complexity::check_configuration(file.as_bytes())
                     .map_err(anyhow::Error::msg)?;
-                let mut after = match file.trim_start().starts_with('<') {
+                let is_xml = file.trim_start().starts_with('<');
+                let mut after = match is_xml {
                     true => replace::with_file(cib, &Doc::parse(file)?)?,
                     false => text::parse(cib, file)?,
                 };
                 agent_state::keep(cib, &mut after);
+                match is_xml {
+                    true => text::completeness::check_xml(cib, &after)?,
+                    false => text::completeness::check_text(cib, &after, file)?,
+                }
                 update::keep_digests(cib, &mut after);
                 Ok(after)
             }
