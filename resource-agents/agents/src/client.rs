@@ -70,7 +70,15 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
             control_file(context).write(&format!("{round} {}", grace.as_secs()))
         }
         _ => {
-            let (pace, request) = requests::of(context)?;
+            let control = control_file(context);
+            let finished = format!("{round} ");
+            let is_finished = move || {
+                control
+                    .read()
+                    .is_ok_and(|text| text.is_some_and(|text| text.starts_with(&finished)))
+            };
+
+            let (pace, request) = requests::of(context, is_finished)?;
             print(&watch(context, pace, |_| request())?);
             Ok(())
         }

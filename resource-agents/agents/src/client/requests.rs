@@ -1,17 +1,22 @@
 //! The requests of the clients that need no workload: connections, HTTP and the user's command.
+//!
+//! Servers punish a client that connects and leaves without a login: MariaDB blocks its host after 100 times, and sshd or
+//! fail2ban lock it out. So only HTTP gets ten real connections a second. Any other server sees one at the beginning, one
+//! after each interruption, and one at the end. The other requests only [`knock`].
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use cib_model::drill_client::parameter;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use socket2::{Domain, Socket, Type};
 
 use super::{Pace, value};
 use crate::ocf::{Context, ExitCode, Failure};
@@ -31,7 +36,20 @@ const ERROR_BYTES_MAX: usize = 300;
 
 type Request<'a> = Box<dyn Fn() -> Result<(), String> + Sync + 'a>;
 
-pub(super) fn of(context: &Context) -> Result<(Pace, Request<'_>), Failure> {
+/// What a client remembers of its server.
+#[derive(Default)]
+struct Server {
+    /// Its first HTTP status.
+    usual_status: OnceLock<u16>,
+    /// It has kept a real connection open, and no request has failed since.
+    has_answered: AtomicBool,
+}
+
+/// `is_finished` tells whether the cluster has done its work.
+pub(super) fn of<'a>(
+    context: &'a Context,
+    is_finished: impl Fn() -> bool + Sync + 'a,
+) -> Result<(Pace, Request<'a>), Failure> {
     if let Ok(command) = value(context, parameter::COMMAND) {
         return Ok((
             Pace { in_flight_max: 1, counts_stalls: false },
@@ -51,10 +69,16 @@ pub(super) fn of(context: &Context) -> Result<(Pace, Request<'_>), Failure> {
 
     // The host that has answered last is tried first, and the others in turn if it fails.
     let next = AtomicUsize::new(0);
-    let usual_status = OnceLock::new();
+    let server = Server::default();
+    let was_finished = AtomicBool::new(false);
     let request = move || {
+        // A proxy accepts connections even if its server has not come back.
+        if is_finished() && !was_finished.swap(true, Ordering::Relaxed) {
+            server.has_answered.store(false, Ordering::Relaxed);
+        }
+
         let at = next.load(Ordering::Relaxed);
-        let result = ask(SocketAddr::new(hosts[at % hosts.len()], port), protocol, &usual_status);
+        let result = ask(SocketAddr::new(hosts[at % hosts.len()], port), protocol, &server);
         if result.is_err() {
             let _ = next.compare_exchange(at, at + 1, Ordering::Relaxed, Ordering::Relaxed);
         }
@@ -68,17 +92,32 @@ pub fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     TcpStream::connect_timeout(&address, CONNECT_TIME)
 }
 
-fn ask(address: SocketAddr, protocol: &str, usual_status: &OnceLock<u16>) -> io::Result<()> {
-    let mut stream = match connect(address) {
-        Err(error) if protocol == "address" && error.kind() == ErrorKind::ConnectionRefused => {
-            return Ok(());
+fn ask(address: SocketAddr, protocol: &str, server: &Server) -> io::Result<()> {
+    match protocol {
+        "address" => match knock(address) {
+            Err(error) if error.kind() == ErrorKind::ConnectionRefused => Ok(()),
+            result => result,
+        },
+        "http" => judge_status(get_page(&mut connect(address)?, address)?, &server.usual_status),
+        _ if server.has_answered.load(Ordering::Relaxed) => {
+            knock(address).inspect_err(|_| server.has_answered.store(false, Ordering::Relaxed))
         }
-        connected => connected?,
-    };
-    if protocol == "http" {
-        return judge_status(get_page(&mut stream, address)?, usual_status);
+        _ => visit(address).inspect(|()| server.has_answered.store(true, Ordering::Relaxed)),
     }
+}
 
+/// Tests that a port is open, without its server's knowledge: the kernel delays the last packet of the handshake, and a
+/// reset takes its place. Source: `TCP_QUICKACK` in `tcp(7)`, and `SO_LINGER` in `socket(7)`.
+fn knock(address: SocketAddr) -> io::Result<()> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    socket.set_tcp_quickack(false)?;
+    socket.set_linger(Some(Duration::ZERO))?;
+    socket.connect_timeout(&address.into(), CONNECT_TIME)
+}
+
+/// Tests that a server keeps a connection open, or greets.
+fn visit(address: SocketAddr) -> io::Result<()> {
+    let mut stream = connect(address)?;
     stream.set_read_timeout(Some(HANG_UP_TIME))?;
     match stream.read(&mut [0; 512]) {
         Ok(0) => Err(io::Error::other("the connection is closed at once")),
@@ -198,7 +237,7 @@ mod tests {
             stream.write_all(answer.as_bytes()).unwrap();
         });
 
-        let result = ask(address, protocol, &OnceLock::new()).map_err(|error| error.to_string());
+        let result = ask(address, protocol, &Server::default()).map_err(|error| error.to_string());
         serving.join().unwrap();
         result
     }
@@ -226,8 +265,31 @@ mod tests {
     #[test]
     fn a_refusal_proves_an_address_but_no_port() {
         let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        assert!(ask(closed, "address", &OnceLock::new()).is_ok());
-        assert!(ask(closed, "tcp", &OnceLock::new()).is_err());
+        assert!(ask(closed, "address", &Server::default()).is_ok());
+        assert!(ask(closed, "tcp", &Server::default()).is_err());
+    }
+
+    #[test]
+    fn a_server_sees_one_connection_at_first_and_one_after_an_interruption() {
+        let accepted = |listener: &TcpListener| {
+            listener.set_nonblocking(true).unwrap();
+            listener.incoming().map_while(Result::ok).count()
+        };
+        let server = Server::default();
+        let mut address = SocketAddr::from(([127, 0, 0, 1], 0));
+
+        for _ in 0..2 {
+            let listener = TcpListener::bind(address).unwrap();
+            address = listener.local_addr().unwrap();
+            for _ in 0..100 {
+                ask(address, "tcp", &server).unwrap();
+            }
+            // A knock gets through only if this thread is not scheduled for 200 ms in the middle of it.
+            assert!((1..=3).contains(&accepted(&listener)));
+
+            drop(listener);
+            ask(address, "tcp", &server).unwrap_err();
+        }
     }
 
     #[test]
