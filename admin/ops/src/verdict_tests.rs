@@ -1,6 +1,7 @@
 //! The verdicts of status, health, readiness and `check` on the same states.
 
 mod acls;
+mod drills;
 mod forecast;
 mod needs;
 mod rules;

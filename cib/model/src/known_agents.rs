@@ -23,6 +23,20 @@ pub struct KnownAgent {
     /// The services under which distributions start the same program.
     pub services: &'static [&'static str],
     pub dangers: &'static [Danger],
+    /// For a promotable clone.
+    pub rejoining: Rejoining,
+}
+
+/// Whether a former primary becomes a standby again without an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rejoining {
+    Unknown,
+    Always,
+    /// Not after a crash or the loss of its node.
+    AfterDemotion,
+    /// Only if this parameter is true.
+    IfEnabled(&'static str),
+    Never,
 }
 
 /// What an agent manages.
@@ -105,6 +119,7 @@ const UNKNOWN: KnownAgent = KnownAgent {
     syntax_test: &[],
     services: &[],
     dangers: &[],
+    rejoining: Rejoining::Unknown,
 };
 
 const fn agent(provider: &'static str, name: &'static str, kind: AgentKind) -> KnownAgent {
@@ -125,6 +140,15 @@ const fn validating(known: KnownAgent) -> KnownAgent {
     KnownAgent { validates_read_only: true, ..known }
 }
 
+const fn rejoins(rejoining: Rejoining, known: KnownAgent) -> KnownAgent {
+    KnownAgent { rejoining, ..known }
+}
+
+/// An agent for SAP HANA, which distributions ship under different providers.
+const fn hana(name: &'static str) -> KnownAgent {
+    KnownAgent { name, rejoining: Rejoining::IfEnabled("AUTOMATED_REGISTER"), ..UNKNOWN }
+}
+
 const TRUE: &[&str] = &["1", "true", "yes", "on"];
 const FALSE: &[&str] = &["0", "false", "no", "off"];
 const MYSQL: &[&str] = &["mariadb", "mysql", "mysqld"];
@@ -134,6 +158,7 @@ const AGENTS: &[KnownAgent] = {
         Address, BlockDevice, Container, Export, Inert, Mount, PortBlock, Process, Server,
         TicketManager, VirtualMachine,
     };
+    use Rejoining::{AfterDemotion, Always, Never};
     &[
         // Addresses
         agent("systole", "vip", Address("ip")),
@@ -142,8 +167,13 @@ const AGENTS: &[KnownAgent] = {
         heartbeat("IPv6addr", Address("ipv6addr")),
         validating(heartbeat("portblock", PortBlock)),
         // Storage
-        agent("systole", "volume", BlockDevice),
-        KnownAgent { services: &["drbd"], dangers: DRBD, ..agent("linbit", "drbd", BlockDevice) },
+        rejoins(Always, agent("systole", "volume", BlockDevice)),
+        KnownAgent {
+            services: &["drbd"],
+            dangers: DRBD,
+            rejoining: Always,
+            ..agent("linbit", "drbd", BlockDevice)
+        },
         heartbeat("iscsi", BlockDevice),
         KnownAgent { dangers: LVM, ..heartbeat("LVM", BlockDevice) },
         KnownAgent { dangers: LVM, ..heartbeat("LVM-activate", BlockDevice) },
@@ -167,26 +197,36 @@ const AGENTS: &[KnownAgent] = {
         validating(daemon("rsyncd", &["rsync", "rsyncd"])),
         validating(daemon("vsftpd", &["vsftpd"])),
         // Databases
-        agent("systole", "postgresql", Server),
+        rejoins(Always, agent("systole", "postgresql", Server)),
         KnownAgent {
             program: Some("pgctl"),
             file: Some("pgdata"),
+            // Each promotion leaves PGSQL.lock behind.
+            rejoining: Never,
             ..daemon("pgsql", &["postgresql"])
         },
-        daemon("pgsqlms", &["postgresql"]),
-        KnownAgent { validates_read_only: true, program: Some("binary"), ..daemon("mysql", MYSQL) },
-        KnownAgent { dangers: MARIADB, ..daemon("mariadb", MYSQL) },
+        rejoins(AfterDemotion, daemon("pgsqlms", &["postgresql"])),
+        KnownAgent {
+            validates_read_only: true,
+            program: Some("binary"),
+            rejoining: AfterDemotion,
+            ..daemon("mysql", MYSQL)
+        },
+        KnownAgent { dangers: MARIADB, rejoining: AfterDemotion, ..daemon("mariadb", MYSQL) },
         daemon("galera", MYSQL),
+        hana("SAPHana"),
+        hana("SAPHanaController"),
         KnownAgent {
             program: Some("bin"),
             file: Some("config"),
+            rejoining: Always,
             ..validating(daemon("redis", &["redis-server", "redis"]))
         },
         // Other servers
         KnownAgent {
             program: Some("httpd"),
             file: Some("configfile"),
-            syntax_test: &["/usr/sbin/apache2ctl", "/usr/sbin/httpd", "/usr/sbin/apache2"],
+            syntax_test: crate::syntax_tests::APACHE,
             ..validating(daemon("apache", &["apache2", "httpd"]))
         },
         KnownAgent {
@@ -196,6 +236,7 @@ const AGENTS: &[KnownAgent] = {
         },
         KnownAgent { program: Some("named"), ..validating(daemon("named", &["named", "bind9"])) },
         validating(daemon("asterisk", &["asterisk"])),
+        rejoins(Always, heartbeat("conntrackd", AgentKind::Other)),
         validating(daemon("dhcpd", &["isc-dhcp-server", "dhcpd"])),
         validating(daemon("dovecot", &["dovecot"])),
         daemon("kamailio", &["kamailio"]),
@@ -224,9 +265,9 @@ const AGENTS: &[KnownAgent] = {
         validating(agent("pacemaker", "attribute", Inert)),
         agent("pacemaker", "booth-site", TicketManager),
         agent("systole", "dummy", Inert),
-        agent("systole", "stateful", Inert),
+        rejoins(Always, agent("systole", "stateful", Inert)),
         KnownAgent { name: "Dummy", kind: Inert, ..UNKNOWN },
-        KnownAgent { name: "Stateful", kind: Inert, ..UNKNOWN },
+        KnownAgent { name: "Stateful", kind: Inert, rejoining: Always, ..UNKNOWN },
         validating(KnownAgent { name: "ping", kind: Inert, ..UNKNOWN }),
     ]
 };

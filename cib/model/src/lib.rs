@@ -55,6 +55,7 @@ mod section;
 mod settings;
 mod sites;
 mod status;
+pub mod syntax_tests;
 pub mod text;
 mod time;
 pub mod timeouts;

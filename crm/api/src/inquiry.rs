@@ -44,6 +44,8 @@ pub enum Question {
     Host(HostQuestion),
     /// The results of agent calls that change nothing.
     Calls(Vec<Call>),
+    /// Which services could not start there, by their own tests of their configuration. That includes those that run.
+    Obstacles,
 }
 
 /// One node's answer to the [`Question`] of the same name.
@@ -55,6 +57,8 @@ pub enum Answer {
     Host(HostAnswer),
     /// By the position of the call in the question. A call that did not end in time is missing.
     Calls(BTreeMap<usize, Outcome>),
+    /// The reason, by the name of the primitive or bundle.
+    Obstacles(BTreeMap<String, String>),
 }
 
 /// Why a node has not answered.
@@ -88,7 +92,7 @@ impl Question {
             Question::Host(_) => Duration::from_secs(6),
             // Other programs read these logs, and a watchdog's driver may have to be loaded.
             Question::ResourceLog(_) | Question::Watchdog { .. } => Duration::from_secs(10),
-            Question::Calls(_) => CALLS_TIME + Duration::from_secs(3),
+            Question::Calls(_) | Question::Obstacles => CALLS_TIME + Duration::from_secs(3),
         }
     }
 }

@@ -152,7 +152,7 @@ impl Fencer {
         let is_out_of_race = self.is_out_of_race(operation.target());
         let rivalry = self.rivalries.get(operation.target());
         let ignores_random_delays = rivalry.is_some_and(|rivalry| rivalry.ignores_random_delays);
-        let refused = self.refused_devices(operation.target());
+        let refused = self.unusable_devices(id, operation.target());
         let is_reading_agents = self.is_reading_agents();
 
         let Some(operation) = self.owned.get_mut(id) else { return false };

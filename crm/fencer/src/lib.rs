@@ -33,6 +33,7 @@ mod invariants;
 mod kinds;
 mod lockout;
 mod methods;
+mod miswiring;
 mod operation;
 mod power;
 mod power_on;
@@ -69,6 +70,7 @@ pub use device::{Configuration, Device, HostCheck, complaint, listens_for_dumps}
 pub use fault::{Contradiction, Fault};
 pub use interface::{AgentFailure, Effect, Input, Message, RemoteContact, RunId, Standing};
 pub use kinds::DeviceKind;
+pub use miswiring::{DRILL_TAG, MISWIRED_ATTRIBUTE, is_drill};
 use operation::{Operation, Target};
 pub use race::Race;
 pub use readiness::{Check, Problem, Readiness, Ready, Verdict};
@@ -147,6 +149,8 @@ pub struct Fencer {
     trust: Trust,
     /// The power commands that devices have refused.
     commands: refused_commands::Commands,
+    /// The missing nodes that went down during the fence of a drill, each with the target of that fence.
+    bystanders: BTreeMap<String, String>,
     /// The state of fencing by shared disks.
     storage: storage::Storage,
     effects: VecDeque<Effect>,
@@ -236,6 +240,7 @@ impl Fencer {
             verifier: Verifier::default(),
             trust: Trust::default(),
             commands: refused_commands::Commands::default(),
+            bystanders: BTreeMap::new(),
             storage: storage::Storage::default(),
             effects: VecDeque::new(),
         }
@@ -393,6 +398,7 @@ impl Fencer {
         let members = BTreeSet::from_iter(names);
         let before = std::mem::replace(&mut self.members, members.clone());
 
+        self.note_bystanders(&before);
         self.abandon(now, |owner| !members.contains(owner));
         for operation in self.owned.values_mut() {
             operation.members_changed(&members);

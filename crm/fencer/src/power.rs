@@ -35,12 +35,14 @@ impl Fencer {
         self.off.retain(|(node, _)| node != target);
 
         let refused = self.refused_devices(target);
+        let miswired = self.config.miswired_devices(target);
         let mut devices: Vec<Device> = Vec::new();
         for device in self.config.ways(target, &self.agents, |_| true).concat() {
             let Some(takes) = self.trust.reading_takes(&device.id, target) else { continue };
             // Half as much again allows for a device that is slower than at its last check.
             let ends_in_time = takes + takes / 2 <= left;
-            if ends_in_time && self.may_ask(device, wait) && !refused.contains_key(&device.id) {
+            let is_wrong = refused.contains_key(&device.id) || miswired.contains(&*device.id);
+            if ends_in_time && self.may_ask(device, wait) && !is_wrong {
                 devices.push(device.clone());
             }
         }

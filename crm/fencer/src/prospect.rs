@@ -515,7 +515,9 @@ impl Fencer {
         prospect.is_believed = self.trust.reading_takes(&device.id, node).is_some()
             && self.ends_wait(device, Wait::GracePeriod);
 
-        if evidence.refusal(device, node).is_some() {
+        if evidence.refusal(device, node).is_some()
+            || evidence.config.miswiring(&device.id, node).is_some()
+        {
             prospect.details.failure.ends_after = Some(Duration::ZERO);
         } else if device.has_built_in_bmc_agent(self.agents.get(&device.agent)) {
             let is_ipmi = built_in_for_bmc(&device.agent) == Some(IPMI);

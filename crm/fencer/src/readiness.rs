@@ -349,6 +349,10 @@ impl Evidence<'_> {
             out.note(Some(&device.id), None, &format!("{shared}, so {}", shared.consequence()));
             return DeviceHealth::No;
         }
+        if let Some(reason) = self.config.miswiring(&device.id, node) {
+            out.note(Some(&device.id), None, &format!("it is not used, because {reason}"));
+            return DeviceHealth::No;
+        }
         if self.config.refusing_devices(node).contains(device.id.as_str()) {
             let drill = common_text::command!("systole stonith drill {}", node);
             let reason =

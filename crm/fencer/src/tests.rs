@@ -8,6 +8,7 @@ mod hypervisors;
 mod levels;
 mod lockout;
 mod members;
+mod miswiring;
 mod power_on;
 mod races;
 mod refused_commands;

@@ -257,8 +257,10 @@ impl Fencer {
         self.trust.retain(|device, node| is_current(device, Some(node)));
         self.plan_checks(now);
 
-        let has_changed =
-            |node: &String| before.refusing_devices(node) != self.config.refusing_devices(node);
+        let has_changed = |node: &String| {
+            before.refusing_devices(node) != self.config.refusing_devices(node)
+                || before.miswired_devices(node) != self.config.miswired_devices(node)
+        };
         if self.verified_nodes().any(has_changed) {
             self.report(now);
         }

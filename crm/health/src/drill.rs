@@ -3,6 +3,7 @@
 //! The gentle steps come first, and take each service to each node that may have to run it, and back. A hard drill goes
 //! on with kills, with a test of each node's fencing while it is drained, and with the failures of the active nodes.
 
+mod exemptions;
 mod probes;
 mod units;
 
@@ -14,10 +15,11 @@ use crm_procedures::edit;
 use crm_procedures::guard::{Loss, Scenario};
 use crm_procedures::kinds::drill::{DrillResult, WATCHDOG_ATTRIBUTE};
 use crm_procedures::kinds::failover_drill::{
-    Event, Method, PROBES_MAX, Plan, Probe, STEPS_MAX, Unit,
+    Event, Method, Obstacle, PROBES_MAX, Plan, Probe, STEPS_MAX, Unit,
 };
 use crm_scheduler::overview::{NodeSort, RscView};
 
+use self::exemptions::Exemptions;
 use self::units::Members;
 use crate::failover::{Candidate, Survey};
 use crate::guard::expectation;
@@ -49,7 +51,7 @@ pub enum NoPlan {
     TooLarge(usize),
 }
 
-/// `listeners` has the listening sockets of each node that has answered.
+/// `listeners` has the listening sockets of each node that has answered, and `obstacles` the results of their tests.
 ///
 /// # Errors
 /// See [`NoPlan`].
@@ -57,6 +59,7 @@ pub fn plan(
     cluster: &ClusterState,
     scope: &Scope,
     listeners: &BTreeMap<String, Vec<Listener>>,
+    obstacles: Vec<Obstacle>,
 ) -> Result<Plan, NoPlan> {
     static NO_RESULTS: crm_readiness::Results = crm_readiness::Results::new();
     let survey = Survey::new(&cluster.view, cluster.checks.as_ref().unwrap_or(&NO_RESULTS));
@@ -77,7 +80,16 @@ pub fn plan(
         return Err(NoPlan::NoSuchService);
     }
 
-    let mut planner = Planner { cluster, survey: &survey, scope, all: &all, plan: Plan::default() };
+    let exemptions = Exemptions::of(cluster, &survey, scope, &all);
+    let mut planner = Planner {
+        cluster,
+        survey: &survey,
+        scope,
+        all: &all,
+        exemptions: &exemptions,
+        plan: Plan { obstacles, ..Plan::default() },
+    };
+    planner.plan.obstacles.extend(exemptions.obstacles.iter().cloned());
     let victims = planner.victims(&chosen);
 
     // The failure of a node also hits the services that the user has not named.
@@ -87,13 +99,20 @@ pub fn plan(
         victims.contains(home) || services.iter().any(|service| displaced.contains(service))
     };
     let is_chosen = |members: &Members| chosen.iter().any(|own| own.unit == members.unit);
-    let tested = Vec::from_iter(all.iter().filter(|members| is_chosen(members) || is_hit(members)));
+    let mut tested = Vec::new();
+    for members in all.iter().filter(|members| is_chosen(members) || is_hit(members)) {
+        let name = &members.unit.name;
+        match exemptions.units.get(name) {
+            Some(reason) => planner.plan.remarks.push(format!("{name} is left out: {reason}.")),
+            None => tested.push(members),
+        }
+    }
 
     for members in &tested {
         planner.add_moves(members);
     }
     if scope.is_hard {
-        for members in &chosen {
+        for members in tested.iter().filter(|members| is_chosen(members)) {
             planner.add_kills(members);
         }
     }
@@ -131,6 +150,7 @@ struct Planner<'a> {
     survey: &'a Survey<'a>,
     scope: &'a Scope,
     all: &'a [Members],
+    exemptions: &'a Exemptions,
     plan: Plan,
 }
 
@@ -145,16 +165,49 @@ impl Planner<'_> {
     }
 
     /// The cluster nodes that are to fail.
-    fn victims(&self, chosen: &[&Members]) -> BTreeSet<String> {
+    fn victims(&mut self, chosen: &[&Members]) -> BTreeSet<String> {
         if !self.scope.is_hard && !self.scope.is_guided {
             return BTreeSet::new();
         }
 
         let is_active = |node: &String| chosen.iter().any(|members| members.unit.home == *node);
-        let nodes = self.cluster_nodes().into_iter();
-        nodes
-            .filter(|node| self.is_in_scope(node) && (is_active(node) || self.scope.node.is_some()))
-            .collect()
+        let mut nodes = self.cluster_nodes();
+        nodes.retain(|node| {
+            self.is_in_scope(node) && (is_active(node) || self.scope.node.is_some())
+        });
+        nodes.retain(|node| self.may_take_down(node));
+        BTreeSet::from_iter(nodes)
+    }
+
+    /// Adds a remark if the drill must not drain a node.
+    fn may_take_down(&mut self, node: &str) -> bool {
+        let Some(reason) = self.exemptions.from_drains.get(node) else { return true };
+        self.remark(format!("{node} is not taken down: {reason}."));
+        false
+    }
+
+    /// Adds a remark if one of the nodes that a failure may cost must not fail.
+    fn may_fail(&mut self, node: &str, loss: Loss) -> bool {
+        let scenario = Scenario::Loss { node: node.to_owned(), loss };
+        let mut lost = expectation::of(self.cluster, &scenario).unwrap_or_default().lost;
+        lost.insert(node.to_owned());
+
+        for node in lost {
+            if let Some(reason) = self.exemptions.from_failures.get(&node) {
+                self.remark(format!("No step makes {node} fail: {reason}."));
+                return false;
+            }
+            if !self.may_take_down(&node) {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn remark(&mut self, sentence: String) {
+        if !self.plan.remarks.contains(&sentence) {
+            self.plan.remarks.push(sentence);
+        }
     }
 
     /// The other nodes that the configuration allows for all of a unit. One that has a defect is among them.
@@ -212,7 +265,7 @@ impl Planner<'_> {
 
     fn add_return(&mut self, node: &str) {
         for Unit { name, home, .. } in self.all.iter().map(|members| &members.unit) {
-            if home == node {
+            if home == node && !self.exemptions.units.contains_key(name) {
                 self.plan.events.push(Event::Move { service: name.clone(), to: home.clone() });
             }
         }
@@ -272,6 +325,7 @@ impl Planner<'_> {
         let mut tested = Vec::from_iter(
             nodes.iter().filter(|node| is_whole || nodes.len() == 2 || victims.contains(*node)),
         );
+        tested.retain(|node| self.may_take_down(node));
         tested.sort_by_key(|node| victims.contains(*node));
 
         for node in tested {
@@ -285,19 +339,21 @@ impl Planner<'_> {
         for node in victims {
             let mut failures = Vec::new();
             if self.scope.is_hard {
-                failures.push(Event::PowerOff { node: node.clone() });
+                failures.push((Event::PowerOff { node: node.clone() }, Loss::SwitchedOff));
                 if !self.cluster.is_on_corosync {
-                    failures.push(Event::CutOff { node: node.clone() });
+                    failures.push((Event::CutOff { node: node.clone() }, Loss::CutOff));
                 }
             }
             if self.scope.is_guided {
-                failures.push(Event::PullCables { node: node.clone() });
-                failures.push(Event::PullCords { node: node.clone() });
+                failures.push((Event::PullCables { node: node.clone() }, Loss::CutOff));
+                failures.push((Event::PullCords { node: node.clone() }, Loss::LostPower));
             }
 
-            for failure in failures {
-                self.plan.events.push(failure);
-                self.add_return(node);
+            for (failure, loss) in failures {
+                if self.may_fail(node, loss) {
+                    self.plan.events.push(failure);
+                    self.add_return(node);
+                }
             }
         }
 

@@ -9,6 +9,7 @@ mod prerequisites;
 mod preview;
 pub mod promotion;
 mod requirements;
+pub mod restarts;
 mod survey;
 
 use std::collections::BTreeMap;

@@ -68,7 +68,8 @@ impl ClusterState {
 
     /// The remedy if a device has refused to fence this node.
     pub(crate) fn remedy_for_refusal(&self, node: &str) -> Option<Remedy> {
-        edit::node_attribute(&self.cib, node, crm_fencer::REFUSED_ATTRIBUTE)?;
+        let attribute = |name| edit::node_attribute(&self.cib, node, name);
+        attribute(crm_fencer::REFUSED_ATTRIBUTE).or(attribute(crm_fencer::MISWIRED_ATTRIBUTE))?;
 
         let history = command!("systole stonith history");
         let drills = command!("systole stonith drill");

@@ -186,6 +186,7 @@ impl Verdict {
     }
 }
 
-pub(crate) fn short_reason(reason: &str) -> String {
+/// A reason as one short line.
+pub fn short_reason(reason: &str) -> String {
     common_text::shortened(&common_text::single_line(reason), REASON_MAX).into_owned()
 }

@@ -16,7 +16,7 @@ mod starts;
 #[cfg(test)]
 mod tests;
 
-pub use check::{CHECKS_MAX, Check, CheckId, Fingerprint, Requirement, Verdict};
+pub use check::{CHECKS_MAX, Check, CheckId, Fingerprint, Requirement, Verdict, short_reason};
 pub use checker::{CHECK_TIMEOUT, Checker, Effect, Input};
 pub use replica::{Message, NodeResults, Results};
 pub use starts::{Definition, PROBATION, Start, Starts};

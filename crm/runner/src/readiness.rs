@@ -179,11 +179,20 @@ async fn syntax_test(
     match process::run(command, Vec::new(), kill).await {
         Ok(ended) if ended.status.success() => Verdict::Passed,
         Ok(ended) if ended.status.code().is_some() => {
-            Verdict::Failed(format!("{program} rejects its configuration: {}", ended.stderr.trim()))
+            let said = if ended.stderr.trim().is_empty() { &ended.stdout } else { &ended.stderr };
+            Verdict::Failed(format!("{program} rejects its configuration: {}", last_lines(said)))
         }
         Ok(_) => cancelled(),
         Err(error) => Verdict::Unknown(format!("cannot run {program}: {error}")),
     }
+}
+
+/// A server may list its whole configuration before the error.
+fn last_lines(text: &str) -> String {
+    const LINES_MAX: usize = 3;
+
+    let lines = Vec::from_iter(text.lines().filter(|line| !line.trim().is_empty()));
+    lines[lines.len().saturating_sub(LINES_MAX)..].join(" ")
 }
 
 /// A symbolic link in a path whose target is missing or empty. It may lead to storage that is mounted during a

@@ -211,6 +211,92 @@ fn a_group_whose_last_member_fails_at_once_returns_once() {
 
 #[test]
 #[ignore = "needs root and packages"]
+fn a_service_that_no_longer_works_at_home_stays_where_it_has_passed() {
+    let cluster = start("drill-home", 2);
+    cluster.sh("node1", "echo 'import time; time.sleep(2)' >/srv/www.py").unwrap();
+
+    let (status, report) = drill(&cluster, "node1", "");
+    assert_eq!(status, "1");
+    assert_eq!(steps(&report)[1]["aftermath"], "www runs on node2, and not on node1");
+    assert!(report["remarks"].to_string().contains("www no longer works on node1"), "{report}");
+    cluster.sh("node2", "crm_resource --wait").unwrap();
+    assert_eq!(page(&cluster).unwrap(), "node2");
+
+    // The remark's commands bring it back.
+    cluster.sh("node1", &format!("cat >/srv/www.py <<'END'\n{SERVER}END")).unwrap();
+    cluster.must("node1", "resource clear www");
+    cluster.must("node1", "resource cleanup www");
+    cluster.wait("node1 serves", || page(&cluster).is_ok_and(|page| page == "node1"));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_server_that_rejects_its_configuration_is_not_stopped() {
+    let cluster = start("drill-syntax", 2);
+    let proxy =
+        "printf 'defaults\\n timeout client 5s\\nfrontend f\\n bind :81\\n' >/srv/proxy.cfg";
+    for node in ["node1", "node2"] {
+        cluster.sh(node, proxy).unwrap();
+    }
+    let create = "systole resource create proxy ocf:systole:process \
+        'command=/usr/sbin/haproxy -db -f /srv/proxy.cfg' op monitor interval=5s --group www --wait";
+    cluster.sh("node1", create).unwrap();
+    let pid = || cluster.sh("node1", "pidof haproxy").unwrap();
+    let before = pid();
+    cluster.sh("node1", "echo ' bnid :82' >>/srv/proxy.cfg").unwrap();
+
+    let (status, report) = drill(&cluster, "node2", "");
+    let first = &steps(&report)[0];
+    assert_eq!((&*status, &first["verdict"]), ("1", &"not-caused".into()));
+    assert!(first["reason"].as_str().unwrap().contains("proxy could not start again on node1"));
+    assert_eq!(pid(), before);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn swapped_bmcs_leave_all_nodes_on() {
+    let cluster = start("drill-swapped", 2);
+    for (node, other) in [(1, 2), (2, 1)] {
+        cluster.must(
+            "node1",
+            &format!("node attribute node{node} fence-uuid=none fence-address=none"),
+        );
+        cluster
+            .must("node1", &format!("resource update fence-node{node} ip=10.77.1.{other} --force"));
+    }
+    cluster.wait("the drill may begin", || {
+        cluster.sh("node2", "systole drill --hard --dry-run").is_ok()
+    });
+    let since = Instant::now();
+
+    // The test of node2 comes first, and switches node1 off.
+    let (status, report) = drill(&cluster, "node2", "--hard --force");
+    let failed = steps(&report).iter().find(|step| step["verdict"] == "failed").unwrap();
+    assert_eq!(status, "1");
+    assert!(
+        failed["reason"].as_str().unwrap().contains("node1 went down instead of node2"),
+        "{failed}"
+    );
+
+    cluster.wait_formed();
+    cluster.wait("a node serves", || page(&cluster).is_ok());
+    assert!(cluster.switched_off("node2", since).is_none());
+    let readiness = cluster.sh("node2", "systole stonith readiness; true").unwrap();
+    assert_eq!(readiness.matches("may have acted on another host").count(), 2, "{readiness}");
+
+    // A drill of each node brings its corrected device back into use.
+    for (node, other) in [(1, 2), (2, 1)] {
+        cluster
+            .must("node1", &format!("resource update fence-node{node} ip=10.77.1.{node} --force"));
+        let test = format!("systole stonith drill node{node} --yes --force");
+        cluster.exec(&format!("node{other}"), &["sh", "-c", &test], DRILL_LIMIT).unwrap();
+    }
+    let nodes = cluster.must("node1", "cib show nodes");
+    assert!(!nodes.contains("fence-miswired") && !nodes.contains("fence-refused"), "{nodes}");
+}
+
+#[test]
+#[ignore = "needs root and packages"]
 fn a_standby_or_maintenance_stops_the_drill() {
     let cluster = start("drill-standby", 2);
     let configured = configuration(&cluster);

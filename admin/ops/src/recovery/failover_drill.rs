@@ -8,12 +8,14 @@ use std::fmt;
 use std::time::Duration;
 
 use common_text::{command, single_line};
-use crm_api::inquiry::HostQuestion;
+use crm_api::inquiry::{HostQuestion, Silence};
 use crm_health::ClusterState;
 use crm_health::drill::NoPlan;
 use crm_health::status::Status;
 use crm_procedures::guard::Objection;
-use crm_procedures::kinds::failover_drill::{self, Event, Method, Plan, STEPS_MAX, foresight};
+use crm_procedures::kinds::failover_drill::{
+    self, Event, Method, Obstacle, Plan, STEPS_MAX, foresight,
+};
 use crm_procedures::kinds::{Work, drill};
 use crm_procedures::observation::Observation;
 use crm_procedures::{Progress, edit};
@@ -101,19 +103,15 @@ pub fn preview(
         state = readiness::read(cluster)?;
     }
 
+    let obstacles = test_configurations(cluster)?;
     let hosts =
         inquiry::hosts(cluster, HostQuestion { wants_listeners: true, ..HostQuestion::default() })?;
-    if hosts.silent.iter().any(|(_, silence)| *silence == crm_api::inquiry::Silence::EarlierRelease)
-    {
-        return Err(ErrorKind::Refused
-            .error("a drill needs this release on all nodes: finish the upgrade first"));
-    }
     let listeners = BTreeMap::from_iter(
         hosts.answers.into_iter().map(|(node, answer)| (node, answer.listeners)),
     );
 
-    let plan =
-        crm_health::drill::plan(&state, scope, &listeners).map_err(|why| no_plan(scope, &why))?;
+    let plan = crm_health::drill::plan(&state, scope, &listeners, obstacles)
+        .map_err(|why| no_plan(scope, &why))?;
     if plan.events.is_empty() {
         let why = if plan.remarks.is_empty() {
             "No service runs on a single node.".to_owned()
@@ -127,6 +125,32 @@ pub fn preview(
     let preview = Preview::of(plan, &seen);
     ensure_unguarded(&preview, &seen, policy)?;
     Ok(preview)
+}
+
+/// A running server may have a configuration with which it would not start again.
+fn test_configurations(cluster: &mut Cluster) -> anyhow::Result<Vec<Obstacle>> {
+    let outdated = || {
+        ErrorKind::Refused
+            .error("a drill needs this release on all nodes: finish the upgrade first")
+    };
+
+    let mut obstacles = Vec::new();
+    for (node, answer) in inquiry::obstacles(cluster)?.ok_or_else(outdated)? {
+        let found = match answer {
+            Ok(found) => found,
+            Err(Silence::Absent) => continue,
+            Err(Silence::EarlierRelease) => return Err(outdated()),
+            Err(Silence::Late) => {
+                return Err(ErrorKind::Refused.error(format!(
+                    "{node} did not test the configurations of its services in time; try again when it is less busy"
+                )));
+            }
+        };
+        for (service, reason) in found {
+            obstacles.push(Obstacle { service, node: node.clone(), reason });
+        }
+    }
+    Ok(obstacles)
 }
 
 fn has_findings(state: &ClusterState) -> bool {
@@ -349,6 +373,10 @@ impl fmt::Display for Preview {
         for sentence in self.clients.iter().chain(&self.remarks) {
             writeln!(f, "{}", single_line(sentence))?;
         }
+        writeln!(
+            f,
+            "Each service starts again from its files. Only well-known servers and agents can test those beforehand."
+        )?;
         if !self.restarts.is_empty() {
             writeln!(
                 f,

@@ -76,6 +76,30 @@ pub fn hosts(cluster: &mut Cluster, question: HostQuestion) -> anyhow::Result<Ho
     Ok(hosts)
 }
 
+/// The services that a node could not start, each with the reason.
+pub type Obstacles = BTreeMap<String, String>;
+
+/// Has all cluster nodes test the configurations of their services. `None` if no question can be put.
+///
+/// # Errors
+/// As [`Cluster::ask`].
+pub fn obstacles(
+    cluster: &mut Cluster,
+) -> anyhow::Result<Option<BTreeMap<String, Result<Obstacles, Silence>>>> {
+    let Some(answers) = ask(cluster, &Question::Obstacles)? else { return Ok(None) };
+
+    let mut by_node = BTreeMap::new();
+    for (node, answer) in answers {
+        let found = match answer {
+            Ok(Answer::Obstacles(found)) => Ok(found),
+            Ok(_) => Err(Silence::EarlierRelease),
+            Err(silence) => Err(silence),
+        };
+        by_node.insert(node, found);
+    }
+    Ok(Some(by_node))
+}
+
 /// The result of each call, in their order. `None` if no question can be put.
 ///
 /// # Errors

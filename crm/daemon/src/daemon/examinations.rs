@@ -3,15 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cib_model::Time;
+use cib_xml::Doc;
 use crm_api::LogSelection;
 use crm_api::inquiry::{Answer, CALLS_TIME, Call, HostQuestion, Question};
 use crm_executor::Outcome;
+use crm_health::failover::restarts;
 use crm_logging::panics;
 use crm_node::{Input, Inquiry};
+use crm_readiness::short_reason;
+use crm_runner::readiness::HostChecks;
 use crm_runner::{Agents, tasks};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Daemon;
 use crate::host_query::read_logs;
@@ -48,6 +54,9 @@ impl Daemon {
         let agents = self.agents.clone();
         let remote_nodes = self.remote_nodes.clone();
 
+        let cib =
+            (inquiry.question == Question::Obstacles).then(|| Arc::new(self.node.cib().clone()));
+
         tasks::spawn(async move {
             let answer = match &inquiry.question {
                 Question::ResourceLog(selection) => {
@@ -57,6 +66,10 @@ impl Daemon {
                 Question::Calls(calls) => {
                     Some(limits.make_calls(calls, &own_name, &agents, &remote_nodes).await)
                 }
+                Question::Obstacles => match cib {
+                    Some(cib) => limits.find_obstacles(cib, own_name, agents).await,
+                    None => None,
+                },
                 // The node and `crm_node::execute` answer these.
                 Question::Watchdog { .. } | Question::Log { .. } => None,
             };
@@ -89,6 +102,39 @@ impl Examinations {
             answer
         });
         read.await.ok()?.ok().map(Answer::Host)
+    }
+
+    /// Gives no answer unless all tests have ended in time.
+    async fn find_obstacles(&self, cib: Arc<Doc>, node: String, agents: Agents) -> Option<Answer> {
+        let slot = Arc::clone(&self.readers).try_acquire_owned().ok()?;
+        let deadline = Instant::now() + CALLS_TIME;
+        let now = Time { seconds: (crate::clock::wall_ms() / 1000).cast_signed(), offset: 0 };
+        let runtime = Handle::current();
+
+        // A path may be on a file system that hangs.
+        let run = spawn_blocking(move || {
+            let _slot = slot;
+            let host = HostChecks::new(agents);
+            let mut obstacles = BTreeMap::new();
+
+            for test in panics::contain(|| restarts::tests(&cib, now, &node)).ok()? {
+                let (kill, killed) = oneshot::channel();
+                runtime.spawn(async move {
+                    sleep_until(deadline).await;
+                    let _ = kill.send(());
+                });
+
+                let verdict = runtime.block_on(host.check(test.requirement.clone(), killed));
+                if Instant::now() >= deadline {
+                    return None;
+                }
+                if let Some(reason) = test.obstacle(verdict) {
+                    obstacles.entry(test.service).or_insert(short_reason(&reason));
+                }
+            }
+            Some(Answer::Obstacles(obstacles))
+        });
+        run.await.ok()?
     }
 
     /// Makes the calls for this node, and for the remote nodes that it is connected to.

@@ -41,7 +41,7 @@ impl Node {
     ) -> bool {
         let should_end =
             self.fencer.configuration().devices.get(device).is_some_and(|own| own.ends_node());
-        let is_outlived = should_end && drill::is_client(&fence.client);
+        let is_outlived = should_end && crm_fencer::is_drill(&fence.client);
         if is_outlived {
             self.send(Message::Drill(Order::Outlived {
                 node: fence.target.clone(),
@@ -51,8 +51,8 @@ impl Node {
         is_outlived
     }
 
-    /// The first of the other members records it, because the node may have been the DC. The device then counts as
-    /// broken until it has passed a drill.
+    /// The first of the other members records it, because the node may have been the DC. The device is then out of
+    /// use until it has passed a drill.
     fn record_outlived_drill(&mut self, now: Instant, node: &str, device: String) {
         let members = self.names_of(&self.view.members);
         if members.iter().find(|member| *member != node).is_none_or(|first| first != self.name()) {
@@ -67,7 +67,11 @@ impl Node {
         self.record_in_node(
             now,
             node,
-            &[(drill::ATTRIBUTE, result), (crm_fencer::REFUSED_ATTRIBUTE, device)],
+            &[
+                (drill::ATTRIBUTE, result),
+                (crm_fencer::REFUSED_ATTRIBUTE, device.clone()),
+                (crm_fencer::MISWIRED_ATTRIBUTE, device),
+            ],
         );
     }
 

@@ -1,5 +1,6 @@
 //! A fence drill: drains a node, fences it or lets its watchdog expire, and waits until it is back.
 
+mod miswiring;
 mod result;
 mod watchdog;
 
@@ -9,7 +10,7 @@ use std::time::Duration;
 use cib_store::Operation;
 use cib_xml::Doc;
 use crm_api::Request;
-use crm_fencer::{Configuration, Device, REFUSED_ATTRIBUTE, Ready, State};
+use crm_fencer::{DRILL_TAG, MISWIRED_ATTRIBUTE, REFUSED_ATTRIBUTE, Ready, State};
 use serde::{Deserialize, Serialize};
 
 pub use self::result::DrillResult;
@@ -31,16 +32,9 @@ pub const FAILED_WATCHDOG: &str = "watchdog-failed";
 pub const FENCED_MS: &str = "fenced_ms";
 pub const BACK_MS: &str = "back_ms";
 
-const TAG: &str = "drill";
-
 /// The requester of a drill's fence, as the histories name it.
 pub fn client() -> String {
-    format!("systole.{TAG}")
-}
-
-/// Whether a fence with this requester belongs to a drill.
-pub fn is_client(client: &str) -> bool {
-    client.rsplit_once('.').is_some_and(|(_, tag)| tag == TAG)
+    format!("systole.{DRILL_TAG}")
 }
 
 /// Restarts a node in the name of a drill.
@@ -50,7 +44,7 @@ pub(super) fn fence_request(node: &str) -> Request {
         action: "reboot".to_owned(),
         timeout_ms: 60_000,
         delay_ms: Some(0),
-        tag: Some(TAG.to_owned()),
+        tag: Some(DRILL_TAG.to_owned()),
     }
 }
 
@@ -130,13 +124,15 @@ impl Drill {
         seen: &'a Observation<'_>,
     ) -> impl Iterator<Item = &'a crm_fencer::Record> {
         let own = seen.facts.fences.iter().filter(|fence| fence.target == self.node);
-        own.filter(|fence| fence.client.ends_with(TAG) && !self.earlier_fences.contains(&fence.id))
+        own.filter(|fence| {
+            fence.client.ends_with(DRILL_TAG) && !self.earlier_fences.contains(&fence.id)
+        })
     }
 
     fn ensure_fenceable(&self, seen: &Observation<'_>) -> Result<(), Failure> {
-        // Only a drill can clear a watchdog that has failed, or a device that has refused.
-        let refusing = edit::node_attribute(&seen.facts.cib, &self.node, REFUSED_ATTRIBUTE);
-        if self.watchdog.is_some() || refusing.is_some() {
+        // Only a drill can clear a watchdog that has failed, or a device that has refused or is miswired.
+        let is_set = |name| edit::node_attribute(&seen.facts.cib, &self.node, name).is_some();
+        if self.watchdog.is_some() || is_set(REFUSED_ATTRIBUTE) || is_set(MISWIRED_ATTRIBUTE) {
             return Ok(());
         }
 
@@ -253,54 +249,6 @@ impl Drill {
         Ok(Step::Wait { limit_s: self.timeout_s, failure: Cause::Failed.because(reason) })
     }
 
-    /// Another node that has gone down before the fence was confirmed, while the node itself is still a member. After a
-    /// confirmation, the node would report that it has outlived the fence.
-    pub(super) fn wrong_victim(&self, seen: &Observation<'_>) -> Option<&String> {
-        if self.phase != Phase::Fencing || self.watchdog.is_some() {
-            return None;
-        }
-        if self.victim.is_some() {
-            return self.victim.as_ref();
-        }
-
-        let is_unconfirmed =
-            self.fences(seen).last().is_some_and(|fence| fence.state != State::Done);
-        if !is_unconfirmed || seen.facts.is_absent(&self.node) {
-            return None;
-        }
-        self.bystanders.iter().find(|other| seen.facts.is_absent(other))
-    }
-
-    /// Marks the node's devices as broken until they pass a drill, and then fails. A real fence with them would switch
-    /// the survivor off.
-    fn blame_devices(&mut self, seen: &Observation<'_>, victim: String) -> Result<Step, Failure> {
-        let node = &self.node;
-        let devices = self.used_devices(seen);
-        if self.victim.is_some() {
-            return Err(Cause::Failed.because(format!(
-                "{victim} went down instead of {node}: check which host {} controls",
-                devices.join(" or ")
-            )));
-        }
-
-        let mark = edit::set_in_node(&seen.facts.cib, node, REFUSED_ATTRIBUTE, &devices.join(" "));
-        let action = Action::new(format!("{victim} has gone down instead of {node}")).edit(mark);
-        self.victim = Some(victim);
-        Ok(action.into())
-    }
-
-    /// A fence whose agent ran on the victim has no record of its device, so it may have been any for the node.
-    fn used_devices(&self, seen: &Observation<'_>) -> Vec<String> {
-        if let Some(device) = self.fences(seen).last().and_then(|fence| fence.device.clone()) {
-            return vec![device];
-        }
-
-        let config = Configuration::from(cib_model::fencing(seen.facts.cib.root(), seen.facts.now));
-        let may_be_used =
-            |device: &Device| device.ends_node() && device.covers(&self.node, None) != Some(false);
-        config.devices.into_values().filter(may_be_used).map(|device| device.id).collect()
-    }
-
     fn outlived(&self, seen: &Observation<'_>) -> Option<String> {
         let value = edit::node_attribute(&seen.facts.cib, &self.node, ATTRIBUTE)?;
         let is_new = self.watchdog.is_none() && self.earlier_result.as_deref() != Some(value);
@@ -340,6 +288,7 @@ impl Drill {
         } else if let Some(result) = result {
             let value = format!("{} {result}", seen.facts.now.text());
             edits.push(edit::set_in_node(&seen.facts.cib, &self.node, ATTRIBUTE, &value));
+            edits.push(self.wiring_record(seen, result));
         }
         self.phase = Phase::Released { was_fenced: self.phase != Phase::Draining };
 
@@ -378,7 +327,7 @@ impl Kind for Drill {
 
     fn step(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
         if let Some(victim) = self.wrong_victim(seen).cloned() {
-            return self.blame_devices(seen, victim);
+            return self.restore_victim(seen, age, victim);
         }
 
         match self.phase {
@@ -401,6 +350,13 @@ impl Kind for Drill {
         failure: &Failure,
     ) -> Result<Step, Failure> {
         let Phase::Released { was_fenced } = self.phase else {
+            if let Some(victim) = self.wrong_victim(seen).cloned() {
+                return match self.restore_victim(seen, age, victim) {
+                    Ok(step @ Step::Act(_)) => Ok(step),
+                    _ => Ok(self.release(seen, Some(&DrillResult::Failed(self.miswiring(seen))))),
+                };
+            }
+
             // A fence cannot be withdrawn, and resources must not return just before it.
             let limit_s = match self.fences(seen).last().map(|fence| &fence.state) {
                 _ if self.may_yet_expire(seen) => watchdog::EXPIRY_S,

@@ -14,7 +14,8 @@
 //! Invariants:
 //! - no event is caused for which the forecast says that a service stays down or loses data, or does not know;
 //! - a node fails only after a fence has really restarted it, and each of its services has run on its successor;
-//! - every way to the end removes the constraints and the standby, and clears the failures that the drill has caused;
+//! - every way to the end removes the constraints and the standby, and clears the failures that the drill has caused. The
+//!   exception is a service that no longer works on its own node: see `refuge`;
 //! - the ending never fails or exceeds a time limit, because the engine would then drop the record with work left to do.
 
 mod clients;
@@ -22,6 +23,7 @@ mod ending;
 pub mod foresight;
 mod pins;
 mod plan;
+mod refuge;
 pub mod report;
 mod steps;
 
@@ -33,7 +35,9 @@ use crm_api::Request;
 use serde::{Deserialize, Serialize};
 
 use self::clients::Round;
-pub use self::plan::{Event, Method, PROBES_MAX, Placed, Plan, Probe, STEPS_MAX, Unit, Writer};
+pub use self::plan::{
+    Event, Method, Obstacle, PROBES_MAX, Placed, Plan, Probe, STEPS_MAX, Unit, Writer,
+};
 use self::report::{Report, StepResult};
 use super::{Drill, Stored, write};
 use crate::claims::Claims;
@@ -74,6 +78,9 @@ pub struct FailoverDrill<S> {
     before: Before,
     /// The names of the units that a step has interrupted.
     touched: BTreeSet<String>,
+    /// Each unit with a node on which it has failed, or has not served its clients, during this drill.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    broken: BTreeSet<(String, String)>,
     /// How often each resource has been cleaned up on each node since the step began.
     cleanups: BTreeMap<String, u8>,
     /// The DC's wall clock at the latest action. The report has the time that the drill has taken until then.
@@ -147,6 +154,7 @@ impl<S: Switch> FailoverDrill<S> {
             report: Report::default(),
             before: Before::default(),
             touched: BTreeSet::new(),
+            broken: BTreeSet::new(),
             cleanups: BTreeMap::new(),
             acted_ms: 0,
         }
@@ -236,6 +244,9 @@ impl<S: Switch> FailoverDrill<S> {
         let mut own =
             clients.iter().filter(|one| one.service.as_ref().is_none_or(|name| name == service));
         let is_unserved = own.any(|client| client.measurement.unserved.is_some());
+        if is_unserved {
+            self.broken.insert((unit.name.clone(), to.clone()));
+        }
         for name in &unit.services {
             let place = (name.clone(), to.clone());
             if is_unserved {
@@ -259,6 +270,15 @@ impl<S: Switch> FailoverDrill<S> {
 
         for failure in self.new_failures(seen) {
             if !is_node_down && !touched.iter().any(|unit| unit.contains(&failure.lineage)) {
+                continue;
+            }
+            // That failure is real, and its cleanup would only cause the next one.
+            let has_left = |unit: &&Unit| {
+                unit.home == failure.node
+                    && unit.contains(&failure.lineage)
+                    && self.refuge(seen, unit).is_some()
+            };
+            if touched.iter().any(has_left) {
                 continue;
             }
 

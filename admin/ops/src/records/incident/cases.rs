@@ -9,7 +9,6 @@ use crm_history::incident::{
     Active, CRASH_LOOP, CRASH_LOOP_END, DRILL_STEP, Event, HOST, Kind, Operation, SECOND_COPY,
     SERVE, UncleanExit,
 };
-use crm_procedures::kinds::drill;
 
 use super::losses::{self, Loss};
 use super::services::Services;
@@ -117,7 +116,7 @@ impl NodeFault<'_> {
 
     pub(super) fn is_drill(&self) -> bool {
         let client = self.fence_begun.and_then(|(_, client)| client);
-        self.is_deliberate && client.is_some_and(drill::is_client)
+        self.is_deliberate && client.is_some_and(crm_fencer::is_drill)
     }
 
     /// Whether the node is stopping its resources because of a partial fault.

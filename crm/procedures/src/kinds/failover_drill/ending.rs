@@ -1,15 +1,17 @@
-//! The way back, after the last step or after a surprise: the original placement, and nothing left behind.
+//! The way back, after the last step or after a surprise: the original placement, and nothing left behind. Only a service
+//! that no longer works on its own node ends in a [refuge](super::refuge).
 //!
 //! Each wait here gives up by itself and goes on. The engine's own time limits and its guard would end the procedure
 //! instead, and leave the constraints in place.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use cib_model::drill_client::STEADY;
 use crm_api::Request;
 use crm_api::drill::Order;
 use serde::{Deserialize, Serialize};
 
-use super::clients::FIRST_ANSWERS_S;
+use super::clients::{FIRST_ANSWERS_S, Finding};
 use super::plan::{Event, Method, Unit};
 use super::report::{StepResult, Verdict};
 use super::{FailoverDrill, Part, Phase, Switch, foresight, pins};
@@ -95,12 +97,15 @@ impl<S: Switch> FailoverDrill<S> {
         if idle_ms > ABANDONED_MS {
             way.tried = self.plan.units.iter().map(|unit| unit.name.clone()).collect();
             self.touched.clear();
+            self.broken.clear();
         }
+        self.note_broken(seen);
 
         self.phase = Phase::Returning(way);
         let action =
             Action::new(if failure.is_some() { "Stopping the drill" } else { "Ending the drill" });
-        if pins::exist(&seen.facts.cib) && idle_ms <= ABANDONED_MS {
+        let needs_pins = pins::exist(&seen.facts.cib) || !self.refugees(seen).is_empty();
+        if needs_pins && idle_ms <= ABANDONED_MS {
             return action.edit(self.gentle_pins(seen)).into();
         }
         action.edit(pins::remove()).into()
@@ -134,14 +139,47 @@ impl<S: Switch> FailoverDrill<S> {
     /// Keeps what runs where it is, and sends the rest home. Nothing is tied to a node on which it has failed, although it
     /// may be running there between two crashes.
     fn gentle_pins(&self, seen: &Observation<'_>) -> cib_store::Operation {
-        pins::keeping(&self.plan, seen, |unit| {
+        let preferences = pins::keeping(&self.plan, seen, |unit| {
+            if let Some(refuge) = self.refuge(seen, unit) {
+                return Some(refuge);
+            }
+
             let has_failed_on = |node: &str| {
                 let mut failures = seen.failures.iter().filter(|failure| failure.node == node);
                 failures.any(|failure| unit.contains(&failure.lineage))
             };
             let mut nodes = unit.node(seen).into_iter().chain([unit.home.as_str()]);
             nodes.find(|node| !has_failed_on(node))
-        })
+        });
+
+        // A preference would lose against the user's own, or against stickiness.
+        let mut edits = vec![preferences];
+        for unit in self.refugees(seen).into_iter().filter(|unit| unit.switches.is_none()) {
+            edits.push(pins::banning(&self.plan, seen, unit));
+        }
+        edit::all(edits)
+    }
+
+    /// Sends the units elsewhere that have just turned out not to work where they were to end.
+    fn change_course(
+        &mut self,
+        seen: &Observation<'_>,
+        units: Vec<String>,
+        way: &mut Way,
+    ) -> Option<Step> {
+        let has_failed_at_home = |name: &&String| {
+            self.plan
+                .unit(name)
+                .is_some_and(|unit| self.broken.contains(&(unit.name.clone(), unit.home.clone())))
+        };
+        let names = Vec::from_iter(units.iter().filter(has_failed_at_home).cloned());
+        if names.is_empty() {
+            return None;
+        }
+
+        way.tried.retain(|name| !names.contains(name));
+        let note = format!("Looking for a node on which {} works", names.join(" and "));
+        Some(Action::new(note).edit(self.gentle_pins(seen)).into())
     }
 
     /// A pin may be older than a failure, and would send its service back to the broken node once that is cleared.
@@ -155,8 +193,10 @@ impl<S: Switch> FailoverDrill<S> {
     }
 
     fn return_home(&mut self, seen: &Observation<'_>, age: Age, mut way: Way) -> Step {
+        let newly_broken = self.note_broken(seen);
         let step = self
-            .follow_part(seen, age, &mut way)
+            .change_course(seen, newly_broken, &mut way)
+            .or_else(|| self.follow_part(seen, age, &mut way))
             .or_else(|| self.end_move(seen, age, &mut way))
             .or_else(|| self.await_rest(seen, age, &way))
             .or_else(|| self.clean_up_in_place(seen, age))
@@ -249,13 +289,14 @@ impl<S: Switch> FailoverDrill<S> {
         }
 
         // An instance may become promotable only some seconds after the demotion.
+        let destination = self.destination(seen, unit);
         let has_failed = seen
             .failures
             .iter()
-            .any(|failure| failure.node == unit.home && unit.contains(&failure.lineage));
+            .any(|failure| failure.node == destination && unit.contains(&failure.lineage));
         if unit.node(seen).is_none()
             && !has_failed
-            && seen.online.contains(&unit.home)
+            && seen.online.contains(destination)
             && let Some(wait) = patiently(age, BRIEF_WAIT_S)
         {
             return Some(wait);
@@ -298,17 +339,18 @@ impl<S: Switch> FailoverDrill<S> {
             .plan
             .units
             .iter()
-            .any(|unit| unit.switches.is_some() && Self::is_astray(seen, unit, way));
+            .any(|unit| unit.switches.is_some() && self.is_astray(seen, unit, way));
         if is_whole && !is_redundant && has_work_left {
             return patiently(age, self.plan.timeout_s);
         }
         None
     }
 
-    /// Whether a unit runs away from a home that could take it.
-    fn is_astray(seen: &Observation<'_>, unit: &Unit, way: &Way) -> bool {
-        let is_elsewhere = unit.node(seen).is_some_and(|node| node != unit.home);
-        let may_move = unit.is_managed(seen) && !seen.in_standby.contains(&unit.home);
+    /// Whether a unit runs away from a destination that could take it.
+    fn is_astray(&self, seen: &Observation<'_>, unit: &Unit, way: &Way) -> bool {
+        let destination = self.destination(seen, unit);
+        let is_elsewhere = unit.node(seen).is_some_and(|node| node != destination);
+        let may_move = unit.is_managed(seen) && !seen.in_standby.contains(destination);
         is_elsewhere && may_move && !way.tried.contains(&unit.name)
     }
 
@@ -318,9 +360,10 @@ impl<S: Switch> FailoverDrill<S> {
         }
 
         for unit in self.plan.units.clone() {
-            let event = Event::Move { service: unit.name.clone(), to: unit.home.clone() };
+            let destination = self.destination(seen, &unit);
+            let event = Event::Move { service: unit.name.clone(), to: destination.to_owned() };
             if !self.touched.contains(&unit.name)
-                || !Self::is_astray(seen, &unit, way)
+                || !self.is_astray(seen, &unit, way)
                 || foresight::expectation(&self.plan, seen, &event).is_err()
             {
                 continue;
@@ -338,7 +381,7 @@ impl<S: Switch> FailoverDrill<S> {
             way.tried.insert(unit.name.clone());
             way.moving = Some(unit.name.clone());
             way.undoes_part = None;
-            return Some(self.move_unit(seen, &unit.name, &unit.home).into());
+            return Some(self.move_unit(seen, &unit.name, destination).into());
         }
         None
     }
@@ -366,7 +409,23 @@ impl<S: Switch> FailoverDrill<S> {
             return wait;
         }
 
+        // A service that the ending has started gets the time to die of what its start has not noticed.
+        if self.report.verdict != Verdict::Passed
+            && let Some(wait) = patiently(age, STEADY.as_secs() + 1)
+        {
+            return wait;
+        }
+
         let findings = self.round.take().map(|round| round.findings(seen)).unwrap_or_default();
+        if let Some(step) = self.reconsider(seen, &findings) {
+            return step;
+        }
+
+        let whereabouts = self.whereabouts(seen);
+        for aftermath in self.report.steps.iter_mut().filter_map(|step| step.aftermath.as_mut()) {
+            aftermath.clone_from(&whereabouts);
+        }
+        let bans = self.settle_refugees(seen);
         for slot in &self.usable {
             let method = &self.plan.probes[*slot].method;
             let error = match findings.get(slot) {
@@ -397,7 +456,39 @@ impl<S: Switch> FailoverDrill<S> {
         } else {
             edit::NOTHING
         };
-        Action::new("Storing the result").edit(edit::all([pins::remove(), report])).into()
+        Action::new("Storing the result").edit(edit::all([pins::remove(), bans, report])).into()
+    }
+
+    /// Returns once more if a unit does not work where it has ended, and a better node is known. That happens at most once
+    /// for each unit and node.
+    fn reconsider(
+        &mut self,
+        seen: &Observation<'_>,
+        findings: &BTreeMap<usize, Finding>,
+    ) -> Option<Step> {
+        let mut names = self.note_broken(seen);
+        for (slot, _) in findings.iter().filter(|(_, finding)| finding.is_err()) {
+            let service = self.plan.probes[*slot].service.as_deref();
+            if let Some(unit) = service.and_then(|name| self.plan.unit(name))
+                && let Some(node) = unit.node(seen)
+                && self.broken.insert((unit.name.clone(), node.to_owned()))
+            {
+                names.push(unit.name.clone());
+            }
+        }
+
+        let refugees = self.refugees(seen);
+        let name =
+            refugees.iter().map(|unit| &unit.name).find(|name| names.contains(name))?.clone();
+        if self.report.verdict == Verdict::Passed {
+            self.report.verdict = Verdict::Failed;
+            self.report.reason = Some(format!("{name} did not work after the last step"));
+        }
+
+        let mut way = Way::default();
+        let step = self.change_course(seen, names, &mut way);
+        self.phase = Phase::Returning(way);
+        step
     }
 
     /// Where the units are that the drill has interrupted, as a clause.

@@ -1,7 +1,7 @@
 //! Whether a step may be caused, and what it is expected to do. The client's preview and the DC both ask this.
 
 use super::pins;
-use super::plan::{Event, Plan};
+use super::plan::{Event, Obstacle, Plan};
 use crate::edit;
 use crate::guard::{Disruption, Expectation, Interruption, Loss, Scenario};
 use crate::kinds::NEVER;
@@ -35,6 +35,17 @@ pub fn expectation(
     let mut expectation = seen.guard.expectation(&scenario)?;
     if matches!(event, Event::FenceTest { .. } | Event::WatchdogTest { .. }) {
         expectation.lost.insert(event.node().to_owned());
+    }
+
+    for Obstacle { service, node, reason } in &plan.obstacles {
+        let runs_there = seen.instances_of(service).any(|one| one.node == *node);
+        let successor = expectation.successors.get(service);
+        if runs_there && (successor.is_some() || expectation.lost.contains(node)) {
+            return Err(format!("{service} could not start again on {node}: {reason}"));
+        }
+        if successor == Some(node) {
+            return Err(format!("{service} could not start on {node}: {reason}"));
+        }
     }
     Ok(expectation)
 }

@@ -57,6 +57,39 @@ pub(super) fn keeping<'a>(
     edit::all(edits)
 }
 
+/// Bans a unit from its home, in addition to any preference of [`keeping`].
+pub(super) fn banning(plan: &Plan, seen: &Observation<'_>, unit: &Unit) -> Operation {
+    let ban = |resource| location(plan, seen, resource, ("eq", &unit.home), "-INFINITY");
+    edit::all(unit.resources.iter().filter_map(ban))
+}
+
+/// A ban that outlasts the drill, and that any tool's `clear` removes. `None` if the resource has been deleted.
+pub(super) fn lasting_ban(
+    seen: &Observation<'_>,
+    resource: &Placed,
+    node: &str,
+) -> Option<Operation> {
+    let cib = &seen.facts.cib;
+    edit::resource(cib, &resource.id)?;
+
+    let id = cib_model::moves::ban_id(&resource.id, node);
+    let role = if resource.is_promoted { promoted_role(cib) } else { "Started" };
+    let attributes = [
+        ("id", &*id),
+        ("rsc", &resource.id),
+        ("role", role),
+        ("node", node),
+        ("score", "-INFINITY"),
+    ];
+    Some(edit::modify("constraints", &Doc::with_attrs("rsc_location", &attributes), true))
+}
+
+fn promoted_role(cib: &Doc) -> &'static str {
+    let schema = cib.root().attr("validate-with").unwrap_or_default();
+    let is_old = cib_schema::compare_names(schema, "pacemaker-3.7").is_lt();
+    if is_old { "Master" } else { "Promoted" }
+}
+
 /// `None` if the resource has been deleted.
 fn location(
     plan: &Plan,
@@ -68,16 +101,15 @@ fn location(
     let cib = &seen.facts.cib;
     edit::resource(cib, &resource.id)?;
 
-    let id = format!("{PREFIX}{}", resource.id);
+    let kind = if score == "INFINITY" { "to" } else { "off" };
+    let id = format!("{PREFIX}{kind}-{}", resource.id);
     let part = |name: &str| format!("{id}-{name}");
     let mut doc = Doc::with_attrs("rsc_location", &[("id", &id), ("rsc", &resource.id)]);
 
     let rule = [("id", &*part("rule")), ("score", score), ("boolean-op", "and")];
     let rule = doc.append_with(doc.root_id(), "rule", &rule);
     if resource.is_promoted {
-        let schema = cib.root().attr("validate-with").unwrap_or_default();
-        let is_old = cib_schema::compare_names(schema, "pacemaker-3.7").is_lt();
-        doc.set_attr(rule, "role", if is_old { "Master" } else { "Promoted" });
+        doc.set_attr(rule, "role", promoted_role(cib));
     }
 
     let test = [

@@ -24,6 +24,16 @@ pub struct Plan {
     pub remarks: Vec<String>,
     /// The time limit for a recovery, and for the return of a node.
     pub timeout_s: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub obstacles: Vec<Obstacle>,
+}
+
+/// A primitive or bundle that could not start on a node. So no step may start it there, or stop it there.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Obstacle {
+    pub service: String,
+    pub node: String,
+    pub reason: String,
 }
 
 /// Resources that always share a node, and so move together.

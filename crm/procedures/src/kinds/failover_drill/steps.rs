@@ -157,7 +157,11 @@ impl<S: Switch> FailoverDrill<S> {
         &self,
         seen: &'a Observation<'_>,
     ) -> Option<&'a FailedOperation> {
-        let is_expected = |failure: &FailedOperation| match &self.course {
+        seen.failures.iter().find(|failure| self.is_unexpected(failure))
+    }
+
+    pub(super) fn is_unexpected(&self, failure: &FailedOperation) -> bool {
+        let is_expected = match &self.course {
             Some(Course { event: Event::Kill { resource, .. }, .. }) => {
                 failure.action == "monitor" && failure.resource == *resource
             }
@@ -168,9 +172,7 @@ impl<S: Switch> FailoverDrill<S> {
             }
             _ => false,
         };
-        seen.failures
-            .iter()
-            .find(|failure| !self.before.failures.contains(&failure.id) && !is_expected(failure))
+        !is_expected && !self.before.failures.contains(&failure.id)
     }
 
     fn choose(&mut self, seen: &Observation<'_>, age: Age) -> Result<Step, Failure> {
@@ -256,7 +258,7 @@ impl<S: Switch> FailoverDrill<S> {
         Ok(expectation)
     }
 
-    fn has_passed(&self, event: &Event) -> bool {
+    pub(super) fn has_passed(&self, event: &Event) -> bool {
         self.report
             .steps
             .iter()

@@ -33,6 +33,8 @@ enum Twist {
     FailingStart,
     /// Clients cannot reach one of the other nodes.
     Firewall,
+    /// `vip` runs, but can start only on the node of the first step.
+    BrokenHome,
 }
 
 pub fn drills(scenario: &Scenario) -> Report {
@@ -40,7 +42,7 @@ pub fn drills(scenario: &Scenario) -> Report {
     trial.may_adopt = false;
     trial.start_cluster();
     if trial.world.checker.violation.is_none() {
-        trial.drill();
+        trial.drill(scenario.seed);
     }
     trial.world.report()
 }
@@ -57,9 +59,9 @@ impl Trial {
         DrillReport::read(self.world.informed()?.1)
     }
 
-    fn drill(&mut self) {
+    fn drill(&mut self, seed: u64) {
         self.prepare_for_drill();
-        let placement = self.placement();
+        let mut placement = self.placement();
         let twist = self.pick(&[
             Twist::None,
             Twist::FailingStart,
@@ -73,19 +75,29 @@ impl Trial {
             Twist::Fault,
         ]);
 
+        let twist = if twist == Twist::Cancel && seed.is_multiple_of(3) {
+            Twist::BrokenHome
+        } else {
+            twist
+        };
+
         let home = placement["vip"][0];
         match twist {
             Twist::FailingStart => self.world.hooks.only_on = Some(("vip", home)),
             Twist::Firewall => {
                 self.world.drill.firewall = self.nodes().into_iter().rfind(|node| *node != home)
             }
+            Twist::BrokenHome => {
+                let first = self.nodes().into_iter().find(|node| *node != home);
+                self.world.hooks.only_on = first.map(|node| ("vip", node));
+                placement = [("vip", Vec::from_iter(first))].into();
+            }
             Twist::None | Twist::Cancel | Twist::Fault => {}
         }
 
         let is_hard = self.rng.chance(500);
-        let Some(steps) =
-            self.order_drill(is_hard, matches!(twist, Twist::FailingStart | Twist::Firewall))
-        else {
+        let needs_vip = matches!(twist, Twist::FailingStart | Twist::Firewall | Twist::BrokenHome);
+        let Some(steps) = self.order_drill(is_hard, needs_vip) else {
             return self.violate("no drill could be ordered");
         };
         self.world.trace(|| format!("a drill of {steps} steps with {twist:?}"));
@@ -95,7 +107,7 @@ impl Trial {
         match twist {
             Twist::Cancel => self.cancel_drill(),
             Twist::Fault => self.strike(),
-            Twist::None | Twist::FailingStart | Twist::Firewall => {}
+            Twist::None | Twist::FailingStart | Twist::Firewall | Twist::BrokenHome => {}
         }
         self.follow_drill(END_WITHIN_MS, is_hard);
 
@@ -132,7 +144,8 @@ impl Trial {
         let service = (is_hard || self.rng.chance(500)).then(|| service.to_owned());
         let scope = Scope { service, is_hard, timeout_s: TIMEOUT_S, ..Scope::default() };
         let cluster = ClusterState::of(workloads_list::ALL, facts);
-        let mut plan = crm_health::drill::plan(&cluster, &scope, &BTreeMap::new()).ok()?;
+        let mut plan =
+            crm_health::drill::plan(&cluster, &scope, &BTreeMap::new(), Vec::new()).ok()?;
 
         // The simulated agents have neither addresses nor processes.
         if plan.unit("vip").is_some() {
@@ -196,8 +209,10 @@ impl Trial {
 
     fn finish_drill(&mut self, twist: Twist, placement: &BTreeMap<&'static str, Vec<NodeId>>) {
         // The placement counts as it is when the drill ends, but a fault may change it at any time.
-        if !self.has_had_fault && self.placement() != *placement {
-            self.violate(&format!("the drill has moved {placement:?} to {:?}", self.placement()));
+        let mut found = self.placement();
+        found.retain(|service, _| placement.contains_key(service));
+        if !self.has_had_fault && found != *placement {
+            self.violate(&format!("the drill has left {found:?} instead of {placement:?}"));
         }
 
         // A node that returns may bring a record that only it has stored.
@@ -209,7 +224,7 @@ impl Trial {
             return self
                 .violate(&format!("the drill or a client never ends: {:?}", self.in_progress()));
         }
-        if let Some(defect) = self.defect().or_else(|| self.leftover()) {
+        if let Some(defect) = self.defect().or_else(|| self.leftover(twist)) {
             return self.violate(&format!("after the drill, {defect}"));
         }
 
@@ -218,7 +233,9 @@ impl Trial {
         let verdict = report.as_ref().map(|report| report.verdict);
         let is_true = match twist {
             Twist::None => verdict == Some(Verdict::Passed),
-            Twist::FailingStart | Twist::Firewall => verdict == Some(Verdict::Failed),
+            Twist::FailingStart | Twist::Firewall | Twist::BrokenHome => {
+                verdict == Some(Verdict::Failed)
+            }
             Twist::Cancel => verdict != Some(Verdict::Failed),
             Twist::Fault => true,
         };
@@ -233,14 +250,20 @@ impl Trial {
         }
     }
 
-    fn leftover(&self) -> Option<String> {
+    fn leftover(&self, twist: Twist) -> Option<String> {
         let (_, cib) = self.world.informed()?;
         let text =
             |section: &str| cib.root().child(section).map(|element| element.to_xml(Style::Compact));
         if text("configuration")?.contains("systole-drill-pin") {
             return Some("a constraint is left".to_owned());
         }
-        text("status")?.contains("fail-count-").then(|| "a fail count is left".to_owned())
+
+        // The failure of a broken home stays on record, until an operator has repaired it.
+        match (text("status")?.contains("fail-count-"), twist == Twist::BrokenHome) {
+            (true, false) => Some("a fail count is left".to_owned()),
+            (false, true) => Some("the failure at home is forgotten".to_owned()),
+            _ => None,
+        }
     }
 
     /// A step that is reported as passed, although the agents or the hosts have not done what it says.
