@@ -215,7 +215,7 @@ fn text(event: &Event) -> String {
         Status::Done => "Done",
         Status::Cancelled => "Cancelled",
         Status::TimedOut => "Timed out",
-        Status::Error => "error",
+        Status::Error | Status::CouldNotAsk(_) => "error",
         Status::NotInstalled => "Not installed",
     };
     format!(

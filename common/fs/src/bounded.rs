@@ -57,7 +57,7 @@ pub fn read_line(line: &mut String) -> io::Result<usize> {
 /// Runs a program without input, and collects both of its output streams.
 pub fn output(command: &mut Command) -> io::Result<Output> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    wait_with_output(command.spawn()?)
+    wait_with_output(crate::shortage::spawn(command)?)
 }
 
 /// Collects the piped streams of a program. A stream that exceeds the limit is closed, which is an error.
@@ -67,7 +67,7 @@ pub fn wait_with_output(mut child: Child) -> io::Result<Output> {
     }
 
     let errors = child.stderr.take();
-    let error_reader = std::thread::Builder::new().spawn(move || collect(errors))?;
+    let error_reader = crate::shortage::try_thread(None, move || collect(errors))?;
     let stdout = collect(child.stdout.take());
     if stdout.is_err() {
         // It may have exited already.

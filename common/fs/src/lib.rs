@@ -1,5 +1,6 @@
 //! File access for all programs: bounded reads of user-written files, [durable] and [volatile] writes,
 //! the [format versions](mod@format) of stored data, and the kernel's lists of [processes] and [mounts].
+//! A passing [shortage] of processes or descriptors can be waited out.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 #![forbid(unsafe_code)]
@@ -10,6 +11,7 @@ pub mod format;
 pub mod mounts;
 pub mod processes;
 mod reading;
+pub mod shortage;
 pub mod volatile;
 
 pub use reading::*;

@@ -1,9 +1,14 @@
 //! Process setup that all daemons share: the async runtime, signals and memory protection.
 
+use std::time::Duration;
+
 use anyhow::Context;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::warn;
+
+/// Half of the time after which the runtime ends an idle thread for blocking work.
+const KEEP_THREAD_EVERY: Duration = Duration::from_secs(5);
 
 /// A runtime with worker threads besides the main loop's.
 pub(crate) fn with_workers() -> Builder {
@@ -20,11 +25,21 @@ pub(crate) fn block_on<T>(
     crm_runner::inherited::adjust();
     let runtime = builder.enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(async {
+        crm_runner::tasks::spawn(keep_blocking_thread());
         main(Signals::catch().context("cannot install signal handlers")?).await
     });
     // Do not wait for threads that are still reading agent output.
     runtime.shutdown_background();
     result
+}
+
+/// Keeps one thread for blocking work alive. While the host can create none, the runtime would otherwise leave such
+/// work undone, or panic if it has no worker threads.
+async fn keep_blocking_thread() {
+    loop {
+        tokio::task::spawn_blocking(|| ());
+        tokio::time::sleep(KEEP_THREAD_EVERY).await;
+    }
 }
 
 /// Protects the memory, which contains secrets, from other users' debuggers and core dumps.

@@ -32,7 +32,7 @@ fn is_refused(outcome: &Outcome) -> bool {
     match outcome.status {
         Status::NotInstalled => true,
         Status::Done => refusal,
-        Status::Cancelled | Status::TimedOut | Status::Error => false,
+        Status::Cancelled | Status::TimedOut | Status::Error | Status::CouldNotAsk(_) => false,
     }
 }
 

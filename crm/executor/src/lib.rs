@@ -12,6 +12,8 @@
 //! - a run that exceeds its timeout is killed once, and reported as timed out however its process exits. For a
 //!   built-in agent, delays from an overloaded host extend the timeout, by at most [`Operation::allowance`];
 //! - a stop of a unit or container that times out is followed by one forced stop, if a fence would follow;
+//! - an operation whose agent could not be asked is repeated within its timeout. No report has
+//!   [`Status::CouldNotAsk`];
 //! - a resource's start parameters are persisted before its agent is called, and are used for its stop;
 //! - an agent with an invalid name is never called;
 //! - a stop that the agent refuses fails only if the resource may be active (`activity.rs`).
@@ -135,6 +137,18 @@ pub enum Status {
     Error,
     /// The agent is not installed.
     NotInstalled,
+    /// The host was short of processes, memory or descriptors, so the result says nothing about the resource.
+    /// Only a driver gives this to its executor; see [`Outcome::settled`].
+    CouldNotAsk(Attempt),
+}
+
+/// How far the call of an agent got during a shortage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Attempt {
+    /// The agent was not executed.
+    NotBegun,
+    /// It has run without success, and its own commands may have failed to start.
+    Disturbed,
 }
 
 impl Status {
@@ -144,7 +158,7 @@ impl Status {
             Status::Done => 0,
             Status::Cancelled => 1,
             Status::TimedOut => 2,
-            Status::Error => 4,
+            Status::Error | Status::CouldNotAsk(_) => 4,
             Status::NotInstalled => 7,
         }
     }
@@ -174,6 +188,17 @@ impl Outcome {
             return None;
         }
         Lack::in_output(&self.output)
+    }
+
+    /// The outcome that counts if the agent is not asked again.
+    #[must_use]
+    pub fn settled(self) -> Outcome {
+        let status = match self.status {
+            Status::CouldNotAsk(Attempt::NotBegun) => Status::Error,
+            Status::CouldNotAsk(Attempt::Disturbed) => Status::Done,
+            status => status,
+        };
+        Outcome { status, ..self }
     }
 
     /// A run that failed outside the agent.

@@ -12,6 +12,7 @@ mod emergency_stop;
 mod events;
 mod forced_stop;
 mod retries;
+mod shortage;
 mod survivors;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -29,6 +30,7 @@ use crate::{
 use emergency_stop::EmergencyStop;
 use forced_stop::TimedOutStop;
 use retries::Retries;
+use shortage::Pause;
 use survivors::Survivors;
 
 pub use events::Suspect;
@@ -87,6 +89,9 @@ pub(crate) struct Run {
     abandoned: Option<String>,
     /// Tags of cancellations that wait for the run to end.
     cancels: Vec<String>,
+    /// Set while the run waits for another attempt, which needs `keep` again.
+    pause: Option<Pause>,
+    keep: Option<StartedWith>,
 }
 
 impl Run {
@@ -219,6 +224,7 @@ impl Executor {
     /// When [`Executor::handle_timeout`] should be called.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let queues = self.resource_queues.values().filter_map(|queue| match &queue.current {
+            Some(Run { pause: Some(pause), .. }) => Some(pause.until),
             Some(run) => Some(self.survivors.cutoff(run).unwrap_or(run.deadline)),
             None => queue.candidates().map(|job| job.not_before).min(),
         });
@@ -431,6 +437,7 @@ impl Executor {
 
         let resources: Vec<String> = self.resource_queues.keys().cloned().collect();
         for resource in resources {
+            self.resume(now, &resource);
             self.expire(now, &resource);
             self.launch(now, &resource);
         }
@@ -539,6 +546,8 @@ impl Executor {
             is_aborted: false,
             abandoned: None,
             cancels: Vec::new(),
+            pause: None,
+            keep: prepared.clone().unwrap_or_default(),
         });
 
         match prepared {
@@ -565,7 +574,13 @@ impl Executor {
         let has_run =
             |queue: &&mut ResourceQueue| queue.current.as_ref().is_some_and(|run| run.id == id);
         let Some(queue) = self.resource_queues.values_mut().find(has_run) else { return };
-        let run = queue.current.take().expect("the queue was found by its run");
+        let mut run = queue.current.take().expect("the queue was found by its run");
+
+        if run.pauses_after(now, &outcome) {
+            queue.current = Some(run);
+            return;
+        }
+        let outcome = outcome.settled();
 
         if run.job.tentative && (run.timed_out || !finds(&outcome)) {
             // The resource may still be running with its start parameters, so probe with those.

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -43,6 +44,9 @@ const KILLED: &str = "was killed before it finished";
 /// 3 s beyond an agent's timeout, which covers this time.
 const BMC_LOGOUT_GRACE: Duration = Duration::from_secs(2);
 
+/// The pause before an agent is called again during a shortage. A recovery may be waiting for it.
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(250);
+
 /// The settings of this node. A stand-alone fencer loads them on first use.
 static ENVIRONMENT: OnceLock<Environment> = OnceLock::new();
 
@@ -65,15 +69,30 @@ pub async fn run_within(
     secrets: &[String],
     stop: oneshot::Receiver<()>,
 ) -> Result<String, AgentFailure> {
-    let is_timeout = async {
+    let mut is_timeout = pin!(async {
         tokio::select! {
             Ok(()) = stop => false,
             () = sleep(Duration::from_millis(timeout_ms)) => true,
         }
-    };
-    match kill_on(is_timeout, |kill| run(agent, options, secrets, kill)).await {
-        (Err(failure), Some(true)) => Err(timed_out(agent, timeout_ms, &failure)),
-        (result, _) => result,
+    });
+
+    loop {
+        let attempt = |kill| run(agent, options.clone(), secrets, kill);
+        let failure = match kill_on(&mut is_timeout, attempt).await {
+            (Err(failure), Some(true)) => return Err(timed_out(agent, timeout_ms, &failure)),
+            (Err(failure), None) => failure,
+            (result, _) => return result,
+        };
+
+        // A failure during a shortage on this host says nothing about the device. But repeating a rejected
+        // login could lock its account.
+        let is_rejected = failure.code == Some(crm_fencer::LOGIN_REJECTED);
+        if is_rejected || common_fs::shortage::present().is_none() {
+            return Err(failure);
+        }
+        if tokio::time::timeout(SHORTAGE_PAUSE, &mut is_timeout).await.is_ok() {
+            return Err(failure);
+        }
     }
 }
 

@@ -25,6 +25,7 @@ mod reserve;
 pub mod resource;
 mod secrets;
 mod service_logs;
+mod shortage;
 mod sink;
 mod start_params;
 pub mod stderr;

@@ -35,7 +35,7 @@ use crate::secrets::Secrets;
 use crate::service_logs::ServiceLogs;
 use crate::sink::Inputs;
 use crate::systemd::timeouts::DescribedUnits;
-use crate::{bundles, fence, lookup, stderr, systemd, tasks};
+use crate::{bundles, fence, lookup, shortage, stderr, systemd, tasks};
 
 /// Directory for agent state that must not survive a reboot (`HA_RSCTMP`). Usually created by systemd.
 const AGENT_STATE_DIR: &str = "/run/resource-agents";
@@ -169,8 +169,12 @@ impl Agents {
         let call = |kill| run_ocf(&operation, &[], &self.log, kill);
         let (outcome, _) = process::kill_on(tokio::time::sleep(END_CONTAINERS_TIMEOUT), call).await;
 
+        let outcome = shortage::examined(&operation, outcome);
         if is_success(&outcome) {
             return None;
+        }
+        if matches!(outcome.status, Status::CouldNotAsk(_)) {
+            return Some(outcome);
         }
         let reason = format!("a container of 'app run' may still use it: {}", outcome.reason);
         Some(Outcome::broken(Status::Done, code::ERROR, reason))
@@ -181,7 +185,7 @@ impl Agents {
         let filled = fill_in(&mut operation, &self.secrets, &self.worker).await;
         let Filled { hidden, missing } = match filled {
             Ok(filled) => filled,
-            Err(outcome) => return outcome,
+            Err(outcome) => return shortage::examined(&operation, outcome),
         };
 
         // A bundle's container runs the executor for the resource inside it.
@@ -215,10 +219,14 @@ impl Agents {
                 format!("agents of class '{class}' are not supported"),
             ),
         };
+        let outcome = shortage::examined(&operation, outcome);
         self.logs.after(&operation, &hidden, &outcome).await;
 
+        let is_short = matches!(outcome.status, Status::CouldNotAsk(_));
         match missing {
-            Some(reason) if is_probe(&operation) => probed_without_secrets(outcome, reason),
+            Some(reason) if is_probe(&operation) && !is_short => {
+                probed_without_secrets(outcome, reason)
+            }
             _ => outcome,
         }
     }
@@ -273,7 +281,7 @@ impl Agents {
         kill: oneshot::Receiver<()>,
     ) -> Outcome {
         match fill_in(&mut operation, &self.secrets, &self.worker).await {
-            Ok(filled) => run_ocf(&operation, &filled.hidden, &self.log, kill).await,
+            Ok(filled) => run_ocf(&operation, &filled.hidden, &self.log, kill).await.settled(),
             Err(outcome) => outcome,
         }
     }
@@ -307,7 +315,7 @@ impl Agents {
         let timeout = Duration::from_millis(operation.timeout_ms);
         let limit = tokio::time::sleep(timeout.min(time_left));
         match process::kill_on(limit, call).await {
-            (outcome, None) => Some(outcome),
+            (outcome, None) => Some(outcome.settled()),
             (_, Some(())) if timeout <= time_left => {
                 let reason = format!("it did not end within {} s", timeout.as_secs());
                 Some(Outcome::broken(Status::TimedOut, code::ERROR, reason))
@@ -562,6 +570,9 @@ fn to_outcome(operation: &Operation, secrets: &[String], ended: std::io::Result<
             let package = package_of(&agent.class, agent.provider.as_deref(), &agent.name);
             let reason = not_installed(&format!("the agent {agent}"), package);
             return Outcome::broken(Status::NotInstalled, code::NOT_INSTALLED, reason);
+        }
+        Err(error) if common_fs::shortage::is_cause_of(&error) => {
+            return shortage::not_begun(operation, &error);
         }
         // A file that cannot be executed is not an agent; other errors may be temporary.
         Err(error) if cannot_be_executed(&error) => {

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write, stderr, stdout};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::thread::{self, sleep};
+use std::thread::sleep;
 use std::time::Duration;
 
 use common_disks::{Condition, Inspection, Report};
+use common_fs::shortage;
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::Signal;
 
@@ -96,14 +97,14 @@ pub fn run_in_worker(name: &str, args: &[String]) -> i32 {
     }
     let mut command = Command::new("/proc/self/exe");
     command.arg(name).args(args).env(WORKER, "1").stdout(Stdio::piped()).stderr(Stdio::piped());
-    let (output, errors) = match command.spawn() {
+    let (output, errors) = match shortage::spawn(&mut command) {
         Ok(worker) => (worker.stdout, worker.stderr),
         Err(error) => {
             eprintln!("{name}: Failed: cannot start a process: {error}");
             return FAILURE;
         }
     };
-    let errors = thread::spawn(move || errors.and_then(|errors| relay(errors, stderr())));
+    let errors = shortage::thread(move || errors.and_then(|errors| relay(errors, stderr())));
     let code = output.and_then(|output| relay(output, stdout()));
     let _ = errors.join();
     code.map_or(FAILURE, i32::from)

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use common_text::environment::{FILES, assignments};
@@ -75,7 +74,7 @@ fn run<T: Send + 'static>(
             let _ = done.send((at, result));
         };
         // Ignore a failed spawn; the other disks may still work.
-        let _ = thread::Builder::new().name("sbd-disk".to_owned()).spawn(call);
+        let _ = common_fs::shortage::try_thread(Some("sbd-disk"), call);
     }
     drop(done);
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, channel};
-use std::thread::{self, sleep};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crate::disk::{Disk, Error};
@@ -79,7 +79,7 @@ pub fn send(
                 report(Report::Failed(disk, format!("{}: {error}", path.display())));
             }
         };
-        let started = thread::Builder::new().name("sbd-send".to_owned()).spawn(work);
+        let started = common_fs::shortage::try_thread(Some("sbd-send"), work);
         drop(started);
     }
     drop(reports);

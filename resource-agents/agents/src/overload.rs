@@ -8,6 +8,7 @@ use std::fs;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
+use common_fs::shortage;
 use nix::unistd::gettid;
 
 /// The interval of samples. Work that ends sooner costs none.
@@ -107,7 +108,7 @@ impl Deadline {
         let (report, delays) = mpsc::channel();
         let mut meter = Meter::new(vec![own_pid()]);
 
-        std::thread::spawn(move || {
+        shortage::thread(move || {
             while stopped.recv_timeout(SAMPLE_EVERY) == Err(RecvTimeoutError::Timeout) {
                 // The deadline may just have been dropped.
                 let _ = report.send(meter.sample());

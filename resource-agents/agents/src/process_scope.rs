@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, SystemTime};
 
-use common_fs::{mounts, processes};
+use common_fs::{mounts, processes, shortage};
 use nix::errno::Errno;
 use nix::sys::signal::SigSet;
 use nix::unistd::{ForkResult, dup2_stderr, dup2_stdin, dup2_stdout, fork, setsid};
@@ -211,7 +211,7 @@ fn spawn_in_session(
             Ok(())
         });
     }
-    command.spawn()
+    shortage::spawn(&mut command)
 }
 
 fn launch_in_group(command: Command, group: &Path) -> io::Result<Launched> {
@@ -230,7 +230,7 @@ fn launch_with_keeper(command: Command, token: PathBuf) -> io::Result<Launched> 
     let (reader, mut writer) = io::pipe()?;
 
     // SAFETY: the agent has only one thread.
-    let keeper = match unsafe { fork() }? {
+    let keeper = match shortage::outlast(|| Ok(unsafe { fork() }?))? {
         ForkResult::Parent { child } => child.as_raw(),
         ForkResult::Child => {
             drop(reader);

@@ -45,7 +45,7 @@ impl ProcessTree {
     }
 
     pub fn living_leader(&self) -> Option<i32> {
-        let leader = Process::read(self.leader)?;
+        let leader = common_fs::shortage::outlast(|| Process::find(self.leader)).ok()??;
         (leader.is_alive && leader.started == self.started).then_some(leader.pid)
     }
 

@@ -41,7 +41,7 @@ pub use disk::Forgetting;
 pub use world::{CHANGES_PER_RUN, previews, reversed_migrations};
 pub use world::{
     Fault, Kind, Often, Planned, Quirk, Report, Scenario, Tally, Told, all_stops_fail, bad_devices,
-    bad_storage, cut_off_migration, deployment, draw, drills, fence_that_does_nothing, forecasts,
+    bad_storage, cut_off_migration, deployment, draw, drills, failing_forks, fence_that_does_nothing, forecasts,
     forgetful_node, incompatible_release, late_return, one_stop_fails_everywhere, past, play,
     play_recorded, preferences, procedure_pairs, refused_everywhere, remote_life, rolling_update,
     rolling_upgrade, run, run_with_readiness, short_disturbances, short_outages, sites, slow_start,
@@ -53,7 +53,7 @@ pub use world::{
 pub type Script = fn(&Scenario) -> Report;
 
 /// Scripts by name. The first [`HUNTERS`] expose defects that random runs rarely find.
-pub const SCRIPTS: [(&str, Script); 28] = [
+pub const SCRIPTS: [(&str, Script); 29] = [
     ("cut-off-migration", cut_off_migration),
     ("short-outages", short_outages),
     ("forgetful-node", forgetful_node),
@@ -75,6 +75,7 @@ pub const SCRIPTS: [(&str, Script); 28] = [
     ("remote-life", remote_life),
     ("slow-stops", slow_stops),
     ("short-disturbances", short_disturbances),
+    ("failing-forks", failing_forks),
     ("verdicts", verdicts),
     ("volumes", volumes),
     ("volume-splits", volume_splits),

@@ -73,7 +73,7 @@ pub use bad_devices::{bad_devices, late_return, switch_outage};
 pub use bad_storage::bad_storage;
 pub use bmc::Quirk;
 pub use deployments::deployment;
-pub use disturbances::short_disturbances;
+pub use disturbances::{failing_forks, short_disturbances};
 use event::{Event, What};
 pub use failover::run_with_readiness;
 pub(crate) use fault::duration;
@@ -143,6 +143,8 @@ struct Faults {
     unheard: BTreeSet<(NodeId, NodeId, Option<u8>)>,
     /// Hosts on which no resource can start.
     not_ready: BTreeSet<NodeId>,
+    /// Until when hosts can start no process.
+    no_forks: BTreeMap<NodeId, Instant>,
     /// Resources that cannot start on one host.
     defects: BTreeMap<(String, NodeId), failover::Defect>,
     /// Failed links.

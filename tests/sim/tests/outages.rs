@@ -1,6 +1,8 @@
 //! A node that boots before its fence is executed, and a DC that is isolated during a migration.
 
-use tests_sim::{Report, Scenario, cut_off_migration, short_disturbances, short_outages};
+use tests_sim::{
+    Report, Scenario, cut_off_migration, failing_forks, short_disturbances, short_outages,
+};
 
 fn holds(script: fn(&Scenario) -> Report, sizes: &[u32], seeds: u64) {
     for nodes in sizes.iter().copied() {
@@ -19,6 +21,11 @@ fn a_node_that_returns_before_its_fence_causes_no_fence_loop() {
 #[test]
 fn a_resource_migrated_by_a_lost_dc_is_not_started_twice() {
     holds(cut_off_migration, &[5], 8);
+}
+
+#[test]
+fn failing_forks_stop_and_fence_nothing() {
+    holds(failing_forks, &[2, 3], 3);
 }
 
 #[test]

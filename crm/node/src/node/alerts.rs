@@ -147,7 +147,7 @@ pub(super) fn result_event(
         Status::Done => None,
         Status::Cancelled => Some("Cancelled"),
         Status::TimedOut => Some("Timed Out"),
-        Status::Error => Some("Error"),
+        Status::Error | Status::CouldNotAsk(_) => Some("Error"),
         Status::NotInstalled => Some("Not installed"),
     };
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cib_model::not_ready::{CHECK, Lack};
 use crm_api::Request;
 use crm_attributes::{Change, Dampening, Update};
-use crm_executor::{Outcome, RunId, Status, code};
+use crm_executor::{Attempt, Outcome, RunId, Status, code};
 use crm_node::{Input, fill_in_secrets};
 use membership_base::NodeId;
 
@@ -65,6 +65,9 @@ impl World {
         operation: &crm_executor::Operation,
     ) {
         self.counts[1] += 1;
+        if self.faults.no_forks.get(&id).is_some_and(|until| self.now < *until) {
+            return self.fail_to_fork(id, run, operation);
+        }
         if operation.action == "pull" {
             return self.pull_image(id, incarnation, run, operation);
         }
@@ -166,6 +169,16 @@ impl World {
         let random = self.rng.between(ms(5), ms(high));
         let takes: Duration = self.durations.get(&script).copied().unwrap_or(random);
         self.schedule(self.now + takes, What::AgentDone { host: id, incarnation, run, fails });
+    }
+
+    fn fail_to_fork(&mut self, id: NodeId, run: RunId, operation: &crm_executor::Operation) {
+        self.trace(|| format!("{id} {} {} cannot be begun", operation.resource, operation.action));
+        let status = Status::CouldNotAsk(Attempt::NotBegun);
+        let outcome = Outcome::broken(status, code::ERROR, "cannot fork");
+        if let Some(daemon) = &mut self.host(id).daemon {
+            daemon.own.push_back(Input::AgentFinished { run, outcome });
+        }
+        self.wake_at(id, self.now);
     }
 
     /// Completes some running agents during a membership change, when their results are most easily lost.

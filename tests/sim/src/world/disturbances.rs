@@ -1,4 +1,5 @@
-//! Checks invariant 8: a disturbance that is shorter than the token timeout has no consequences.
+//! Checks invariant 8: a disturbance that is shorter than the token timeout has no consequences. By invariant 25,
+//! neither has a short shortage on a host.
 
 use std::time::Duration;
 
@@ -6,12 +7,17 @@ use membership_base::NodeId;
 
 use super::fault::Fault;
 use super::host::TIME_LIMIT;
-use super::{Report, Scenario, World, ms};
+use super::{Report, Scenario, World, ms, resources};
 
 const DISTURBANCES: u32 = 8;
 
 /// The time in which a started cluster comes to rest.
 const STARTED_MS: u64 = 20_000;
+
+/// Well below the timeouts of the operations.
+const SHORTAGE_MAX_MS: u64 = 8000;
+/// The time in which a move ends, even with slow agents.
+const SETTLED_MS: u64 = 30_000;
 
 /// A series of cuts, one-way faults and pauses, each shorter than the token timeout. No resource may be
 /// stopped, and no node may be fenced or reset.
@@ -52,7 +58,54 @@ pub fn short_disturbances(scenario: &Scenario) -> Report {
     world.report()
 }
 
+/// Hosts cannot fork for some seconds. At rest, no resource may be stopped. While an operator moves resources, no
+/// operation may fail. No node may be fenced in either case.
+pub fn failing_forks(scenario: &Scenario) -> Report {
+    let mut world = World::started(scenario);
+    world.until(STARTED_MS);
+    let nodes: Vec<NodeId> = world.names.keys().copied().collect();
+
+    for round in 0..DISTURBANCES {
+        let stops = world.stops;
+        let length = world.rng.between(ms(1000), ms(SHORTAGE_MAX_MS));
+        for node in &nodes {
+            if world.rng.chance(700) {
+                world.strike(&Fault::NoForks(*node, length));
+            }
+        }
+
+        let is_at_rest = round < DISTURBANCES / 2;
+        if !is_at_rest {
+            let target = 1 + world.rng.below(nodes.len() as u64);
+            let (_, request) = resources::move_to(world.workload, round as usize, target);
+            world.ask_for(NodeId(1), request);
+        }
+        world.let_pass(length + ms(SETTLED_MS));
+
+        let consequences = [
+            ("a resource was stopped", is_at_rest && world.stops > stops),
+            ("an operation has failed", world.has_recorded_failure()),
+            ("a node was fenced", world.counts[2] > 0),
+            ("the cluster has not recovered", !world.is_well()),
+        ];
+        for (consequence, has_happened) in consequences {
+            world.checker.require(!has_happened, || {
+                format!("invariant 25: {consequence} after forks have failed for {length:?}")
+            });
+        }
+    }
+    world.report()
+}
+
 impl World {
+    fn has_recorded_failure(&self) -> bool {
+        let daemons = self.hosts.values().filter_map(|host| host.daemon.as_ref());
+        let elements = daemons.flat_map(|daemon| daemon.node.cib().root().descendants());
+        elements
+            .filter_map(|element| element.attr("name"))
+            .any(|name| name.starts_with("fail-count-"))
+    }
+
     fn let_pass(&mut self, time: Duration) {
         self.until((self.now + time).as_millis());
     }

@@ -65,6 +65,8 @@ pub enum Fault {
     NotReady(NodeId),
     /// `NODE is ready`
     Ready(NodeId),
+    /// `NODE cannot fork for TIME`: no resource agent can be started there.
+    NoForks(NodeId, Duration),
     /// `witness stops`
     WitnessStops,
     /// `witness starts`, without its previous state.
@@ -205,7 +207,7 @@ impl Fault {
             }
             Fault::Often(Often::PlansSlow, _) => Kind::Plans,
             Fault::Often(..) | Fault::Jitter(_) => Kind::Noise,
-            Fault::NotReady(_) | Fault::Ready(_) => Kind::Hosts,
+            Fault::NotReady(_) | Fault::Ready(_) | Fault::NoForks(..) => Kind::Hosts,
             Fault::Clock(..) => Kind::Clocks,
             Fault::Dump(..) | Fault::Snapshot(_) | Fault::Forget(..) => Kind::Power,
             Fault::ForgedDump(_) => Kind::Devices,
@@ -269,6 +271,7 @@ impl Fault {
             [name, "hears", "again"] => Fault::Hears(node(name)?),
             [name, "is", "not", "ready"] => Fault::NotReady(node(name)?),
             [name, "is", "ready"] => Fault::Ready(node(name)?),
+            [name, "cannot", "fork", "for", time] => Fault::NoForks(node(name)?, duration(time)?),
             ["witness", "stops"] => Fault::WitnessStops,
             ["witness", "starts"] => Fault::WitnessStarts,
             [name, "does", "not", "reach", "the", "witness"] => Fault::WitnessCut(node(name)?),
@@ -385,6 +388,7 @@ impl fmt::Display for Fault {
             Fault::LinkWorks(link) => write!(f, "link {link} works"),
             Fault::NotReady(id) => write!(f, "node{id} is not ready"),
             Fault::Ready(id) => write!(f, "node{id} is ready"),
+            Fault::NoForks(id, time) => write!(f, "node{id} cannot fork for {}", Seconds(*time)),
             Fault::WitnessStops => write!(f, "witness stops"),
             Fault::WitnessStarts => write!(f, "witness starts"),
             Fault::WitnessCut(id) => write!(f, "node{id} does not reach the witness"),

@@ -185,6 +185,7 @@ impl World {
             Fault::Often(what, per_mille) => *self.faults.often(*what) = *per_mille,
             Fault::NotReady(id) => _ = self.faults.not_ready.insert(*id),
             Fault::Ready(id) => _ = self.faults.not_ready.remove(id),
+            Fault::NoForks(id, time) => _ = self.faults.no_forks.insert(*id, self.now + *time),
             Fault::WitnessStops => self.stop_witness(),
             Fault::WitnessStarts => self.start_witness(),
             Fault::WitnessCut(id) => _ = self.faults.witness_cut.insert(*id),

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use application_workload::engine::{Engine, Quirks};
 use cib_model::not_ready::Lack;
+use common_fs::shortage;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use resource_agents_agents::ocf::{ExitCode, Failure};
@@ -131,11 +132,11 @@ impl Command {
         collect: fn(Child) -> io::Result<Output>,
     ) -> Result<Option<Output>, Failure> {
         process.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let child = process.spawn().map_err(|error| self.cannot_run(&error))?;
+        let child = shortage::spawn(process).map_err(|error| self.cannot_run(&error))?;
         let pid = Pid::from_raw(child.id().cast_signed());
 
         let (sender, receiver) = mpsc::channel();
-        std::thread::spawn(move || sender.send(collect(child)).is_ok());
+        shortage::thread(move || sender.send(collect(child)).is_ok());
         let Some(output) = overload::receive(&receiver, timeout, server) else {
             // The kill fails if the process has just exited.
             let _ = kill(pid, Signal::SIGKILL);
@@ -278,7 +279,7 @@ impl Write for Tail {
 /// Collects a program's error output, and the end of its standard output: a check may print a download of any size.
 fn wait_with_tail(mut child: Child) -> io::Result<Output> {
     let stdout = child.stdout.take();
-    let reader = std::thread::spawn(move || -> io::Result<Tail> {
+    let reader = shortage::thread(move || -> io::Result<Tail> {
         let mut tail = Tail::default();
         if let Some(mut stdout) = stdout {
             io::copy(&mut stdout, &mut tail)?;

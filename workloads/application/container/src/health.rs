@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use cib_model::text::parse_ms;
+use common_fs::shortage;
 use nix::sched::{CloneFlags, setns};
 use resource_agents_agents::ocf::{Context, Failure};
 use resource_agents_agents::overload;
@@ -117,7 +118,7 @@ impl Health {
         let (path, (sender, receiver)) = (self.path.clone(), mpsc::channel());
         // In the container's network namespace, the port is the same for all replicas and need not be
         // published. Only this thread enters it.
-        std::thread::spawn(move || {
+        shortage::thread(move || {
             let entered = File::open(format!("/proc/{pid}/ns/net"))
                 .and_then(|namespace| Ok(setns(namespace, CloneFlags::CLONE_NEWNET)?));
             sender.send(entered.and_then(|()| request(port.get(), path.as_deref())))

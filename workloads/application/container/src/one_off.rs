@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use cib_model::container::{BUNDLE, COMMAND_ID, Flag, Occurrence, command_output};
 use common_fs::durable::{self, Access, Staged};
+use common_fs::shortage;
 use resource_agents_agents::container_spec::{
     COMMAND_SETTINGS, CommandSettings, OUTPUT_MAX, Piece, Stream,
 };
@@ -254,7 +255,7 @@ impl Output {
     fn collect(&mut self, mut process: Process, timeout: Duration) -> Result<Option<i64>, Failure> {
         let broken = |error| Failure::generic(format!("Cannot run the command: {error}"));
         process.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = process.spawn().map_err(broken)?;
+        let mut child = shortage::spawn(&mut process).map_err(broken)?;
 
         let (sender, receiver) = mpsc::sync_channel(16);
         forward(child.stdout.take(), Stream::Output, sender.clone());
@@ -317,7 +318,7 @@ fn forward(
     sender: SyncSender<(Stream, Vec<u8>)>,
 ) {
     let Some(mut pipe) = pipe else { return };
-    std::thread::spawn(move || {
+    shortage::thread(move || {
         let mut buffer = [0; 8192];
         while let Ok(count @ 1..) = pipe.read(&mut buffer) {
             if sender.send((stream, buffer[..count].to_vec())).is_err() {

@@ -5,6 +5,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use cib_model::exit;
+use common_fs::shortage;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -19,11 +20,11 @@ pub(super) fn call(tool: &str, arguments: &[&str]) -> Result<Option<String>, Str
 
     let mut process = Process::new(tool);
     process.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let child = process.spawn().map_err(|error| failed(&error))?;
+    let child = shortage::spawn(&mut process).map_err(|error| failed(&error))?;
 
     let pid = Pid::from_raw(child.id().cast_signed());
     let (sender, receiver) = mpsc::channel();
-    std::thread::spawn(move || sender.send(common_fs::bounded::wait_with_output(child)).is_ok());
+    shortage::thread(move || sender.send(common_fs::bounded::wait_with_output(child)).is_ok());
     let Ok(output) = receiver.recv_timeout(TIMEOUT) else {
         // It may have just exited.
         let _ = kill(pid, Signal::SIGKILL);

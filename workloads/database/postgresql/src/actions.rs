@@ -7,6 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use cib_model::not_ready::Lack;
+use common_fs::shortage;
 
 use super::config::{self, Config, Place};
 use super::control::{self, Order, Status};
@@ -133,12 +134,8 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
     command.env("HOME", Place::of(context)?.user.dir);
     // SAFETY: between fork and exec only setsid is called, which is async-signal-safe.
     unsafe { command.pre_exec(|| Ok(nix::unistd::setsid().map(drop)?)) };
-    let mut child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .map_err(failed)?;
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut child = shortage::spawn(&mut command).map_err(failed)?;
     let pid = i32::try_from(child.id()).unwrap_or(0);
     let started = Process::read(pid).map_or(0, |process| process.started);
     // The supervisor does nothing until it has its parameters, so it cannot run before its pid is recorded.
@@ -318,7 +315,7 @@ fn end_processes(
 fn owns_server(place: &Place, has_run: bool, timeout: Duration) -> anyhow::Result<bool> {
     let (sender, answer) = std::sync::mpsc::sync_channel(1);
     let own = place.clone();
-    std::thread::Builder::new().spawn(move || {
+    shortage::try_thread(None, move || {
         let is_own = || {
             // A damaged marker must not hide the processes of an instance that was running.
             let is_intact = Marker::read(&own).is_ok_and(|marker| !marker.was_damaged);

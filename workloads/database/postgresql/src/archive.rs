@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use common_fs::durable;
+use common_fs::shortage;
 use database_replication::archive::{
     Archiver, Decision, Memory, Mode, Problem, Settings, Task, View,
 };
@@ -227,8 +228,7 @@ impl Archive {
                 }
             }
         };
-        self.worker =
-            Some(std::thread::spawn(move || work().map_err(|error| format!("{error:#}"))));
+        self.worker = Some(shortage::thread(move || work().map_err(|error| format!("{error:#}"))));
     }
 }
 

@@ -10,6 +10,7 @@ mod unlogged;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use common_fs::shortage;
 use database_replication::stakes::{Exemption, ITEMS_MAX, Listed, Table, printable};
 
 use self::unlogged::Finder;
@@ -82,7 +83,7 @@ impl Census {
         let config = config.clone();
         let asked_ms = self.asked_ms;
         let mut finder = std::mem::take(&mut self.finder);
-        self.running = Some(std::thread::spawn(move || {
+        self.running = Some(shortage::thread(move || {
             let began = Instant::now();
             let unlogged = finder.find(&config, version);
             (Findings { as_of: Some(end), asked_ms, exemptions, unlogged }, finder, began.elapsed())

@@ -10,6 +10,7 @@ use anyhow::{Context, anyhow, bail};
 use cib_model::Sites;
 use cib_store::{Operation, Target};
 use cib_xml::{Doc, Style};
+use common_fs::shortage;
 use crm_api::{EventKind, Request, Response, exit};
 use crm_attributes::{Change, Update};
 use crm_ipc::Client;
@@ -262,7 +263,7 @@ impl Cluster {
     pub(super) fn open(id: &str, wake: impl Fn() + Send + 'static) -> std::io::Result<Cluster> {
         let is_outdated = Arc::new(AtomicBool::new(true));
         let flag = Arc::clone(&is_outdated);
-        std::thread::Builder::new().spawn(move || {
+        shortage::try_thread(None, move || {
             loop {
                 let _ = follow_events(&flag, &wake);
                 std::thread::sleep(RECONNECT_AFTER);

@@ -13,6 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use cib_model::drill_client::{Commits, parameter};
+use common_fs::shortage;
 use database_replication::Details;
 use resource_agents_agents::client::{self, Pace};
 use resource_agents_agents::ocf::{Context, Failure};
@@ -163,7 +164,7 @@ impl Session {
         let (input, output) = pipes.ok_or("psql has no pipes")?;
 
         let (sender, lines) = mpsc::channel();
-        thread::spawn(move || {
+        shortage::thread(move || {
             for line in BufReader::new(output).lines().map_while(Result::ok) {
                 if sender.send(line).is_err() {
                     return;

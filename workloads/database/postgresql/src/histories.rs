@@ -3,6 +3,7 @@
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use common_fs::shortage;
 use database_replication::{History, Lineage, Log, Position, Report, Server};
 
 use crate::config::Config;
@@ -55,7 +56,7 @@ impl Comparison {
             self.last.as_ref().is_none_or(|(at, _)| !is_streaming && at.elapsed() >= INTERVAL);
         if is_due && self.probe.is_none() {
             let (config, installation, log) = (config.clone(), installation.clone(), log.clone());
-            self.probe = Some(std::thread::spawn(move || compare(&config, &installation, &log)));
+            self.probe = Some(shortage::thread(move || compare(&config, &installation, &log)));
         }
     }
 }

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use common_fs::shortage;
+
 use crate::config::Config;
 use crate::diagnosis;
 use crate::observe::QUERY_TIME;
@@ -102,7 +104,7 @@ impl Inspection {
         if findings.next == 0 {
             findings.files.clear();
         }
-        self.round = Some(std::thread::spawn(move || round(&config, findings)));
+        self.round = Some(shortage::thread(move || round(&config, findings)));
     }
 
     fn stamps(&self) -> Stamps {

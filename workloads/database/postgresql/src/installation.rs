@@ -7,6 +7,7 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use common_fs::shortage;
 use nix::unistd::{User, geteuid};
 
 use super::config::Config;
@@ -139,7 +140,7 @@ fn usual_directories() -> Vec<PathBuf> {
 /// Runs a short command, and returns its standard output.
 pub(super) fn output(command: &mut Command) -> anyhow::Result<String> {
     let program = Path::new(command.get_program()).display().to_string();
-    let ended = command.output().with_context(|| format!("cannot run {program}"))?;
+    let ended = shortage::output(command).with_context(|| format!("cannot run {program}"))?;
     result_of(&program, ended)
 }
 
@@ -155,7 +156,7 @@ pub(super) fn run_within(command: &mut Command, timeout: Duration) -> anyhow::Re
 
     let program = Path::new(command.get_program()).display().to_string();
     let began = Instant::now();
-    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let child = shortage::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
     let mut child = child.with_context(|| format!("cannot run {program}"))?;
     while child.try_wait()?.is_none() {
         if began.elapsed() >= timeout {

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use common_fs::durable::{self, Access, Staged};
+use common_fs::shortage;
 use database_replication::diverged::{self, LogEnd};
 use database_replication::{Job, JobError, OUTSIDE, Position, Repair, Report};
 
@@ -270,7 +271,7 @@ struct RewindFailure {
 
 /// A busy primary may refuse this connection although it has accepted that of the dry run.
 fn run_rewind(command: &mut Command) -> Result<(), RewindFailure> {
-    let ended = command.arg("--progress").output().map_err(|error| RewindFailure {
+    let ended = shortage::output(command.arg("--progress")).map_err(|error| RewindFailure {
         reason: format!("cannot run pg_rewind: {error}"),
         has_changed_data: false,
     })?;

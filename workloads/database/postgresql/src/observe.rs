@@ -249,7 +249,7 @@ impl Observer {
             let mut dump = known.installation.command("pg_waldump");
             dump.args(["--limit=1", &start, &format!("--timeline={timeline}"), "--path"]);
             // A program that could not run, or was killed, has not seen the end.
-            let ended = dump.arg(known.data.join("pg_wal")).output();
+            let ended = common_fs::shortage::output(dump.arg(known.data.join("pg_wal")));
             !ended.is_ok_and(|ended| {
                 matches!(ended.status.code(), Some(0 | 1)) && ended.stdout.is_empty()
             })

@@ -4,6 +4,7 @@
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use common_fs::shortage;
 use database_replication::Position;
 
 use crate::config::Config;
@@ -57,7 +58,7 @@ impl Evidence {
         if self.probe.is_none() && self.probed_at.is_none_or(|at| at.elapsed() >= INTERVAL) {
             let conninfo = outside_conninfo(config, outside, "systole_probe");
             let installation = installation.clone();
-            self.probe = Some(std::thread::spawn(move || has_primary(&installation, &conninfo)));
+            self.probe = Some(shortage::thread(move || has_primary(&installation, &conninfo)));
         }
     }
 }

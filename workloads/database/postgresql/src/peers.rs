@@ -5,6 +5,7 @@ use std::process::Command;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use common_fs::shortage;
 use database_replication::{Details, Reports};
 
 use super::config::Config;
@@ -51,7 +52,7 @@ impl Peers {
             let mut login = login(config, installation, &report.details);
             let attempt = move || output_within(&mut login, TIMEOUT).is_ok();
             peer.tried_at = Some(Instant::now());
-            peer.attempt = Some(std::thread::spawn(attempt));
+            peer.attempt = Some(shortage::thread(attempt));
         }
     }
 }

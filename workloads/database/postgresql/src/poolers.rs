@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use common_fs::shortage;
 use database_replication::DRAIN_TIME;
 use tokio::net::TcpSocket;
 
@@ -88,7 +89,7 @@ impl Poolers {
                 problem: Arc::default(),
             };
             let problem = Arc::clone(&worker.problem);
-            let thread = std::thread::spawn(move || worker.run(&inbox));
+            let thread = shortage::thread(move || worker.run(&inbox));
             self.handles.push(Handle { orders, problem, thread });
         }
     }

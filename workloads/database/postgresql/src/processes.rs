@@ -10,6 +10,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use common_fs::shortage;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, Uid, User, geteuid, getresuid, initgroups, setresgid, setresuid};
@@ -27,13 +28,22 @@ pub(super) fn of_server(data: &Path) -> Vec<i32> {
     let data = fs::canonicalize(data).unwrap_or_else(|_| data.to_owned());
     let deleted = format!("{} (deleted)", data.display());
     let is_member = |pid: &i32| {
-        let name = fs::read(format!("/proc/{pid}/comm")).unwrap_or_default();
         let is_inside = |cwd: &Path| cwd == data || cwd == Path::new(&deleted);
-        matches!(&name[..], b"postgres\n" | b"postmaster\n")
-            && fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| is_inside(&cwd))
+        fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| is_inside(&cwd))
             && shares_directory(*pid, &data)
     };
-    common_fs::processes::ids().unwrap_or_default().into_iter().filter(is_member).collect()
+    of_any_server().into_iter().filter(is_member).collect()
+}
+
+/// The processes of all servers on this host. This needs neither their users nor their storage.
+pub(super) fn of_any_server() -> Vec<i32> {
+    // A process must not count as gone because the host has no descriptor to spare.
+    let is_server = |pid: &i32| {
+        let name = shortage::outlast(|| fs::read(format!("/proc/{pid}/comm"))).unwrap_or_default();
+        matches!(&name[..], b"postgres\n" | b"postmaster\n")
+    };
+    let all = shortage::outlast(common_fs::processes::ids).unwrap_or_default();
+    all.into_iter().filter(is_server).collect()
 }
 
 /// Whether the working directory of a process, which has the path `data`, is also the same directory. A server in a
@@ -151,7 +161,7 @@ pub(super) fn kill_all(
     let mut earlier = Vec::new();
     let mut killed = Vec::new();
     loop {
-        let left = list()?;
+        let left = shortage::outlast(&mut list)?;
         let Some(&first) = left.first() else { return Ok(()) };
         // A repeated signal could wake a process, which would look like progress.
         for pid in left.iter().filter(|pid| !killed.contains(*pid)) {

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use common_fs::shortage;
 use database_replication::Progress;
 use serde::{Deserialize, Serialize};
 
@@ -207,7 +208,7 @@ impl ProgressWriter {
         let (wake, woken) = sync_channel(1);
         let (running, ended) = sync_channel(0);
 
-        std::thread::Builder::new().name(THREAD.to_owned()).spawn(move || {
+        shortage::try_thread(Some(THREAD), move || {
             for () in woken {
                 let progress = shared.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 if files.save(progress, Instant::now()) {

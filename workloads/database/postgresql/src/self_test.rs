@@ -5,6 +5,7 @@ use std::process::Command;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use common_fs::shortage;
 use database_replication::{Details, login};
 
 use crate::installation::output_within;
@@ -53,13 +54,13 @@ impl SelfTest {
         let is_proven = calm_since.is_some_and(|since| self.logged_in_at > Some(since));
         if is_proven && let Ok(host) = own.host.parse() {
             let address = SocketAddr::new(host, own.port);
-            self.attempt = Some(std::thread::spawn(move || connect(address)));
+            self.attempt = Some(shortage::thread(move || connect(address)));
             return;
         }
 
         let login = login();
         self.logged_in_at = Some(Instant::now());
-        self.attempt = Some(std::thread::spawn(move || attempt(login)));
+        self.attempt = Some(shortage::thread(move || attempt(login)));
     }
 
     pub(super) fn problem(&self) -> Option<String> {

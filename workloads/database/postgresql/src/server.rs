@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use common_fs::shortage;
 use database_replication::shutdown::{self, Activity, Consumer, Shutdown, Step};
 use database_replication::{Policy, Position, Reports, Role};
 use nix::sys::signal::{SigSet, Signal};
@@ -117,11 +118,11 @@ impl Postmaster {
         let logs = config.place.home.join("log");
         let log = common_fs::volatile::create(logs.join("start.log"))
             .context("cannot create the server's log")?;
-        let mut child =
-            command.stdout(log.try_clone()?).stderr(log).spawn().context("cannot run postgres")?;
+        let mut child = shortage::spawn(command.stdout(log.try_clone()?).stderr(log))
+            .context("cannot run postgres")?;
         let (pid, data) = (i32::try_from(child.id())?, data.clone());
         let stall_time = config.response_timeout;
-        std::thread::Builder::new().spawn(move || {
+        shortage::try_thread(None, move || {
             let status = child.wait();
             // Backends outlive a killed postmaster, and could still acknowledge commits.
             while let Err(error) = end_server(&data, Duration::ZERO, stall_time) {

@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use common_fs::shortage;
 use database_replication::slots::{self, Change, Decoding, Slot, View};
 use database_replication::stakes::{ConsumerSlot, FAILOVER_SLOTS_SINCE, Listed};
 use database_replication::{Position, Reports, State};
@@ -184,7 +185,7 @@ impl Slots {
                 let (config, version) = (instance.config.clone(), instance.version);
                 let slot = name.clone();
                 let create = move || create_logical(&config, version, &slot, &decoding);
-                self.creation.get_or_insert_with(|| (name, std::thread::spawn(create)));
+                self.creation.get_or_insert_with(|| (name, shortage::thread(create)));
                 return Ok(());
             }
         };

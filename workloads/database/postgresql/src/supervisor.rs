@@ -19,12 +19,13 @@ mod stalls;
 mod upkeep;
 
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail};
+use common_fs::shortage;
 use database_replication::login::Refusal;
 use database_replication::monitor::{Faults, Monitor, Publication};
 use database_replication::restore_command::Deadline;
@@ -293,7 +294,7 @@ pub(super) fn run() -> anyhow::Result<()> {
     let monitor = supervisor.monitor.clone();
     let events = supervisor.events.clone();
     let watchdog = supervisor.watchdog.clone();
-    std::thread::Builder::new().spawn(move || {
+    shortage::try_thread(None, move || {
         control::serve(&listener, |order| answer_order(order, &monitor, &events, &watchdog))
     })?;
 
@@ -301,8 +302,9 @@ pub(super) fn run() -> anyhow::Result<()> {
     let monitor = supervisor.monitor.clone();
     let watchdog = supervisor.watchdog.clone();
     let amender = supervisor.cluster.amender();
-    std::thread::Builder::new()
-        .spawn(move || stalls::report_for_hung_loop(&monitor, &watchdog, &amender))?;
+    shortage::try_thread(None, move || {
+        stalls::report_for_hung_loop(&monitor, &watchdog, &amender)
+    })?;
 
     supervisor.journal.note("instance starting");
     if supervisor.directory.marker.was_damaged {
@@ -329,10 +331,12 @@ fn answer_order(
     let faults = Faults { hang: watchdog.hang(), write_error: watchdog.write_error() };
     let status = monitor.lock().status(monitor.now(), faults);
 
-    if !matches!(order, Order::Status) {
-        // Send from another thread, because the queue may be full and this thread must not block.
+    if !matches!(order, Order::Status)
+        && let Err(TrySendError::Full(event)) = events.try_send(Event::Order(order))
+    {
+        // This thread must not wait for the loop.
         let events = events.clone();
-        std::thread::spawn(move || events.send(Event::Order(order)).is_ok());
+        shortage::thread(move || events.send(event).is_ok());
     }
     status
 }
@@ -437,7 +441,7 @@ impl Supervisor {
             && self.awaited_receiver.replace(pid) != Some(pid)
         {
             let events = self.events.clone();
-            std::thread::spawn(move || {
+            shortage::thread(move || {
                 processes::await_exit(pid);
                 // A full queue wakes the loop as well.
                 let _ = events.try_send(Event::Wake);

@@ -9,6 +9,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use common_fs::shortage;
 use nix::errno::Errno;
 use nix::unistd::{User, geteuid, getgrouplist};
 
@@ -16,8 +17,14 @@ const BYTES_MAX: u64 = 4 << 20;
 
 /// Opens a regular file, without blocking on anything else.
 pub(super) fn open(path: &Path) -> io::Result<File> {
-    let file =
-        File::options().read(true).custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(path)?;
+    let file = shortage::outlast(|| {
+        match File::options().read(true).custom_flags(libc::O_NONBLOCK | libc::O_NOCTTY).open(path)
+        {
+            // The user holds a lease on the file, which must not be waited out like a shortage.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(io::Error::other(error)),
+            opened => opened,
+        }
+    })?;
     if !file.metadata()?.is_file() {
         return Err(io::Error::other(format!(
             "{} is not a regular file: remove it",
@@ -56,7 +63,8 @@ pub(super) fn as_user<T: Send>(user: &User, work: impl FnOnce() -> T + Send) -> 
     let groups = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
     let groups: Vec<libc::gid_t> = groups.into_iter().map(|group| group.as_raw()).collect();
 
-    let unprivileged = || -> io::Result<T> {
+    let mut work = Some(work);
+    let mut unprivileged = || -> io::Result<T> {
         // SAFETY: the only pointer is to `groups`, with its length. The C library's functions would change
         // all threads.
         unsafe {
@@ -64,11 +72,13 @@ pub(super) fn as_user<T: Send>(user: &User, work: impl FnOnce() -> T + Send) -> 
             Errno::result(libc::syscall(libc::SYS_setresgid, -1, user.gid.as_raw(), -1))?;
             Errno::result(libc::syscall(libc::SYS_setresuid, -1, user.uid.as_raw(), -1))?;
         }
-        Ok(work())
+        Ok(work.take().expect("no attempt follows the one that works")())
     };
-    std::thread::scope(|scope| {
-        let thread = std::thread::Builder::new().spawn_scoped(scope, unprivileged)?;
-        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    shortage::outlast(|| {
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().spawn_scoped(scope, &mut unprivileged)?;
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
     })
 }
 

@@ -6,9 +6,10 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::{Builder, sleep};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use common_fs::shortage;
 use database_replication::liveness::{Silence, is_write_stalled};
 use database_replication::{Rejection, Reports, SharedStall};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
@@ -94,8 +95,8 @@ impl Watchdog {
         };
         let watchdog = Watchdog(Arc::new(Mutex::new(state)));
         let (server, storage) = (watchdog.clone(), watchdog.clone());
-        Builder::new().spawn(move || server.check_server(&journal))?;
-        Builder::new().spawn(move || storage.check_storage())?;
+        shortage::try_thread(None, move || server.check_server(&journal))?;
+        shortage::try_thread(None, move || storage.check_storage())?;
         Ok(watchdog)
     }
 
@@ -356,16 +357,17 @@ fn write_probe(directory: &Path) -> std::io::Result<fs::File> {
 }
 
 /// A full disk is reported separately, a job may have removed the directory, and not all file systems have
-/// unnamed files.
+/// unnamed files. A lack of descriptors or memory is the host's.
 fn is_storage_fault(error: &std::io::Error) -> bool {
-    !matches!(
-        error.kind(),
-        ErrorKind::StorageFull
-            | ErrorKind::QuotaExceeded
-            | ErrorKind::NotFound
-            | ErrorKind::NotADirectory
-            | ErrorKind::Unsupported
-    )
+    !shortage::is_cause_of(error)
+        && !matches!(
+            error.kind(),
+            ErrorKind::StorageFull
+                | ErrorKind::QuotaExceeded
+                | ErrorKind::NotFound
+                | ErrorKind::NotADirectory
+                | ErrorKind::Unsupported
+        )
 }
 
 /// Checks that an application could connect. Only the connection itself can time out.

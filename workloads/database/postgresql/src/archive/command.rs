@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use common_fs::shortage;
 use database_replication::shutdown::{TRANSFER_STALL_TIME, TRANSFER_TIME_MAX, Transfer};
 use nix::sys::signal::Signal;
 use resource_agents_agents::process_tree::{Process, ProcessTree};
@@ -34,7 +35,7 @@ pub(super) fn run(
     // Archiving may be what frees a full disk.
     let messages = common_fs::volatile::create(log).map_or_else(|_| Stdio::null(), Stdio::from);
     command.process_group(0).stdout(Stdio::null()).stderr(messages);
-    let mut child = command.spawn().context("cannot run archive_command")?;
+    let mut child = shortage::spawn(&mut command).context("cannot run archive_command")?;
 
     let pid = child.id().cast_signed();
     let began = Instant::now();

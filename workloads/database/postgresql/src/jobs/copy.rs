@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::Ordering;
 
 use anyhow::{Context, bail};
+use common_fs::shortage;
 use database_replication::Repair;
 
 use super::Work;
@@ -188,7 +189,7 @@ impl Work {
     }
 
     fn run_with_progress(&self, command: &mut Command) -> anyhow::Result<()> {
-        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+        let mut child = shortage::spawn(command.stdout(Stdio::null()).stderr(Stdio::piped()))?;
         let messages = BufReader::new(child.stderr.take().context("its messages are piped")?);
 
         let mut lines = Vec::new();

@@ -237,7 +237,8 @@ impl Work {
 
 pub(super) fn spawn_logged(command: &mut Command, log: &File) -> anyhow::Result<Child> {
     command.stdout(log.try_clone()?).stderr(log.try_clone()?).process_group(0);
-    command.spawn().with_context(|| format!("cannot run {}", command.get_program().display()))
+    common_fs::shortage::spawn(command)
+        .with_context(|| format!("cannot run {}", command.get_program().display()))
 }
 
 fn keep_settings(former: &Path, data: &Path) -> anyhow::Result<()> {

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use common_fs::shortage;
 use database_replication::archive::Progress;
 use database_replication::{Local, Report, Shared};
 
@@ -29,7 +30,7 @@ impl Supervisor {
         // A write may wait for the fence of another node.
         self.order_closed_at = Some(Instant::now());
         let (id, journal) = (policy.id.clone(), self.journal.clone());
-        std::thread::spawn(move || {
+        shortage::thread(move || {
             if let Err(error) = cluster::close_creation_order(&id) {
                 journal.note(&format!("cannot set the parameter adopt: {error:#}"));
             }
@@ -49,7 +50,7 @@ impl Supervisor {
         self.read_address_checked_at = Some(Instant::now());
         let id = self.config.policy.id.clone();
         let journal = self.journal.clone();
-        std::thread::spawn(move || {
+        shortage::thread(move || {
             if let Err(error) = cluster::upgrade_read_address(&id) {
                 journal.note(&format!("cannot update the rule of the read address: {error:#}"));
             }

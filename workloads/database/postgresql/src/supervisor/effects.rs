@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use anyhow::Context;
+use common_fs::shortage;
 use database_replication::{Action, Job, OUTSIDE, Position, Quorum, Repair, Report, Role};
 use database_replication::{Record, Server, Shared};
 
@@ -35,7 +36,7 @@ impl Supervisor {
                 self.journal.note(&format!("writing the record: {record}"));
                 let (id, events) = (self.config.place.id.clone(), self.events.clone());
                 let old = self.cluster.record.as_ref().map(|(_, text)| text.clone());
-                std::thread::spawn(move || {
+                shortage::thread(move || {
                     events
                         .send(Event::RecordWritten(cluster::swap(&id, old.as_deref(), &record)))
                         .is_ok()
@@ -240,7 +241,7 @@ impl Supervisor {
         self.job = Some((job.clone(), Arc::clone(&work.signals)));
         // A repair needs the password file.
         let (written, events) = (self.write_settings(false), self.events.clone());
-        std::thread::spawn(move || {
+        shortage::thread(move || {
             events.send(Event::JobEnded(written.and_then(|()| work.run(&job)))).is_ok()
         });
     }

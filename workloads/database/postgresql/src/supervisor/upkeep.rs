@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use common_fs::shortage;
 use database_replication::{Local, Server, Shared, State};
 
 use super::{CHECK_EVERY, MEDIUM_PAUSE, Supervisor, UPKEEP_EVERY};
@@ -177,6 +178,6 @@ impl Supervisor {
             }
             Ok(())
         };
-        self.deletion.get_or_insert_with(|| std::thread::spawn(delete));
+        self.deletion.get_or_insert_with(|| shortage::thread(delete));
     }
 }
