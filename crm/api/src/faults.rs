@@ -9,6 +9,8 @@ pub const NO_CONTACT: &str = "#no-contact-";
 pub const DUPLICATE: &str = "#duplicate-";
 /// A node's packets are rejected because of its key or its `corosync.conf`.
 pub const REJECTED: &str = "#rejected-";
+/// A node's daemon keeps being paused.
+pub const STARVED: &str = "#starved-";
 /// Large packets to a node are lost.
 pub const SMALL_MTU: &str = "#small-mtu-";
 /// One of several links to a member has failed. In this and the next two, the link's number and a hyphen precede the
@@ -27,11 +29,12 @@ pub const LEFT_FOR_DISK: &str = "#left-for-disk-";
 /// The reporter cannot leave, because a program depends on its membership.
 pub const OBJECTED: &str = "#objected-";
 
-pub const ALL: [&str; 12] = [
+pub const ALL: [&str; 13] = [
     EXCLUDED,
     NO_CONTACT,
     DUPLICATE,
     REJECTED,
+    STARVED,
     SMALL_MTU,
     LINK_DOWN,
     LINK_LOSSY,

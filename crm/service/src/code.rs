@@ -142,6 +142,7 @@ codes! {
         SettingImpossible = "setting-impossible",
         SettingUnsafe = "setting-unsafe",
         SettingDoubtful = "setting-doubtful",
+        NodeStarved = "node-starved",
         Other = "other",
     }
     Notice {

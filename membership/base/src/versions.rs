@@ -32,7 +32,10 @@ macro_rules! features {
 }
 
 // A row is a doc comment with the fallback, followed by `NAME since VERSION;`.
-features! {}
+features! {
+    /// A node that keeps being paused does not say so, and is evicted at each pause.
+    STARVED_NODES since 18;
+}
 
 /// An inclusive range of supported protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -30,6 +30,7 @@ mod progress;
 mod quarantine;
 mod regroup;
 mod rivals;
+mod starvation;
 mod token;
 mod versions;
 
@@ -444,6 +445,7 @@ pub struct Totem {
     pub(crate) merge_after: Instant,
     /// See [`Input::ToleratePauses`].
     tolerates_pauses: bool,
+    pauses: starvation::Pauses,
     /// See [`Input::Attach`].
     pub(crate) attachment: Vec<u8>,
     pub(crate) effects: Effects,
@@ -525,6 +527,7 @@ impl Totem {
             start_latest: now,
             merge_after: now,
             tolerates_pauses: false,
+            pauses: starvation::Pauses::default(),
             attachment: Vec::new(),
             effects: Effects::default(),
             sealed_datagrams: Effects::default(),
@@ -666,6 +669,12 @@ impl Totem {
             return false;
         }
 
+        // The peers have waited. What they have sent meanwhile may be all that this node gets to read.
+        if self.note_pause(gap) {
+            self.reset_silence(true);
+            return false;
+        }
+
         // Peers may seem silent only because we were not listening.
         let resumes = self.resume_forming(gap);
         self.reset_silence(resumes);
@@ -698,7 +707,8 @@ impl Totem {
     /// may not be reachable yet, e.g. after a live migration.
     pub(crate) fn verification_timeout(&self) -> Duration {
         let still_tolerated = self.tolerated().saturating_sub(self.now.since(self.visited_at));
-        still_tolerated.max(self.settings.timing.suspect + self.round())
+        let usual = self.settings.timing.suspect + self.round();
+        usual.max(still_tolerated).max(self.time_for_starved(self.ring.members.iter().copied()))
     }
 
     fn send_extra_heartbeats(&mut self) {

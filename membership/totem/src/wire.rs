@@ -218,6 +218,8 @@ pub(crate) enum Frame {
     /// Reply to a challenge.
     Answer(u64),
     Piece(Piece),
+    /// The sender's process keeps being paused, and has just been again.
+    Starved,
 }
 
 struct Reader<'a>(&'a [u8]);
@@ -430,6 +432,7 @@ impl Frame {
                 w.u8(piece.count);
                 w.0.extend_from_slice(&piece.bytes);
             }
+            Frame::Starved => w.u8(15),
             Frame::Suspects(nodes) => {
                 w.u8(11);
                 w.list(nodes, |w, n| w.node(*n));
@@ -466,6 +469,7 @@ impl Frame {
             10 => Frame::Answer(r.u64()?),
             12 => Frame::Ping(r.u64()?, r.rest().to_vec()),
             13 => Frame::Pong(r.u64()?),
+            15 => Frame::Starved,
             14 => Frame::Piece(Piece {
                 frame: r.u64()?,
                 index: r.u8()?,
@@ -742,6 +746,7 @@ mod tests {
             Frame::Ping(18, vec![0; 3]),
             Frame::Pong(18),
             Frame::Piece(Piece { frame: 19, index: 1, count: 2, bytes: vec![1, 2, 3] }),
+            Frame::Starved,
         ]
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crm_api::faults::{
-    DUPLICATE, EXCLUDED, LINK_DOWN, LINK_LOSSY, NO_CONTACT, REJECTED, SMALL_MTU,
+    DUPLICATE, EXCLUDED, LINK_DOWN, LINK_LOSSY, NO_CONTACT, REJECTED, SMALL_MTU, STARVED,
 };
 use crm_node::{Input, Observed};
 use membership_base::NodeId;
@@ -12,7 +12,8 @@ use tracing::warn;
 
 pub(super) fn report(faults: &BTreeMap<NodeId, Fault>, names: &BTreeMap<NodeId, String>) -> Input {
     let name = |id: NodeId| names.get(&id).cloned().unwrap_or_else(|| id.to_string());
-    let prefixes = [EXCLUDED, NO_CONTACT, DUPLICATE, REJECTED, SMALL_MTU, LINK_DOWN, LINK_LOSSY];
+    let prefixes =
+        [EXCLUDED, NO_CONTACT, DUPLICATE, REJECTED, STARVED, SMALL_MTU, LINK_DOWN, LINK_LOSSY];
     let mut all =
         prefixes.map(|prefix| Observed { prefix, private: false, values: BTreeMap::new() });
 
@@ -38,6 +39,7 @@ fn attributes(
     let no_contact = |member| format!("it has no two-way contact with {}", name(member));
 
     let (prefix, cause) = match fault {
+        Fault::Starved => (STARVED, "its daemon keeps being paused".to_owned()),
         Fault::Flapping => (EXCLUDED, "it has repeatedly lost contact".to_owned()),
         Fault::Lossy => (EXCLUDED, "most of its packets are lost".to_owned()),
         Fault::Stalling => (EXCLUDED, "its heartbeats pass, but larger packets do not".to_owned()),
@@ -70,6 +72,9 @@ fn log(fault: Fault, node: &str, cause: &str) {
     match fault {
         Fault::Flapping | Fault::Lossy | Fault::Stalling | Fault::CutOffFrom(_) => {
             warn!("node {node} is kept out of the cluster: {cause}; check its network");
+        }
+        Fault::Starved => {
+            warn!("node {node} is overloaded: {cause}; check its load and its processor quota")
         }
         Fault::BlocksMerge(_) => {
             warn!("node {node} cannot join this partition: {cause}; check the path between them");

@@ -57,8 +57,10 @@ impl Totem {
     pub(super) fn commit_time(&self) -> Duration {
         let timing = &self.settings.timing;
         let members = self.forming.iter().flat_map(|forming| &forming.ring.members);
-        let rotation: Duration = self.round_trips(members.copied()).sum();
-        timing.commit.max((rotation * 2).min(timing.token))
+        let rotation: Duration = self.round_trips(members.clone().copied()).sum();
+        // The token passes each member twice.
+        let slowest = rotation.max(self.time_for_starved(members.copied()));
+        timing.commit.max((slowest * 2).min(timing.token))
     }
 
     /// First visit of the commit token: fill in our part and pass it on.

@@ -168,6 +168,7 @@ impl Totem {
             Frame::TokenAck(ring, token_seq) => self.on_token_evidence(from, ring, token_seq),
             Frame::Suspects(suspects) => self.on_suspects(from, &suspects),
             Frame::Leave => self.on_leave(from),
+            Frame::Starved => self.on_starved(from),
         }
     }
 

@@ -16,6 +16,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A partial fault of a peer, or of the network to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
+    /// Its process keeps being paused. That explains its lost packets and absences too.
+    Starved,
     /// It is kept out after repeated evictions.
     Flapping,
     /// It is kept out because most of its packets are lost.
@@ -84,6 +86,9 @@ impl Totem {
     fn fault_of(&self, peer: &Peer) -> Option<Fault> {
         if peer.rivals.has_duplicate(self.now) {
             return Some(Fault::Duplicate);
+        }
+        if peer.is_starved(self.now) && peer.is_present() {
+            return Some(Fault::Starved);
         }
         if self.ring.contains(peer.id) {
             let links = peer.links.iter().map(|link| (link.number, &link.watch));

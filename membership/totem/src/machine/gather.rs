@@ -229,7 +229,8 @@ impl Totem {
 
     /// The time for `count` exchanges with the farthest member, up to the token timeout.
     fn time_for_round_trips(&self, count: u32) -> Duration {
-        let longest = self.round_trips(self.gather.members.iter().copied()).max();
+        let members = || self.gather.members.iter().copied();
+        let longest = self.round_trips(members()).chain([self.time_for_starved(members())]).max();
         (longest.unwrap_or_default() * count).min(self.settings.timing.token)
     }
 

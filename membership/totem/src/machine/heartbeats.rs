@@ -176,7 +176,7 @@ impl Totem {
                 self.schedule_heartbeat(from);
             }
             let (now, recent) = (self.now, self.settings.timing.heartbeat);
-            let confirm = self.confirm();
+            let confirm = self.confirm().max(2 * self.time_for_starved_peer(id));
             let Some(peer) = self.peers.get_mut(&id).filter(|_| self.ring.contains(id)) else {
                 continue;
             };

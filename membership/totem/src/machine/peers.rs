@@ -167,6 +167,8 @@ pub(crate) struct Peer {
     pub(crate) pieces: Reassembly,
     pub(crate) loss: LossMeter,
     pub(crate) conduct: Conduct,
+    /// When the peer last said that it is starved.
+    pub(super) starved_at: Option<Instant>,
 }
 
 impl Link {
@@ -241,6 +243,7 @@ impl Peer {
             pieces: Reassembly::default(),
             loss: LossMeter::default(),
             conduct: Conduct::default(),
+            starved_at: None,
         }
     }
 
@@ -386,7 +389,7 @@ impl Peer {
 
     /// The silence after which this peer becomes a suspect. It adapts to the measured heartbeat gaps, within the
     /// configured limits. A peer that is not a neighbour gets longer.
-    fn suspect_after(&self, timing: &Timing) -> Duration {
+    pub(super) fn suspect_after(&self, timing: &Timing) -> Duration {
         let steady = self.spacing_mean + self.spacing_deviation * 6;
         // Ignore a single outlier, which does not predict the next gap and must not delay detection.
         let [_, repeated] = self.spacing_peaks;
@@ -514,7 +517,7 @@ impl Totem {
     /// Moves a peer from alive to suspect, or from suspect to dead, if its silence has lasted long enough.
     fn check_silence(&mut self, id: NodeId) {
         let now = self.now;
-        let confirm = self.confirm();
+        let confirm = self.confirm().max(self.time_for_starved_peer(id));
         let timing = &self.settings.timing;
         let Some(peer) = self.peers.get_mut(&id) else { return };
         match peer.liveness {
@@ -598,6 +601,7 @@ impl Totem {
             peer.loss = LossMeter::default();
         }
         peer.conduct.restarted();
+        peer.starved_at = None;
 
         self.schedule_heartbeat(from);
         if has_restarted {

@@ -16,6 +16,7 @@ mod outages;
 mod partial;
 mod regroup;
 mod rivals;
+mod starved;
 mod tolerance;
 mod versions;
 mod world;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crm_api::faults::{
     DISK_FAILED, DISK_STALLED, DUPLICATE, EXCLUDED, NO_CONTACT, OBJECTED, REJECTED, SMALL_MTU,
+    STARVED,
 };
 
 use super::{Code, Problem, Remedy};
@@ -68,6 +69,14 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
         let remedy =
             "Run the same release, or consecutive ones, on all nodes. The log has the versions";
         found.push(Problem::new(Code::NodeRejected, cause, Remedy::repair(remedy)).on(node));
+    }
+
+    for (node, reports) in by_node(cluster, &[STARVED]) {
+        let cause =
+            format!("Node {node} is overloaded, and slows the cluster down: {}", reports.cause());
+        let remedy =
+            "Reduce its load, raise its processor quota, or allow its daemon real-time priority";
+        found.push(Problem::new(Code::NodeStarved, cause, Remedy::repair(remedy)).on(node));
     }
 
     for (node, reports) in by_node(cluster, &[SMALL_MTU]) {

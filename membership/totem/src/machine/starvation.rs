@@ -1,0 +1,93 @@
+//! Keeps a node in the ring whose process is paused again and again, as on a throttled virtual machine.
+//!
+//! Each eviction and each return holds up the whole cluster for much longer than the pause itself. So a node that
+//! notices repeated pauses says that it is *starved*, and its peers then allow it a longer silence. The ring turns
+//! more slowly with it, but it turns. The failure of any other node is detected as quickly as before.
+
+use std::time::Duration;
+
+use membership_base::{Feature, Instant, NodeId};
+
+use super::Totem;
+use super::peers::Peer;
+use crate::wire::Frame;
+
+/// A snapshot or a live migration pauses a host once or twice.
+const PAUSES_MIN: u32 = 3;
+/// Pauses count together if they are at most this far apart, and a node is starved for this long after the last.
+const MEMORY: Duration = Duration::from_secs(30);
+/// The ring stands still for this long if a starved node really fails.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+/// The recent pauses of this node.
+#[derive(Default)]
+pub(crate) struct Pauses {
+    count: u32,
+    last_at: Instant,
+}
+
+impl Peer {
+    pub(super) fn is_starved(&self, now: Instant) -> bool {
+        self.starved_at.is_some_and(|at| now.since(at) < MEMORY)
+    }
+}
+
+impl Totem {
+    fn is_starved(&self) -> bool {
+        self.pauses.count >= PAUSES_MIN && self.now.since(self.pauses.last_at) < MEMORY
+    }
+
+    /// Stays well within the token timeout, for which the watchdogs of the waiting members are fed.
+    fn starved_silence(&self) -> Duration {
+        SILENCE_MAX.min(self.settings.timing.token * 2 / 3)
+    }
+
+    /// Records a pause of this node. Returns whether its peers have already been asked to wait for that long.
+    pub(super) fn note_pause(&mut self, length: Duration) -> bool {
+        if length >= self.starved_silence() && !self.is_starved() {
+            return false;
+        }
+
+        let was_starved = self.is_starved();
+        if self.now.since(self.pauses.last_at) >= MEMORY {
+            self.pauses.count = 0;
+        }
+        self.pauses = Pauses { count: self.pauses.count.saturating_add(1), last_at: self.now };
+        if !self.is_starved() {
+            return false;
+        }
+
+        let understands = |peer: &&Peer| peer.versions.highest >= Feature::STARVED_NODES.since;
+        let told: Vec<NodeId> =
+            self.peers.values().filter(understands).map(|peer| peer.id).collect();
+        self.send(&told, &Frame::Starved);
+        was_starved && told.len() == self.peers.len() && length < self.starved_silence()
+    }
+
+    pub(super) fn on_starved(&mut self, from: NodeId) {
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.starved_at = Some(self.now);
+        }
+    }
+
+    /// How long a suspect may stay silent because it is starved.
+    pub(super) fn time_for_starved_peer(&self, node: NodeId) -> Duration {
+        match self.peers.get(&node) {
+            // Its suspicion has taken some of the time already.
+            Some(peer) if peer.is_starved(self.now) => {
+                self.starved_silence().saturating_sub(peer.suspect_after(&self.settings.timing))
+            }
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// The least time to wait for an exchange with these nodes; zero unless one of them or this node is starved.
+    pub(super) fn time_for_starved(&self, nodes: impl IntoIterator<Item = NodeId>) -> Duration {
+        let mut peers = nodes.into_iter().filter_map(|node| self.peers.get(&node));
+        if self.is_starved() || peers.any(|peer| peer.is_starved(self.now)) {
+            self.starved_silence()
+        } else {
+            Duration::ZERO
+        }
+    }
+}
