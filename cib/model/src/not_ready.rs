@@ -24,6 +24,8 @@ pub enum Lack {
     Engine,
     /// A container image.
     Image,
+    /// Room in `/run`. The daemon finds and checks this itself, for any agent.
+    Space,
 }
 
 impl Lack {
@@ -34,12 +36,13 @@ impl Lack {
             Lack::Path => "path",
             Lack::Engine => "engine",
             Lack::Image => "image",
+            Lack::Space => "space",
         }
     }
 
     /// The inverse of [`Lack::name`].
     pub fn parse(name: &str) -> Option<Lack> {
-        let all = [Lack::Interface, Lack::Path, Lack::Engine, Lack::Image];
+        let all = [Lack::Interface, Lack::Path, Lack::Engine, Lack::Image, Lack::Space];
         all.into_iter().find(|lack| lack.name() == name)
     }
 

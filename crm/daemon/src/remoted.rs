@@ -340,7 +340,11 @@ impl Daemon {
         tasks::spawn(async move {
             let outcome = match stored {
                 Ok(()) => agents.run(operation, killed).await,
-                Err(error) => crm_node::unrecorded_start(&operation.resource, &error),
+                Err(error) => crm_node::unrecorded_start(
+                    &operation.resource,
+                    &error,
+                    common_fs::shortage::is_cause_of(&error),
+                ),
             };
             inputs.send(crm_node::Input::AgentFinished { run, outcome }).await;
         });

@@ -184,7 +184,7 @@ impl Outcome {
 
     /// The prerequisite that the host is missing, if the agent gave that as the cause of its failure.
     pub fn lack(&self) -> Option<Lack> {
-        if self.status != Status::Done || self.code == code::OK {
+        if !matches!(self.status, Status::Done | Status::Error) || self.code == code::OK {
             return None;
         }
         Lack::in_output(&self.output)

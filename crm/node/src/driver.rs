@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cib_model::Time;
+use cib_model::not_ready::Lack;
 use cib_store::{Loss, Version, disk};
 use cib_xml::Doc;
 use crm_api::inquiry::{Answer, Question};
 use crm_api::{EventKind, NodeLog, Response, exit, watchdog};
 use crm_controller::{Level, Subject};
-use crm_executor::{Operation, Outcome, StartedWith, Status, code};
+use crm_executor::{Attempt, Operation, Outcome, StartedWith, Status, code};
 use crm_history::Fact;
 use crm_procedures::job::Job;
 use membership_base::{Guarantee, NodeId};
@@ -99,6 +100,11 @@ pub trait Driver {
         with: Option<StartedWith>,
     ) -> Result<(), String> {
         self.save_start_params(resource, with)
+    }
+
+    /// Whether the host is short of processes, memory or descriptors at this moment.
+    fn has_shortage(&self) -> bool {
+        false
     }
 
     /// Stores the node's transient attributes until a graceful shutdown or a reboot.
@@ -326,10 +332,16 @@ fn run_agent(
     operation: Operation,
     start_params: Option<StartedWith>,
 ) -> Option<Input> {
-    if start_params.is_some()
-        && let Err(error) = driver.save_start_params(&operation.resource, start_params)
-    {
-        let outcome = unrecorded_start(&operation.resource, &error);
+    let recorded = match start_params {
+        None => Ok(()),
+        // The resource runs already, and a failover may depend on it.
+        with if operation.action == "promote" => {
+            driver.force_start_params(&operation.resource, with)
+        }
+        with => driver.save_start_params(&operation.resource, with),
+    };
+    if let Err(error) = recorded {
+        let outcome = unrecorded_start(&operation.resource, &error, driver.has_shortage());
         return Some(Input::AgentFinished { run, outcome });
     }
 
@@ -338,8 +350,15 @@ fn run_agent(
 }
 
 /// The result of a start that is not run because it cannot be recorded: a later daemon could not stop the
-/// resource.
-pub fn unrecorded_start(resource: &str, error: &dyn std::fmt::Display) -> Outcome {
+/// resource. It is repeated during a shortage, and otherwise once there is room.
+pub fn unrecorded_start(
+    resource: &str,
+    error: &dyn std::fmt::Display,
+    has_shortage: bool,
+) -> Outcome {
     let reason = format!("not starting {resource}: cannot record its start parameters: {error}");
-    Outcome::broken(Status::Error, code::ERROR, reason)
+    if has_shortage {
+        return Outcome::broken(Status::CouldNotAsk(Attempt::NotBegun), code::ERROR, reason);
+    }
+    Outcome { output: Lack::Space.line(), ..Outcome::broken(Status::Error, code::ERROR, reason) }
 }

@@ -1,8 +1,6 @@
 //! File operations that several kinds of state share.
 
-use std::fs::File;
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::Path;
 
 use serde::Serialize;
@@ -25,8 +23,5 @@ pub fn read_record(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Atomically replaces `path` by an owner-only JSON file, without fsync.
 pub fn replace_json(path: &Path, temporary: &Path, value: &impl Serialize) -> io::Result<()> {
-    let mut options = File::options();
-    options.write(true).create(true).truncate(true).mode(0o600);
-    options.open(temporary)?.write_all(&serde_json::to_vec(value)?)?;
-    common_fs::volatile::rename(temporary, path)
+    common_fs::overflow::replace(path, temporary, &serde_json::to_vec(value)?, 0o600)
 }

@@ -27,6 +27,7 @@ mod secrets;
 mod service_logs;
 mod shortage;
 mod sink;
+mod space;
 mod start_params;
 pub mod stderr;
 mod systemd;

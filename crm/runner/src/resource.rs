@@ -35,7 +35,7 @@ use crate::secrets::Secrets;
 use crate::service_logs::ServiceLogs;
 use crate::sink::Inputs;
 use crate::systemd::timeouts::DescribedUnits;
-use crate::{bundles, fence, lookup, shortage, stderr, systemd, tasks};
+use crate::{bundles, fence, lookup, shortage, space, stderr, systemd, tasks};
 
 /// Directory for agent state that must not survive a reboot (`HA_RSCTMP`). Usually created by systemd.
 const AGENT_STATE_DIR: &str = "/run/resource-agents";
@@ -182,6 +182,10 @@ impl Agents {
 
     /// Completes the operation's parameters, and calls the agent in the way that its class needs.
     async fn call(&self, mut operation: Operation, kill: oneshot::Receiver<()>) -> Outcome {
+        if let Some(outcome) = space::check(&operation) {
+            return outcome;
+        }
+
         let filled = fill_in(&mut operation, &self.secrets, &self.worker).await;
         let Filled { hidden, missing } = match filled {
             Ok(filled) => filled,
@@ -219,7 +223,7 @@ impl Agents {
                 format!("agents of class '{class}' are not supported"),
             ),
         };
-        let outcome = shortage::examined(&operation, outcome);
+        let outcome = space::examined(&operation, shortage::examined(&operation, outcome));
         self.logs.after(&operation, &hidden, &outcome).await;
 
         let is_short = matches!(outcome.status, Status::CouldNotAsk(_));

@@ -108,7 +108,9 @@ impl StartParams {
     /// If the record cannot be written or removed.
     pub fn keep(&self, resource: &str, with: Option<StartedWith>) -> io::Result<()> {
         let path = self.directory.join(file_name(resource)?);
-        let Some(with) = with else { return if_exists(fs::remove_file(&path)).map(drop) };
+        let Some(with) = with else {
+            return if_exists(common_fs::overflow::remove(&path)).map(drop);
+        };
         replace_json(&path, &self.directory.join(UNFINISHED), &self.record(resource, with))?;
         self.reserve.refill();
         Ok(())

@@ -263,7 +263,9 @@ fn settings(unit: &str, phase: Phase) -> String {
 fn write_drop_in(unit: &str, text: &str) -> io::Result<()> {
     let path = drop_in(unit);
     std::fs::create_dir_all(path.with_file_name(""))
-        .and_then(|()| common_fs::volatile::write(&path, text))
+        .and_then(|()| {
+            common_fs::overflow::replace(&path, &path.with_extension("new"), text.as_bytes(), 0o644)
+        })
         .map_err(|error| io::Error::other(format!("cannot write {}: {error}", path.display())))
 }
 
@@ -286,7 +288,7 @@ async fn release_unit(unit: &Unit) -> zbus::Result<()> {
     paths.extend(unloaded.into_iter().filter(|path| path.exists()));
     for path in &paths {
         // The unit has to be stopped even if the file stays. The directory may have other drop-ins.
-        let _ = std::fs::remove_file(path);
+        let _ = common_fs::overflow::remove(path);
         let _ = std::fs::remove_dir(path.with_file_name(""));
     }
     if !paths.is_empty() {

@@ -1,8 +1,10 @@
 //! The file that holds the state of a resource.
 
 use std::fs;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+
+use common_fs::overflow;
 
 use crate::ocf::{Context, ExitCode, Failure};
 
@@ -62,13 +64,8 @@ impl StateFile {
         let mut temporary = self.path.clone().into_os_string();
         temporary.push(format!(".{}", std::process::id()));
         let temporary = PathBuf::from(temporary);
-        let write = || -> std::io::Result<()> {
-            let mut file = common_fs::volatile::create(&temporary)?;
-            file.write_all(state.as_bytes())?;
-            file.write_all(b"\n")?;
-            common_fs::volatile::rename(&temporary, &self.path)
-        };
-        write().map_err(|error| {
+        let content = format!("{state}\n");
+        overflow::replace(&self.path, &temporary, content.as_bytes(), 0o666).map_err(|error| {
             let _ = fs::remove_file(&temporary);
             self.failed("write", &error)
         })
@@ -76,7 +73,7 @@ impl StateFile {
 
     /// Removes the file, if it exists.
     pub fn remove(&self) -> Result<(), Failure> {
-        match fs::remove_file(&self.path) {
+        match overflow::remove(&self.path) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(self.failed("remove", &error)),
             _ => Ok(()),
         }

@@ -23,6 +23,7 @@ mod rooms;
 mod routine;
 mod second_year;
 mod settings;
+mod shortages;
 mod sites;
 mod stakes;
 mod stalls;

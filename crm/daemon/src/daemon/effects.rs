@@ -119,7 +119,8 @@ impl Driver for Daemon {
                 Ok(()) => Input::Persisted { version },
                 Err(error) => {
                     let reason = format!("{}: {error}", files.directory().display());
-                    if full_disk::lacks_space(&error) {
+                    // Either passes, so the node stays and writes again.
+                    if full_disk::lacks_space(&error) || common_fs::shortage::is_cause_of(&error) {
                         Input::DiskFull { reason }
                     } else {
                         Input::NotPersisted { reason }
@@ -154,6 +155,10 @@ impl Driver for Daemon {
     ) -> Result<(), String> {
         let directory = self.start_params.directory().display();
         self.start_params.force(resource, with).map_err(|error| format!("{directory}: {error}"))
+    }
+
+    fn has_shortage(&self) -> bool {
+        common_fs::shortage::present().is_some()
     }
 
     fn save_attributes(&mut self, attributes: Vec<crm_attributes::Update>) {

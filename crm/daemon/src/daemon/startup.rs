@@ -73,6 +73,10 @@ impl Daemon {
 
         // Find out what the previous daemon of this boot has left running.
         let directory = options.run_dir.join("started");
+        if !directory.exists() {
+            // The host has booted, so no record leads there any more. There is seldom such a directory.
+            let _ = std::fs::remove_dir_all(options.state_dir.join(common_fs::overflow::NAME));
+        }
         let (started_files, started) =
             StartParams::open(directory.clone(), Some(prepared.incarnation))
                 .with_context(|| format!("cannot use the directory {}", directory.display()))?;

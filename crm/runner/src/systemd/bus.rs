@@ -32,6 +32,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(25);
 /// The longest pause between two reloads.
 const RELOAD_PAUSE_MAX: Duration = Duration::from_secs(1);
 
+const DISK_FULL: &str = "org.freedesktop.systemd1.DiskFull";
+
 static SHARED: Mutex<Shared> = Mutex::const_new(Shared::Unused);
 
 enum Shared {
@@ -167,6 +169,13 @@ impl Bus {
         match self.call(MANAGER_PATH, MANAGER, "Reload", ()).await {
             Ok(_) => {
                 *last = Some(Reload { began, ended: Instant::now() });
+                Ok(())
+            }
+            // systemd needs 16 MB in `/run` to reload. A service matters more than its drop-in.
+            Err(zbus::Error::MethodError(name, ..)) if name.as_str() == DISK_FULL => {
+                tracing::warn!(
+                    "systemd cannot reload, because /run is nearly full; until it can, it may restart units by itself"
+                );
                 Ok(())
             }
             // With `ReloadLimitBurst`, this is systemd's answer. A stop must not be repeated until it times out.

@@ -15,7 +15,7 @@ use super::directory::Marker;
 use super::installation::Installation;
 use super::password::Delivered;
 use super::untrusted::as_user;
-use super::{cluster, mounts, processes, progress};
+use super::{account, cluster, mounts, processes, progress};
 use resource_agents_agents::ocf::{self, Context, ExitCode, Failure};
 use resource_agents_agents::process_tree::{self, Process, ProcessTree};
 use resource_agents_agents::statefile::StateFile;
@@ -117,6 +117,7 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
         return Err(Failure::new(ExitCode::Configured, reason));
     }
     let config = Config::of(context)?;
+    account::remember(context, &config.place.user);
     check_host(context)?;
     installed(&config)?;
     if supervisor(context)?.is_some_and(|tree| tree.living_leader().is_some()) {
@@ -131,7 +132,7 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
     for name in context.environment().keys().filter(|name| name.starts_with("OCF_RESKEY_")) {
         command.env_remove(name);
     }
-    command.env("HOME", Place::of(context)?.user.dir);
+    command.env("HOME", &config.place.user.dir);
     // SAFETY: between fork and exec only setsid is called, which is async-signal-safe.
     unsafe { command.pre_exec(|| Ok(nix::unistd::setsid().map(drop)?)) };
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -158,9 +159,23 @@ pub(super) fn start(context: &Context) -> Result<(), Failure> {
     }
 }
 
+/// Where a server of this resource may run. `None` if none can, which is usually known without a look at its user
+/// or its storage: either may be slow to answer.
+fn place_to_search(context: &Context) -> Result<Option<Place>, Failure> {
+    if processes::of_any_server().is_empty() {
+        return Ok(None);
+    }
+    match Place::of(context) {
+        Ok(place) => Ok(Some(place)),
+        Err(failure) if failure.code == ExitCode::Generic => Err(failure),
+        // No server was started with invalid parameters.
+        Err(_) => Ok(None),
+    }
+}
+
 /// Whether a server runs that belongs to this resource. A server not yet adopted does not.
 fn has_server(context: &Context) -> Result<bool, Failure> {
-    let Ok(place) = Place::of(context) else { return Ok(false) };
+    let Some(place) = place_to_search(context)? else { return Ok(false) };
     let look = || Marker::is_managed(&place) && !processes::of_server(&place.data).is_empty();
     as_user(&place.user, look).map_err(Failure::generic)
 }
@@ -303,7 +318,9 @@ fn end_processes(
         processes::kill_all(living, stall_time)?;
     }
 
-    let Ok(place) = Place::of(context) else { return Ok(()) };
+    let place = place_to_search(context)
+        .map_err(|failure| anyhow::anyhow!(failure.reason.unwrap_or_default()))?;
+    let Some(place) = place else { return Ok(()) };
     if !owns_server(&place, has_run, stall_time)? {
         return Ok(());
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use database_replication::slots::{self, Permanent};
 use database_replication::{Durability, Members, Policy, Record, Rejoin};
-use nix::unistd::User;
 
+use crate::account::{self, User};
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 /// The files of an instance. They can be found even if other parameters are invalid.
@@ -54,7 +54,10 @@ impl Place {
     pub(super) fn of(context: &Context) -> Result<Place, Failure> {
         let (id, name) = (id(context).replace('/', "_"), context.required("user")?);
         let data = path(context, "data_dir")?;
-        let user = User::from_name(name).ok().flatten().ok_or_else(|| {
+        let found = account::find(context, name).map_err(|error| {
+            Failure::generic(format!("the user {name} cannot be looked up: {error}"))
+        })?;
+        let user = found.ok_or_else(|| {
             let reason = format!("the user {name} does not exist: install PostgreSQL on this node");
             Failure::new(ExitCode::NotInstalled, reason)
         })?;

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use common_fs::shortage;
-use nix::unistd::{User, geteuid};
+use nix::unistd::geteuid;
 
+use super::account::User;
 use super::config::Config;
 use super::staging::Staging;
 use super::untrusted;

@@ -6,6 +6,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "scratch files"))]
 
+mod account;
 mod actions;
 mod activity;
 mod archive;
@@ -48,6 +49,7 @@ mod sessions;
 mod settings;
 mod shared_memory;
 mod slots;
+mod socket;
 mod sql;
 mod staging;
 mod stamps;

@@ -150,7 +150,8 @@ pub(crate) const METADATA: Metadata = Metadata {
             "15",
             "Seconds until a server counts as hung",
             "A server that accepts no connection for this long is killed, and storage that completes no \
-             write fails the instance. A server that is still being scheduled gets six times as long. \
+             write fails the instance. A frozen file system gets twice as long. \
+             A server that is still being scheduled gets six times as long. \
              A server whose WAL replay, receiver or writes stall for this long is restarted.",
         )
         .reloadable(),

@@ -128,7 +128,8 @@ mod tests {
     fn a_former_mount_is_only_missed_while_its_files_are() {
         let home = tempfile::tempdir().unwrap();
         let disk = home.path().join("disk");
-        let user = User::from_uid(geteuid()).unwrap().unwrap();
+        let name = User::from_uid(geteuid()).unwrap().unwrap().name;
+        let user = crate::account::look_up(&name).unwrap().unwrap();
         let place = Place {
             id: "pg".to_owned(),
             user,

@@ -1,6 +1,5 @@
 //! The processes of a server, and the supervisor's user.
 
-use std::ffi::CString;
 use std::fs;
 use std::io::ErrorKind;
 use std::os::fd::{AsFd, FromRawFd, OwnedFd};
@@ -13,9 +12,10 @@ use anyhow::bail;
 use common_fs::shortage;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, Uid, User, geteuid, getresuid, initgroups, setresgid, setresuid};
+use nix::unistd::{Pid, Uid, geteuid, getresuid, setgroups, setresgid, setresuid};
 use resource_agents_agents::process_tree::Process;
 
+use crate::account::User;
 use crate::activity::Sample;
 
 const POLL: Duration = Duration::from_millis(10);
@@ -185,7 +185,7 @@ pub(super) fn kill_all(
 /// programs cannot.
 pub(super) fn become_user(user: &User) -> anyhow::Result<()> {
     if geteuid().is_root() {
-        initgroups(&CString::new(user.name.as_str())?, user.gid)?;
+        setgroups(&user.groups)?;
         setresgid(user.gid, user.gid, user.gid)?;
         setresuid(user.uid, user.uid, Uid::from_raw(0))?;
     }

@@ -255,7 +255,7 @@ mod tests {
 
         fn open(&self) -> ProgressFiles {
             let home = self.volume.path().to_owned();
-            let user = nix::unistd::User::from_name("nobody").unwrap().unwrap();
+            let user = crate::account::look_up("nobody").unwrap().unwrap();
             let place = Place { id: "db".to_owned(), user, data: home.join("data"), home };
             let node_directory = Ok(File::open(self.node.path()).unwrap());
             ProgressFiles::open(&place.home, node_directory, Journal::of(&place)).unwrap()
@@ -321,7 +321,7 @@ mod tests {
         let closed = std::os::unix::fs::PermissionsExt::from_mode(0o700);
         std::fs::set_permissions(private.path(), closed).unwrap();
         let disks = Disks { node: TempDir::new_in(private.path()).unwrap(), ..Disks::new() };
-        let user = nix::unistd::User::from_name("nobody").unwrap().unwrap();
+        let user = crate::account::look_up("nobody").unwrap().unwrap();
         nix::unistd::chown(disks.node.path(), Some(user.uid), None).unwrap();
 
         let mut files = disks.open();

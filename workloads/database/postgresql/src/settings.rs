@@ -293,7 +293,7 @@ fn main(config: &Config, version: u32, state: &Replication) -> String {
     set("ident_file", &own("pg_ident.conf"));
     set("external_pid_file", &own("server.pid"));
     set("port", &config.port.to_string());
-    set("unix_socket_directories", &format!("\"{}\"", config.socket_dir.display()));
+    set("unix_socket_directories", &format!("\"{}\"", crate::socket::directory(config).display()));
     set("ssl", "on");
     set("hot_standby", "on");
     set("wal_log_hints", "on");

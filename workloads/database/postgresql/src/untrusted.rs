@@ -3,7 +3,6 @@
 //! Any of them may be a FIFO, huge, or a link to something that only root can read. An action that blocked on
 //! one would get the node fenced.
 
-use std::ffi::CString;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
@@ -11,7 +10,9 @@ use std::path::Path;
 
 use common_fs::shortage;
 use nix::errno::Errno;
-use nix::unistd::{User, geteuid, getgrouplist};
+use nix::unistd::geteuid;
+
+use crate::account::User;
 
 const BYTES_MAX: u64 = 4 << 20;
 
@@ -60,8 +61,7 @@ pub(super) fn as_user<T: Send>(user: &User, work: impl FnOnce() -> T + Send) -> 
     if !geteuid().is_root() {
         return Ok(work());
     }
-    let groups = getgrouplist(&CString::new(user.name.as_str())?, user.gid)?;
-    let groups: Vec<libc::gid_t> = groups.into_iter().map(|group| group.as_raw()).collect();
+    let groups: Vec<libc::gid_t> = user.groups.iter().map(|group| group.as_raw()).collect();
 
     let mut work = Some(work);
     let mut unprivileged = || -> io::Result<T> {
@@ -101,7 +101,7 @@ mod tests {
     #[ignore = "needs root"]
     fn files_of_root_are_not_read_for_the_user() {
         let private = tempfile::NamedTempFile::new().unwrap();
-        let nobody = User::from_name("nobody").unwrap().unwrap();
+        let nobody = crate::account::look_up("nobody").unwrap().unwrap();
 
         let refused = as_user(&nobody, || read(private.path())).unwrap().unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::PermissionDenied);

@@ -10,9 +10,10 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use common_fs::shortage;
-use database_replication::liveness::{Silence, is_write_stalled};
+use database_replication::liveness::{Silence, is_write_stalled, storage_timeout};
 use database_replication::{Rejection, Reports, SharedStall};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use nix::unistd::{Pid, gettid};
 
 use super::activity::Sample;
 use super::config::Config;
@@ -51,6 +52,7 @@ impl Access {
 }
 
 struct PendingAccess {
+    thread: Pid,
     directory: PathBuf,
     since: Instant,
     access: Access,
@@ -68,6 +70,8 @@ struct State {
     has_opened: bool,
     silence: Option<Silence>,
     pending: Option<PendingAccess>,
+    /// When a stalled write was last seen to wait for a frozen file system, and its directory.
+    frozen: Option<(Instant, PathBuf)>,
     /// The end of the flushed WAL, and when it last changed.
     flushed: (u64, Instant),
     unkillable: Option<String>,
@@ -87,6 +91,7 @@ impl Watchdog {
             has_opened: false,
             silence: None,
             pending: None,
+            frozen: None,
             flushed: (0, Instant::now()),
             unkillable: None,
             rejection: None,
@@ -144,6 +149,13 @@ impl Watchdog {
 
     /// The early warning of [`Watchdog::hang`].
     pub(super) fn storage_stall(&self) -> Option<String> {
+        if let Some(directory) = self.frozen_directory() {
+            return Some(format!(
+                "the storage of {} completes no write, because its file system is frozen, as for a snapshot",
+                directory.display()
+            ));
+        }
+
         let (directory, access) = self.stalled_access(STALL_TIME)?;
         Some(format!(
             "the storage of {} completes no {}: check its disk",
@@ -176,7 +188,8 @@ impl Watchdog {
             return None;
         }
 
-        let limit = self.state().config.response_timeout;
+        let is_frozen = self.frozen_directory().is_some();
+        let limit = storage_timeout(self.state().config.response_timeout, is_frozen);
         let Some((directory, access)) = self.stalled_access(limit) else {
             return self.state().unkillable.clone();
         };
@@ -190,6 +203,21 @@ impl Watchdog {
 
     pub(super) fn write_error(&self) -> Option<String> {
         self.state().write_error.clone()
+    }
+
+    /// The directory in which a freeze stalls a write. The answer outlasts the thaw by a moment, in which the server
+    /// has yet to catch up, and so looks stalled by itself.
+    fn frozen_directory(&self) -> Option<PathBuf> {
+        let state = &mut *self.state();
+        if let Some(pending) = &state.pending
+            && pending.since.elapsed() >= STALL_TIME.min(state.config.response_timeout)
+            && awaits_thaw(pending.thread)
+        {
+            state.frozen = Some((Instant::now(), pending.directory.clone()));
+        }
+
+        let (seen_at, directory) = state.frozen.as_ref()?;
+        (seen_at.elapsed() < STALL_TIME).then(|| directory.clone())
     }
 
     fn stalled_access(&self, limit: Duration) -> Option<(PathBuf, Access)> {
@@ -315,6 +343,7 @@ impl Watchdog {
     fn begin(&self, directory: &Path, device: Option<u64>, access: Access) {
         let since = Instant::now();
         self.state().pending = Some(PendingAccess {
+            thread: gettid(),
             directory: directory.to_owned(),
             since,
             access,
@@ -324,6 +353,14 @@ impl Watchdog {
             is_excused: false,
         });
     }
+}
+
+/// Whether a thread of this process sleeps at the lock with which the kernel keeps writers out of a frozen file system.
+/// No system call tells whether a file system is frozen.
+fn awaits_thaw(thread: Pid) -> bool {
+    let place = fs::read_to_string(format!("/proc/self/task/{thread}/wchan")).unwrap_or_default();
+    // The second name is that before Linux 5.7.
+    place.starts_with("percpu_rwsem_wait") || place.starts_with("__sb_start_write")
 }
 
 /// The number of reads or writes that a device has completed. `None` for a file system without a block device of its own,

@@ -5,6 +5,9 @@ use std::time::Duration;
 /// How many times the timeout a part gets that still shows signs of life.
 const OVERLOAD_FACTOR: u32 = 6;
 
+/// The same for a frozen file system. By default that makes 30 s, about what a failover with a fence would cost.
+const FROZEN_FACTOR: u32 = 2;
+
 /// The latest connection attempts, which a server has not answered in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Silence {
@@ -21,6 +24,12 @@ impl Silence {
     pub fn is_hung(self) -> bool {
         !self.is_storage_stalled && (!self.has_run || self.timeouts >= OVERLOAD_FACTOR)
     }
+}
+
+/// How long storage may complete nothing. Somebody has frozen a file system on purpose, and is going to thaw it. But a
+/// forgotten freeze, or one that waits for a dead disk, must not stop the service for long.
+pub fn storage_timeout(response_timeout: Duration, is_frozen: bool) -> Duration {
+    if is_frozen { response_timeout * FROZEN_FACTOR } else { response_timeout }
 }
 
 /// Whether a write that has been pending for `pending` counts as stalled. `idle` is the time since the storage

@@ -184,6 +184,12 @@ impl Supervisor {
         self.comparison = Comparison::default();
         crate::mounts::remember(&self.config.place).unwrap_or_else(|error| self.note_error(&error));
         setup::integrate(&self.config, self.installation.version, &self.journal);
+        if crate::socket::place(&self.config)? {
+            let directory = self.config.socket_dir.display();
+            self.journal.note(&format!(
+                "{directory} is full, so until its next start only root and the server's user can use the socket"
+            ));
+        }
         self.write_settings(false)?;
         let events = self.events.clone();
         let ended = move |reason| _ = events.send(Event::ServerEnded(reason));
