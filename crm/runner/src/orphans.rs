@@ -17,8 +17,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{OnceLock, mpsc};
-use std::time::Duration;
+use std::sync::{Mutex, OnceLock, PoisonError, mpsc};
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use common_fs::processes::Process;
@@ -183,7 +183,15 @@ impl Recorded {
     }
 }
 
+/// Each call of an agent has a record, so a full `/run` is logged only once a minute.
 fn not_written(path: &Path, error: &io::Error) {
+    static LOGGED_AT: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut logged_at = LOGGED_AT.lock().unwrap_or_else(PoisonError::into_inner);
+    if logged_at.is_some_and(|at| at.elapsed() < Duration::from_secs(60)) {
+        return;
+    }
+
+    *logged_at = Some(Instant::now());
     warn!(
         "cannot write {}: {error}; if the daemon dies now, an agent's processes may survive it",
         path.display()

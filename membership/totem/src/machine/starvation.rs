@@ -12,8 +12,8 @@ use super::Totem;
 use super::peers::Peer;
 use crate::wire::Frame;
 
-/// A snapshot or a live migration pauses a host once or twice.
-const PAUSES_MIN: u32 = 3;
+/// A snapshot or a live migration pauses a host once or twice, and the suspicion timeout adapts to a few pauses.
+const PAUSES_MIN: u32 = 4;
 /// Pauses count together if they are at most this far apart, and a node is starved for this long after the last.
 const MEMORY: Duration = Duration::from_secs(30);
 /// The ring stands still for this long if a starved node really fails.

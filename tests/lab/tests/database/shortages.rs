@@ -64,7 +64,7 @@ fn failing_forks_interrupt_neither_a_primary_nor_a_switchover() {
     assert_eq!(server_start(&db, &primary), started);
 
     let limit = NoForks::on(&db, &primary);
-    db.must(other, &format!("node standby {primary} --no-wait"));
+    db.must_sh(other, &format!("crm_attribute --node {primary} --name standby --update on"));
     db.stays(Duration::from_secs(5), "no node is fenced", || db.fenced(since).is_empty());
     drop(limit);
     wait_for_successor(&db, &primary);
@@ -83,9 +83,10 @@ fn wait_for_successor(db: &Database, old: &str) {
 
 /// A source of users and groups that never answers.
 const SILENT_DIRECTORY: &str = "
-    printf '#include <unistd.h>\\nint _nss_silent_initgroups_dyn() { for (;;) sleep(9); }' >/var/tmp/silent.c
-    mkdir /var/nss; gcc -shared -fPIC -o /var/nss/libnss_silent.so.2 /var/tmp/silent.c
-    echo /var/nss >/etc/ld.so.conf.d/nss.conf; ldconfig -X
+    cd /var/lib/postgresql
+    printf '#include <unistd.h>\\nint _nss_silent_initgroups_dyn() { for (;;) sleep(9); }' >silent.c
+    mkdir nss; gcc -shared -fPIC -o nss/libnss_silent.so.2 silent.c
+    echo $PWD/nss >/etc/ld.so.conf.d/nss.conf; ldconfig -X
     sed -i 's/^group:.*/group: files silent/' /etc/nsswitch.conf
     if timeout 1 id postgres; then exit 1; fi";
 
@@ -112,10 +113,13 @@ fn a_silent_directory_server_fails_no_stop_or_start() {
 /// Leaves no room in `/run`, even if files are deleted there.
 const FILL_RUN: &str = "
     mount -o remount,size=$(($(df -k --output=used /run | tail -1) + 64))k /run
-    setsid -f sh -c 'echo $$ >/var/tmp/filler
+    setsid -f sh -c 'echo $$ >/var/lib/postgresql/filler.pid
         while :; do cat /dev/zero >>/run/filler; sleep 0.02; done' </dev/null >/dev/null 2>&1
     until [ $(df --output=avail /run | tail -1) = 0 ]; do sleep 0.1; done";
-const EMPTY_RUN: &str = "kill $(cat /var/tmp/filler); mount -o remount,size=1G /run";
+/// A program that writes a pid file. Only the node on which it is installed can start it.
+const INSTALL_APP: &str = "cd /var/lib/postgresql
+    printf '#!/bin/sh\\necho $$ >/run/app.pid && exec sleep 999' >app; chmod +x app";
+const EMPTY_RUN: &str = "kill $(cat /var/lib/postgresql/filler.pid); mount -o remount,size=1G /run";
 
 #[test]
 #[ignore = "needs root and packages"]
@@ -137,8 +141,11 @@ fn a_full_run_directory_prevents_no_failover_or_start() {
     assert_no_failures(&db, &primary);
 
     // A service that needs room of its own starts once there is some.
-    db.must_sh(standby, "printf '#!/bin/sh\\necho $$ >/run/app.pid && exec sleep 999' >/var/tmp/app; chmod +x /var/tmp/app");
-    db.must(&primary, "resource create app ocf:systole:process command=/var/tmp/app --disabled");
+    db.must_sh(standby, INSTALL_APP);
+    db.must(
+        standby,
+        "resource create app ocf:systole:process command=/var/lib/postgresql/app --disabled",
+    );
     db.must_sh(&primary, "systole resource enable app || true");
     db.wait_says(&primary, "status", "/run is full on this node");
     db.must_sh(standby, EMPTY_RUN);

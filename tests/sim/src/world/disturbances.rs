@@ -14,9 +14,9 @@ const DISTURBANCES: u32 = 8;
 /// The time in which a started cluster comes to rest.
 const STARTED_MS: u64 = 20_000;
 
-/// Well below the timeouts of the operations.
-const SHORTAGE_MAX_MS: u64 = 8000;
-/// The time in which a move ends, even with slow agents.
+/// Below the 5 s that the simulated monitors have.
+const SHORTAGE_MAX_MS: u64 = 4000;
+/// The time in which a move ends.
 const SETTLED_MS: u64 = 30_000;
 
 /// A series of cuts, one-way faults and pauses, each shorter than the token timeout. No resource may be
@@ -62,6 +62,8 @@ pub fn short_disturbances(scenario: &Scenario) -> Report {
 /// operation may fail. No node may be fenced in either case.
 pub fn failing_forks(scenario: &Scenario) -> Report {
     let mut world = World::started(scenario);
+    // An agent that takes its whole timeout leaves no time for a second attempt.
+    world.calm = true;
     world.until(STARTED_MS);
     let nodes: Vec<NodeId> = world.names.keys().copied().collect();
 
