@@ -138,12 +138,13 @@ pub enum Status {
     /// The agent is not installed.
     NotInstalled,
     /// The host was short of processes, memory or descriptors, so the result says nothing about the resource.
-    /// Only a driver gives this to its executor; see [`Outcome::settled`].
+    /// Only a driver gives this to its executor, so it is in no message; see [`Outcome::settled`].
+    #[serde(skip)]
     CouldNotAsk(Attempt),
 }
 
 /// How far the call of an agent got during a shortage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attempt {
     /// The agent was not executed.
     NotBegun,

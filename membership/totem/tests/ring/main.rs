@@ -421,6 +421,8 @@ fn only_repeated_pauses_raise_suspicion_timeout() {
     let usual = after(&mut world, 0);
     let after_one = after(&mut world, 1);
     assert!(after_one < usual + ms(60), "{after_one:?} after a pause, {usual:?} before");
+    // With the earlier pauses, the node would count as starved, and not be evicted at all.
+    world.run_for(ms(31_000));
     let after_three = after(&mut world, 3);
     assert!(after_three > usual + ms(100), "{after_three:?} after several");
 }

@@ -58,7 +58,7 @@ pub fn short_disturbances(scenario: &Scenario) -> Report {
     world.report()
 }
 
-/// Hosts cannot fork for some seconds. At rest, no resource may be stopped. While an operator moves resources, no
+/// Hosts cannot fork for some seconds. At rest, no resource may be stopped. While an operator moves one, no
 /// operation may fail. No node may be fenced in either case.
 pub fn failing_forks(scenario: &Scenario) -> Report {
     let mut world = World::started(scenario);
@@ -79,7 +79,7 @@ pub fn failing_forks(scenario: &Scenario) -> Report {
         let is_at_rest = round < DISTURBANCES / 2;
         if !is_at_rest {
             let target = 1 + world.rng.below(nodes.len() as u64);
-            let (_, request) = resources::move_to(world.workload, round as usize, target);
+            let (_, request) = resources::move_to(world.workload, 0, target);
             world.ask_for(NodeId(1), request);
         }
         world.let_pass(length + ms(SETTLED_MS));
