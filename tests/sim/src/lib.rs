@@ -41,12 +41,12 @@ pub use disk::Forgetting;
 pub use world::{CHANGES_PER_RUN, previews, reversed_migrations};
 pub use world::{
     Fault, Kind, Often, Planned, Quirk, Report, Scenario, Tally, Told, all_stops_fail, bad_devices,
-    bad_storage, cut_off_migration, deployment, draw, drills, failing_forks, fence_that_does_nothing, forecasts,
-    forgetful_node, incompatible_release, late_return, one_stop_fails_everywhere, past, play,
-    play_recorded, preferences, procedure_pairs, refused_everywhere, remote_life, rolling_update,
-    rolling_upgrade, run, run_with_readiness, short_disturbances, short_outages, sites, slow_start,
-    slow_stops, splits, switch_outage, two_nodes_apart, upgrade_from_previous, verdicts,
-    volume_splits, volumes,
+    bad_storage, cut_off_migration, deployment, draw, drills, failing_forks,
+    fence_that_does_nothing, forecasts, forgetful_node, incompatible_release, late_return,
+    one_stop_fails_everywhere, past, play, play_recorded, preferences, procedure_pairs,
+    refused_everywhere, remote_life, rolling_update, rolling_upgrade, run, run_with_readiness,
+    short_disturbances, short_outages, sites, slow_start, slow_stops, splits, switch_outage,
+    two_nodes_apart, upgrade_from_previous, verdicts, volume_splits, volumes,
 };
 
 /// A run with predefined events.

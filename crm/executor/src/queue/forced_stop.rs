@@ -180,7 +180,10 @@ mod tests {
         let (run, operation) = forced_run(&mut executor, unit_stop());
         assert!(operation.is_forced_stop());
 
-        executor.handle(Instant(0) + Duration::from_millis(1500), Input::Finished { run, outcome: forced });
+        executor.handle(
+            Instant(0) + Duration::from_millis(1500),
+            Input::Finished { run, outcome: forced },
+        );
         let [Effect::Report(report)] = &drain(&mut executor)[..] else { panic!("one report") };
         assert_eq!(report.operation, unit_stop());
         report.clone()

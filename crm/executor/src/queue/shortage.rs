@@ -62,14 +62,13 @@ impl Executor {
 
         self.runs += 1;
         run.id = RunId(self.runs);
-        let operation = with_time_left(operation, run.deadline.since(now));
+        let operation = with_time_left(run.job.call(), run.deadline.since(now));
         self.effects.push_back(Effect::Run { run: run.id, operation, keep: run.keep.clone() });
     }
 }
 
 /// An agent plans by its timeout, for example when to kill a service that does not stop.
-fn with_time_left(operation: &Operation, left: Duration) -> Operation {
-    let mut operation = operation.clone();
+fn with_time_left(mut operation: Operation, left: Duration) -> Operation {
     let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
     operation.timeout_ms = operation.timeout_ms.min(left_ms);
 

@@ -119,7 +119,8 @@ const FILL_RUN: &str = "
 /// A program that writes a pid file. Only the node on which it is installed can start it.
 const INSTALL_APP: &str = "cd /var/lib/postgresql
     printf '#!/bin/sh\\necho $$ >/run/app.pid && exec sleep 999' >app; chmod +x app";
-const EMPTY_RUN: &str = "kill $(cat /var/lib/postgresql/filler.pid); mount -o remount,size=1G /run";
+const EMPTY_RUN: &str = "set -e; kill -KILL -$(cat /var/lib/postgresql/filler.pid)
+    rm /run/filler; mount -o remount,size=1G /run";
 
 #[test]
 #[ignore = "needs root and packages"]
