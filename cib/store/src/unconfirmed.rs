@@ -2,6 +2,11 @@
 //!
 //! The reverse patch and the deadline are stored in a dedicated option block of the CIB. They are thus
 //! replicated with the change, and any member can roll it back.
+//!
+//! The members' wall clocks may differ, or take a step. So the block also has the length of the period, which each
+//! member that applies the change measures itself. The deadline is for a member that learns of the change later.
+
+use std::time::Duration;
 
 use cib_model::Time;
 use cib_xml::patch::{self, Positions};
@@ -16,6 +21,7 @@ pub const PATH: &str =
     "/cib/configuration/crm_config/cluster_property_set[@id='systole-unconfirmed']";
 const BLOCK: &str = "systole-unconfirmed";
 const UNTIL: &str = "unconfirmed-until";
+const PERIOD: &str = "unconfirmed-seconds";
 // Both values may contain old passwords, so `cib_model::SECRET_NAMES` matches these names.
 const CHANGE: &str = "unconfirmed-change";
 const BACK: &str = "unconfirmed-change-back";
@@ -45,6 +51,12 @@ pub fn deadline(cib: &Doc) -> Option<Time> {
     Some(until.unwrap_or(Time::from_epoch(0)))
 }
 
+/// The time from the change to its rollback. Release 0.6.0 does not store it.
+pub fn period(cib: &Doc) -> Option<Duration> {
+    let seconds: u32 = value(holder(cib)?, PERIOD)?.parse().ok()?;
+    Some(Duration::from_secs(seconds.into()))
+}
+
 /// A version-independent patchset between two states.
 pub fn patchset(from: &Doc, to: &Doc) -> String {
     let mut to = to.clone();
@@ -58,12 +70,17 @@ pub fn patchset(from: &Doc, to: &Doc) -> String {
     patch.root().to_xml(Style::Compact)
 }
 
-/// The change from `before` to `after`, to be rolled back at `until`. The CIB rejects it while another change
-/// is unconfirmed.
+/// The change from `before` to `after`, to be rolled back after `period`, which ends at `until` by the DC's clock.
+/// The CIB rejects it while another change is unconfirmed.
 ///
 /// # Errors
 /// If the change is too large.
-pub fn change(before: &Doc, after: &Doc, until: &str) -> Result<Operation, String> {
+pub fn change(
+    before: &Doc,
+    after: &Doc,
+    period: Duration,
+    until: &str,
+) -> Result<Operation, String> {
     let (change, back) = (patchset(before, after), patchset(after, before));
     let size = change.len() + back.len();
     if size > SIZE_MAX {
@@ -75,7 +92,8 @@ pub fn change(before: &Doc, after: &Doc, until: &str) -> Result<Operation, Strin
     let mut holder = Doc::new("cluster_property_set");
     let root = holder.root_id();
     holder.set_attr(root, "id", BLOCK);
-    for (name, value) in [(UNTIL, until), (CHANGE, &change), (BACK, &back)] {
+    let seconds = period.as_secs().to_string();
+    for (name, value) in [(UNTIL, until), (PERIOD, &seconds), (CHANGE, &change), (BACK, &back)] {
         let pair = holder.append_element(root, "nvpair");
         holder.set_attr(pair, "id", &format!("systole-{name}"));
         holder.set_attr(pair, "name", name);
@@ -143,6 +161,7 @@ mod tests {
         <role id=\"all\"/></acl_target><acl_role id=\"all\"><acl_permission id=\"p\" kind=\"write\" \
         xpath=\"/cib | //nvpair\"/></acl_role></acls></configuration><status/></cib>";
     const B: &str = "<primitive id=\"b\" class=\"ocf\" provider=\"x\" type=\"b\"/>";
+    const MINUTE: Duration = Duration::from_secs(60);
     const UNTIL: &str = "2026-12-21 10:00:00 +01:00";
 
     fn done_by(user: &str, cib: &Doc, operation: &Operation) -> Result<Doc, StoreError> {
@@ -164,7 +183,7 @@ mod tests {
     fn waiting(from: &str, to: &str) -> (Doc, Doc) {
         let before = Doc::parse(CIB).unwrap();
         let after = changed(&before, from, to);
-        let now = done(&before, &change(&before, &after, UNTIL).unwrap());
+        let now = done(&before, &change(&before, &after, MINUTE, UNTIL).unwrap());
         (before, now)
     }
 
@@ -177,6 +196,7 @@ mod tests {
     fn rollback_keeps_later_changes() {
         let (before, now) = waiting("old", "new");
         assert_eq!(deadline(&now).unwrap().text(), "2026-12-21 09:00:00Z");
+        assert_eq!(period(&now), Some(MINUTE));
         assert_eq!(told(&done(&now, &rollback_operation(&now).unwrap())), told(&before));
         let target = Target::Section("resources".to_owned());
         let later = done(&now, &Operation::Create { target, xml: B.to_owned() });
@@ -210,7 +230,8 @@ mod tests {
     #[test]
     fn only_one_unconfirmed_change_at_a_time() {
         let (_, now) = waiting("old", "new");
-        let other = change(&now, &changed(&now, "type=\"new\"", "type=\"newer\""), UNTIL).unwrap();
+        let other =
+            change(&now, &changed(&now, "type=\"new\"", "type=\"newer\""), MINUTE, UNTIL).unwrap();
         assert_eq!(done_by("root", &now, &other).unwrap_err().kind, ErrorKind::Exists);
     }
 
@@ -237,7 +258,7 @@ mod tests {
         let ann = Requester { user: "ann".to_owned(), ..Requester::default() };
         let seen = query(&now, &ann, &Target::Whole, false, false).unwrap();
         assert!(told(&seen).contains("new") && !told(&seen).contains("unconfirmed"));
-        let own = change(&before, &changed(&before, "old", "new"), UNTIL).unwrap();
+        let own = change(&before, &changed(&before, "old", "new"), MINUTE, UNTIL).unwrap();
         assert_eq!(done_by("ann", &before, &own).unwrap_err().kind, ErrorKind::Denied);
     }
 

@@ -6,10 +6,12 @@
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use admin_base::dates::Date;
 use admin_base::exit;
 use admin_ops::ErrorKind;
-use admin_ops::configure::resource::placement::end_of;
+use admin_ops::configure::resource::placement;
 use admin_ops::recovery::expected_data;
 use admin_ops::shared::edit::{delete, difference, refusal};
 use admin_ops::syntax::replace::with_file;
@@ -202,7 +204,7 @@ pub(crate) fn preview_and_change(
     if let Some(time) = &asking.confirm_within {
         session.ensure_live()?;
         // Only validate the time here. The period begins after the prompt.
-        end_of(time)?;
+        period_of(time)?;
         ensure!(
             unconfirmed::holder(before).is_none(),
             "nothing was changed: an earlier change is still awaiting confirmation; keep it with 'systole \
@@ -292,19 +294,18 @@ fn apply_at_once(
     mut preview: Preview,
     application: Option<&Source>,
 ) -> anyhow::Result<()> {
-    let until = asking.confirm_within.as_deref().map(end_of).transpose()?;
+    let period = asking.confirm_within.as_deref().map(period_of).transpose()?;
     let cib = session.cib()?;
     let stored = match application {
         Some(source) => Some(Stored::store(session, source)?),
         None => None,
     };
 
-    let result = session.change_with_consent(cib, &mut |_, cib| {
+    let result = session.change_with_consent(cib, &mut |cluster, cib| {
         ensure_unchanged(before, cib)?;
-        match &until {
-            Some(until) => unconfirmed::change(before, after, until).map_err(Error::msg),
-            None => Ok(difference(before, after)),
-        }
+        let Some(period) = period else { return Ok(difference(before, after)) };
+        let until = end_of(cluster.dc_time()?, period);
+        unconfirmed::change(before, after, period, &until).map_err(Error::msg)
     });
     if let Some(stored) = stored {
         stored.conclude(session, result.is_ok());
@@ -317,13 +318,25 @@ fn apply_at_once(
     } else {
         outln!("Applied.");
     }
-    if let Some(until) = until {
+    if let Some(period) = period {
+        let until = end_of(Date::now(), period);
         progress!(
             session.json,
             "This change will be rolled back at {until} unless you run 'systole confirm' first."
         );
     }
     Ok(())
+}
+
+/// The value of `--confirm-within`.
+fn period_of(text: &str) -> anyhow::Result<Duration> {
+    let now = Date::now();
+    let seconds = placement::after(now, text)?.epoch().saturating_sub(now.epoch());
+    Ok(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
+}
+
+fn end_of(start: Date, period: Duration) -> String {
+    Date::local(start.epoch().saturating_add_unsigned(period.as_secs())).text(true)
 }
 
 /// Shows a preview, and asks whether to go on.

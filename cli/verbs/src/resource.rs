@@ -337,8 +337,11 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    fn scope(&self) -> anyhow::Result<placement::Scope> {
-        let end = self.lifetime.as_deref().map(placement::end_of).transpose()?;
+    fn scope(&self, session: &mut Session) -> anyhow::Result<placement::Scope> {
+        let end = match &self.lifetime {
+            Some(period) => Some(placement::after(session.dc_time()?, period)?.text(true)),
+            None => None,
+        };
         Ok(placement::Scope { promoted: self.promoted, end })
     }
 }
@@ -417,20 +420,14 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
         Verb::Move { id, node: Some(node), limits }
             if resource::tagged(&session.cib()?, id).is_some() =>
         {
-            return act_on_each_member(
-                session,
-                id,
-                &ResourceAction::Move { node: node.clone(), scope: limits.scope()? },
-            );
+            let action = ResourceAction::Move { node: node.clone(), scope: limits.scope(session)? };
+            return act_on_each_member(session, id, &action);
         }
         Verb::Ban { id, node: Some(node), limits }
             if resource::tagged(&session.cib()?, id).is_some() =>
         {
-            return act_on_each_member(
-                session,
-                id,
-                &ResourceAction::Ban { node: node.clone(), scope: limits.scope()? },
-            );
+            let action = ResourceAction::Ban { node: node.clone(), scope: limits.scope(session)? };
+            return act_on_each_member(session, id, &action);
         }
         Verb::Clear { id } if resource::tagged(&session.cib()?, id).is_some() => {
             return act_on_each_member(session, id, &ResourceAction::Clear);
@@ -484,7 +481,7 @@ pub(crate) fn run(session: &mut Session, mut verb: Verb) -> anyhow::Result<()> {
         Verb::Move { id, node: Some(node), limits } => move_to(session, &id, &node, &limits),
         // Without a destination, ban the resource from its current node.
         Verb::Move { id, node: None, limits } => {
-            placement::ensure_free(&session.cib()?, &id)?;
+            placement::ensure_free(&session.cib()?, &id, session.dc_time()?)?;
             ban(session, id, None, &limits)
         }
         Verb::Ban { id, node, limits } => ban(session, id, node, &limits),
@@ -584,7 +581,7 @@ fn restart_rolling(
 }
 
 fn begin_hold(session: &mut Session, id: &str, period: &str, reason: &str) -> anyhow::Result<()> {
-    let end = placement::after(period)?;
+    let end = placement::after(admin_base::dates::Date::now(), period)?;
     let user = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
     let user = user.map_or_else(|| "somebody".to_owned(), |user| user.name);
 
@@ -774,7 +771,7 @@ fn create_resource(session: &mut Session, create: &Create) -> anyhow::Result<()>
 }
 
 fn move_to(session: &mut Session, id: &str, node: &str, limits: &Limits) -> anyhow::Result<()> {
-    let action = ResourceAction::Move { node: node.to_owned(), scope: limits.scope()? };
+    let action = ResourceAction::Move { node: node.to_owned(), scope: limits.scope(session)? };
     let command = Command::Resource(id.to_owned(), action);
     session.command(&command)?;
 
@@ -796,5 +793,6 @@ fn ban(
         Some(node) => node,
         None => placement::present(&view_of(session.cib()?), &id, limits.promoted)?,
     };
-    session.command(&Command::Resource(id, ResourceAction::Ban { node, scope: limits.scope()? }))
+    let action = ResourceAction::Ban { node, scope: limits.scope(session)? };
+    session.command(&Command::Resource(id, action))
 }

@@ -80,7 +80,7 @@ struct Round {
 /// Each clock is kept as its *origin*: the time that it shows when the monotonic clock is zero.
 pub(crate) struct Clocks {
     local: NodeId,
-    /// The members that take part in rounds. Empty if this node is alone, or some run an earlier release.
+    /// The members that take part in rounds. Empty if this node is alone.
     members: Vec<NodeId>,
     host_origin: i64,
     agreed_origin: i64,

@@ -134,8 +134,10 @@ pub fn advance(
 
 fn is_outdated(record: &Record, seen: &Observation<'_>) -> bool {
     let has_ended = record::results(&seen.facts.cib).any(|result| result.id == record.id);
-    // A new record has the time of the client's node, whose clock may differ.
-    has_ended || (record.steps > 0 && age_s(record, seen) > RECORD_AGE_MAX_S)
+    // The record has the time of the former DC, or if it is new, that of the client's node.
+    let spread_s = cib_model::clock_offset::spread_s(seen.facts.cib.root());
+    let least_age_s = age_s(record, seen).saturating_sub(spread_s);
+    has_ended || (record.steps > 0 && least_age_s > RECORD_AGE_MAX_S)
 }
 
 fn age_s(record: &Record, seen: &Observation<'_>) -> i64 {

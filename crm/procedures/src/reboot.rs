@@ -67,6 +67,8 @@ pub struct Reboot {
 #[derive(Clone, Debug, Default)]
 pub struct Observation {
     pub now_s: u64,
+    /// By how much another member's clock may be ahead. The next node and the tools judge the deadline too.
+    pub clock_spread_s: u64,
     pub boot_id: String,
     pub is_standby: bool,
     pub redundancy: Redundancy,
@@ -116,7 +118,8 @@ impl Reboot {
             return self.fail(seen, self.timed_out());
         }
         let lacking = || self.baseline.missing_in(&seen.redundancy).or(seen.busy.clone());
-        let enter = |phase| self.in_phase(phase, seen.now_s);
+        let latest_s = seen.now_s.saturating_add(seen.clock_spread_s);
+        let enter = |phase| self.in_phase(phase, latest_s);
         let reboot = || save(enter(Phase::Rebooting(seen.boot_id.clone())), None);
         match &self.phase {
             Phase::Checking => {
@@ -128,7 +131,7 @@ impl Reboot {
             Phase::Rebooting(before) if *before != seen.boot_id => {
                 save(enter(Phase::Recovering), self.end_standby(seen))
             }
-            Phase::Recovering => self.unless(lacking(), self.next_node(seen.now_s)),
+            Phase::Recovering => self.unless(lacking(), self.next_node(latest_s)),
             Phase::Rebooting(_) if seen.outcome.is_some() => Step::Wait,
             _ if !seen.is_standby => {
                 let failure = Some(format!("{} was taken out of standby", self.node));

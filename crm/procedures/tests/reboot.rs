@@ -230,3 +230,16 @@ fn the_latest_reboot_leaves_a_result() {
     assert_eq!(results(&world), ["Reboot of a, b, c failed: it was cancelled at a (1 of 3)."]);
     assert_eq!(world.reboot(), None);
 }
+
+#[test]
+fn a_deadline_is_not_reached_early_on_a_node_whose_clock_is_ahead() {
+    let (node, pending) = ("a".to_owned(), vec!["b".to_owned()]);
+    let reboot =
+        Reboot { node, pending, phase: Phase::Recovering, timeout_s: 60, ..Reboot::default() };
+    let on_a = Observation { now_s: 1000, clock_spread_s: 180, ..Observation::default() };
+    let Step::Save { next, .. } = reboot.resumed(1000).step(&on_a) else { panic!("a is done") };
+
+    let on_b = Observation { now_s: 1181, ..on_a };
+    let Step::Save { next, .. } = next.step(&on_b) else { panic!("b takes its turn") };
+    assert_eq!((next.phase, next.failure), (Phase::Draining, None));
+}

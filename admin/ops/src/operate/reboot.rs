@@ -18,6 +18,7 @@ use crm_scheduler::overview::NodeSort;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::shared::clock::latest_time_s;
 use crate::shared::edit::{self, no_such};
 use crate::state::{facts, node};
 use crate::writing::accounts::{self, Accounts};
@@ -231,7 +232,8 @@ fn discard_command(cluster: &mut Cluster, reboot: &Reboot) {
 /// # Errors
 /// If another procedure has begun meanwhile, or a user other than root gives a command.
 pub fn begin(cluster: &mut Cluster, plan: &Plan, command: Option<&str>) -> anyhow::Result<u64> {
-    let reboot = Reboot { has_command: command.is_some(), ..plan.reboot.resumed(now_s()) };
+    let latest_s = latest_time_s(&cluster.cib()?).unsigned_abs();
+    let reboot = Reboot { has_command: command.is_some(), ..plan.reboot.resumed(latest_s) };
     if reboot.has_command {
         store_command(cluster, reboot.id, command)?;
     }
@@ -290,7 +292,8 @@ pub fn resume(cluster: &mut Cluster, force: bool) -> anyhow::Result<u64> {
     let facts = facts::read(cluster)?;
     let old = read(&facts.cib)?.ok_or_else(|| no_such("there is no reboot to resume"))?;
     let has_failed = old.failure_at(now_s()).is_some();
-    let mut new = if has_failed { old.resumed(now_s()) } else { old.clone() };
+    let latest_s = latest_time_s(&facts.cib).unsigned_abs();
+    let mut new = if has_failed { old.resumed(latest_s) } else { old.clone() };
     if force {
         new.is_forced = true;
         new.baseline = crm_health::guard::observe(workloads_list::ALL, &facts).redundancy;

@@ -18,6 +18,12 @@ pub fn now_ms() -> u64 {
     epoch_ms(SystemTime::now())
 }
 
+/// A time in seconds since the epoch that no member's clock has passed. A limit that counts from it is not reached
+/// early on any node.
+pub(crate) fn latest_time_s(cib: &Doc) -> i64 {
+    Date::now().epoch().saturating_add(cib_model::clock_offset::spread_s(cib.root()))
+}
+
 /// The model of a CIB at the current time, and that time.
 pub fn model_of(cib: Doc) -> (Arc<Model>, Time) {
     let now = Date::now().time();

@@ -9,7 +9,9 @@ mod roles;
 use std::time::Duration;
 
 use admin_base::cib::{Cib as _, FileCib};
+use admin_base::dates::Date;
 use anyhow::{Context as _, bail};
+use cib_model::clock_offset;
 use cib_store::{Operation, Target};
 use cib_xml::Doc;
 use crm_api::{ChangeVerdict, CibProblems, Idle, Info, Membership, Request, Response, exit};
@@ -158,6 +160,18 @@ impl Cluster {
     /// As [`Cluster::ask`].
     pub fn info(&mut self) -> anyhow::Result<Info> {
         Ok(*payload!(self.ask(Request::Info)?, Info))
+    }
+
+    /// The present time by the DC's clock, for an end on which the DC will act.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
+    pub fn dc_time(&mut self) -> anyhow::Result<Date> {
+        let mut ahead_s = 0;
+        if self.is_live() {
+            ahead_s = clock_offset::dc_ahead_s(self.cib()?.root(), &self.info()?.name);
+        }
+        Ok(Date::local(Date::now().epoch().saturating_add(ahead_s)))
     }
 
     /// See [`Client::await_idle`]. A file has no DC to wait for.

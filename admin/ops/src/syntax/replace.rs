@@ -219,7 +219,9 @@ mod tests {
         let text = LIVE.replace("epoch=\"3\"", "admin_epoch=\"0\" epoch=\"3\" num_updates=\"7\"");
         let live = Doc::parse(&text).unwrap();
         let after = Doc::parse(&text.replace("type=\"y\"", "type=\"z\"")).unwrap();
-        let waits = unconfirmed::change(&live, &after, "2030-01-01 00:00:00Z").unwrap();
+        let waits =
+            unconfirmed::change(&live, &after, std::time::Duration::ZERO, "2030-01-01 00:00:00Z")
+                .unwrap();
         let mut waiting = live.clone();
         let who = Requester::default();
         cib_store::apply(&mut waiting, &waits, &Context::of(&who)).unwrap();

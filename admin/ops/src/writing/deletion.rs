@@ -19,6 +19,7 @@ use crm_procedures::pause::Pause;
 use crm_scheduler::DELETING;
 use crm_scheduler::overview::{Overview, RscView};
 
+use crate::shared::clock::latest_time_s;
 use crate::shared::edit::{KINDS, after};
 use crate::shared::waits;
 use crate::state::node;
@@ -66,7 +67,7 @@ impl Stops {
             return Ok(false);
         }
         let timeout = waits::for_services(before, STOP_TIMEOUT);
-        let until = Date::now().epoch().saturating_add_unsigned(timeout.as_secs());
+        let until = latest_time_s(before).saturating_add_unsigned(timeout.as_secs());
         let updates = updates(&ids, &Change::Set(until.to_string()));
         let info = cluster.info()?;
         if let Ok(recorded) = node::recorded(before, &info, &info.name, &updates) {

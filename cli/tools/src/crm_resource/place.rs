@@ -6,12 +6,23 @@ use admin_base::error::ToolError;
 use admin_base::exit;
 use admin_base::preference::{self, Preference};
 use cib_model::moves::{ban_id, prefer_id, rule_ids};
-use cib_model::{ResourceKind, Role};
+use cib_model::{ResourceKind, Role, clock_offset};
 use cib_store::Operation;
 use cib_xml::{Doc, quoted};
 
 use super::{CommandContext, usage};
 use crate::output::Out;
+
+/// The present time by the clock of the DC, which evaluates a constraint's lifetime.
+fn dc_time(cib: &Doc) -> Date {
+    if clock_offset::spread_s(cib.root()) > 0
+        && let Some(node) = admin_base::live::local_name()
+    {
+        let ahead_s = clock_offset::dc_ahead_s(cib.root(), &node);
+        return Date::local(Date::now().epoch().saturating_add(ahead_s));
+    }
+    Date::now()
+}
 
 /// The constraint's expiry time, if any.
 fn lifetime(work: &CommandContext<'_>, out: &mut Out) -> Result<Option<String>, ToolError> {
@@ -23,7 +34,7 @@ fn lifetime(work: &CommandContext<'_>, out: &mut Out) -> Result<Option<String>, 
         ));
         return usage("Invalid --lifetime");
     };
-    let end = Date::now().plus(duration, 1).text(true);
+    let end = dc_time(&work.cluster.doc).plus(duration, 1).text(true);
     out.line(&format!("Migration will take effect until: {end}"));
     Ok(Some(end))
 }
@@ -266,7 +277,7 @@ pub(super) fn clear(work: &mut CommandContext<'_>, out: &mut Out) -> Result<(), 
 }
 
 fn clearing_expired(work: &CommandContext<'_>, node: Option<&str>) -> Vec<Operation> {
-    let now = Date::now().epoch();
+    let now = dc_time(&work.cluster.doc).epoch();
     let mut over = Vec::new();
     for location in work.cluster.doc.root().descendants().filter(|n| n.name() == "rsc_location") {
         let (Some(id), rsc) = (location.attr("id"), location.attr("rsc").unwrap_or_default())

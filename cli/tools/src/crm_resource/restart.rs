@@ -106,10 +106,11 @@ impl Target {
     }
 }
 
-/// The time `timeout` from now, in rule format.
-fn end_after(timeout: Duration) -> String {
-    let seconds = i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX);
-    Date::local(Date::now().epoch().saturating_add(seconds)).text(true)
+/// A time in rule format that no member's clock reaches before `timeout` has passed.
+fn end_after(cib: &cib_xml::Doc, timeout: Duration) -> String {
+    let latest_s =
+        Date::now().epoch().saturating_add(cib_model::clock_offset::spread_s(cib.root()));
+    Date::local(latest_s.saturating_add_unsigned(timeout.as_secs())).text(true)
 }
 
 /// Stops the resource, and records the operations that undo the stop.
@@ -118,7 +119,7 @@ fn stop(
     target: &Target,
     release: &Release,
 ) -> Result<(), ToolError> {
-    let end = end_after(timeout(work));
+    let end = end_after(&work.cluster.doc, timeout(work));
     let doc = work.cluster.doc.clone();
     let resources = cib_model::section(doc.root(), "resources");
     let element = resources.and_then(|all| all.find_id(&target.id)).ok_or_else(|| {

@@ -178,6 +178,9 @@ impl Node {
 
     /// Passes a change of the CIB to the machines, the history and the subscribers.
     fn cib_changed(&mut self, now: Instant, change: AppliedChange) {
+        if change.config_changed && !change.is_internal() {
+            self.begin_confirmation_period(now);
+        }
         self.forget_removed(now);
         if !self.config_cache.was_applied() {
             self.configure(now);

@@ -14,6 +14,8 @@ use crate::cib;
 pub(super) struct Waiting {
     /// Rollback deadline in seconds since the epoch.
     until_s: Option<u64>,
+    /// The end of the period by the monotonic clock, if this daemon has seen it begin.
+    period_ends_at: Option<Instant>,
     /// The view and configuration version of the last rollback attempt.
     tried: Option<(u64, (u64, u64))>,
     /// The last logged rollback error.
@@ -24,9 +26,20 @@ impl Node {
     /// Call when the configuration may have changed.
     pub(super) fn note_unconfirmed(&mut self) {
         let until = unconfirmed::deadline(self.store.doc());
-        match until.map(|until| u64::try_from(until.seconds).unwrap_or(0)) {
-            None => self.unconfirmed = Waiting::default(),
-            until_s => self.unconfirmed.until_s = until_s,
+        let until_s = until.map(|until| u64::try_from(until.seconds).unwrap_or(0));
+        if until_s != self.unconfirmed.until_s {
+            self.unconfirmed = Waiting { until_s, ..Waiting::default() };
+        }
+    }
+
+    /// Call when a client's change of the configuration has been applied, before anything else reads it.
+    pub(super) fn begin_confirmation_period(&mut self, now: Instant) {
+        if self.unconfirmed.until_s.is_some() {
+            return;
+        }
+        if let Some(period) = unconfirmed::period(self.store.doc()) {
+            self.note_unconfirmed();
+            self.unconfirmed.period_ends_at = Some(now + period);
         }
     }
 
@@ -36,7 +49,9 @@ impl Node {
         let until = Duration::from_secs(self.unconfirmed.until_s?);
         let is_dc = self.controller.dc() == Some(self.setup.local);
         let was_tried = self.unconfirmed.tried == Some(self.state_of_configuration());
-        let at = Instant(0) + until.saturating_sub(Duration::from_millis(self.setup.wall_ms));
+        let by_wall_clock =
+            Instant(0) + until.saturating_sub(Duration::from_millis(self.setup.wall_ms));
+        let at = self.unconfirmed.period_ends_at.unwrap_or(by_wall_clock);
         // Until the members have compared their CIBs, the local one may be stale.
         let may = is_dc && self.view.quorate && self.store.is_synced();
         (may && !was_tried).then_some(at)

@@ -29,6 +29,7 @@ impl Reboot {
 
         let mut observation = Observation {
             now_s: seen.facts.now.seconds.unsigned_abs(),
+            clock_spread_s: cib_model::clock_offset::spread_s(seen.facts.cib.root()).unsigned_abs(),
             is_standby: seen.in_standby.contains(&self.node),
             redundancy: seen.redundancy.clone(),
             obstacle: listed(&obstacles),

@@ -497,16 +497,18 @@ impl World {
         self.ask(id, request);
     }
 
-    /// Wraps a change so that it is rolled back unless it is confirmed in time by this host's clock.
+    /// Wraps a change so that it is rolled back unless it is confirmed in time.
     fn to_be_confirmed(&self, id: NodeId, request: &Request, time: &str) -> Request {
         let Request::Cib { operation, force } = request else { panic!("this changes no CIB") };
         let host = &self.hosts[&id];
         let before = host.daemon.as_ref().expect("its daemon runs").node.cib();
         let (mut after, who) = (before.clone(), operator());
         cib_store::apply(&mut after, operation, &Context::of(&who)).expect("it is possible");
-        let until = host.clock + self.now.since(Instant(0)) + duration(time).expect("a time");
+        let period = duration(time).expect("a time");
+        let until = host.clock + self.now.since(Instant(0)) + period;
         let until = Time::from_epoch(i64::try_from(until.as_secs()).expect("it is not that late"));
-        let operation = unconfirmed::change(before, &after, &until.text()).expect("it is small");
+        let operation =
+            unconfirmed::change(before, &after, period, &until.text()).expect("it is small");
         Request::Cib { operation, force: *force }
     }
 

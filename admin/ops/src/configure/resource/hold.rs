@@ -29,11 +29,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub fn begin(cluster: &mut Cluster, id: &str, end: Date, reason: &str) -> anyhow::Result<()> {
     let cib = cluster.cib()?;
     find(&cib, id)?;
-    let (now, until) = (Date::now().time(), end.time());
+    let now = Date::now().time();
     ensure!(
-        until.seconds - now.seconds <= HOLD_MAX_S,
+        end.epoch() - now.seconds <= HOLD_MAX_S,
         "a resource can be held for at most one week; the hold can be extended later"
     );
+
+    // The tools on every node compare the end with their own clock, and none may see it early.
+    let spread_s = cib_model::clock_offset::spread_s(cib.root());
+    let until = Date::local(end.epoch().saturating_add(spread_s)).time();
+    ensure!(
+        until.seconds - now.seconds <= HOLD_MAX_S,
+        "the nodes' clocks differ by {spread_s} s, so the hold could last more than a week: synchronize them first"
+    );
+
     let view = status::view_of(cib);
     let own: Vec<&RscView> = view.resources.iter().filter(|rsc| *rsc.def.id == *id).collect();
     let mut present = own.iter().flat_map(|rsc| holds(&view, rsc, now));

@@ -61,11 +61,10 @@ pub(crate) fn place(
 ///
 /// # Errors
 /// If the resource is already banned from a node.
-pub fn ensure_free(cib: &Doc, id: &str) -> anyhow::Result<()> {
-    let now = Date::now().epoch();
+pub fn ensure_free(cib: &Doc, id: &str, now: Date) -> anyhow::Result<()> {
     let is_over = |ban: &Node<'_>| {
         let mut ends = ban.descendants().filter_map(|part| Date::parse(part.attr("end")?));
-        ends.any(|end| end.epoch() <= now)
+        ends.any(|end| end.epoch() <= now.epoch())
     };
     let constraints = cib_model::section(cib.root(), "constraints");
     let all = constraints.into_iter().flat_map(|constraints| constraints.children());
@@ -101,20 +100,11 @@ pub fn present(view: &Overview, id: &str, promoted: bool) -> anyhow::Result<Stri
     }
 }
 
-/// The end of a period starting now, in CIB format.
-///
-/// # Errors
-/// As [`after`].
-pub fn end_of(period: &str) -> anyhow::Result<String> {
-    after(period).map(|end| end.text(true))
-}
-
-/// The end of a period starting now.
+/// The end of a period that begins at `now`.
 ///
 /// # Errors
 /// If `period` is not a duration such as `30m`, `2d` or `PT30M`.
-pub fn after(period: &str) -> anyhow::Result<Date> {
-    let now = Date::now();
+pub fn after(now: Date, period: &str) -> anyhow::Result<Date> {
     if let Some(duration) = Duration::parse(period) {
         return Ok(now.plus(duration, 1));
     }

@@ -112,6 +112,10 @@ pub fn remove_unused(cluster: &mut Cluster, before: &Doc) {
     let used = secrets_with_revisions(&cib);
     let used_before = secrets_with_revisions(before);
 
+    // A payload's name has the time of the node on which its command runs.
+    let spread_s = cib_model::clock_offset::spread_s(cib.root()).unsigned_abs();
+    let earliest_ms = now_ms().saturating_sub(spread_s.saturating_mul(1000));
+
     for (resource, parameter) in secrets::names().unwrap_or_default() {
         let Ok(place) = Place::new(&resource, &parameter) else { continue };
         let made_ms = parameter
@@ -119,7 +123,8 @@ pub fn remove_unused(cluster: &mut Cluster, before: &Doc) {
             .and_then(|name| name.strip_prefix(PREFIX)?.split('-').next()?.parse::<u64>().ok());
         let is_obsolete = match made_ms {
             Some(made_ms) => {
-                used_before.contains(&place) || now_ms().saturating_sub(made_ms) > UNUSED_AFTER_MS
+                used_before.contains(&place)
+                    || earliest_ms.saturating_sub(made_ms) > UNUSED_AFTER_MS
             }
             None => parameter == REGISTRY_CREDENTIALS && used_before.contains(&place),
         };

@@ -33,7 +33,14 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         problem.subject.nodes.clone_from(&procedure.nodes);
         found.push(problem);
     }
-    found.extend(unconfirmed_change(&cluster.cib, cluster.now.seconds));
+
+    // The deadline is in the DC's time. On the DC itself, the facts have that time already.
+    let mut dc_now_s = cluster.now.seconds;
+    if cluster.info.dc.as_ref() != Some(&cluster.info.name) {
+        let ahead_s = cib_model::clock_offset::dc_ahead_s(cluster.cib.root(), &cluster.info.name);
+        dc_now_s = dc_now_s.saturating_add(ahead_s);
+    }
+    found.extend(unconfirmed_change(&cluster.cib, dc_now_s));
 
     let unsupported = cib_model::unsupported(cluster.cib.root());
     for error in scheduler_errors(cluster).into_iter().chain(&unsupported) {
@@ -120,7 +127,13 @@ mod tests {
             ))
             .unwrap()
         };
-        let change = unconfirmed::change(&cib("old"), &cib("new"), "1970-01-01 01:00:00Z").unwrap();
+        let change = unconfirmed::change(
+            &cib("old"),
+            &cib("new"),
+            std::time::Duration::ZERO,
+            "1970-01-01 01:00:00Z",
+        )
+        .unwrap();
         let waits = crm_procedures::edit::after(&cib("old"), &change).unwrap();
         assert_eq!(unconfirmed_change(&cib("old"), 0), None);
         assert!(
