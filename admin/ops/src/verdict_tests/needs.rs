@@ -193,6 +193,10 @@ fn a_volume_gets_its_constraints_back_and_keeps_its_disks() {
         (with_parameter(&cib, "data-disk", "size", "2048M"), "systole volume resize data"),
         (replaced(&cib, "/dev/b", "/dev/c"), "systole volume replace data"),
         (with_parameter(&cib, "data", "directory", "/srv/other"), "from /srv/data to /srv/other"),
+        (with_parameter(&without(&cib, &["web"]), "data", "directory", "/etc"), "would hide"),
+        (with_parameter(&cib, "data", "device", "/dev/a"), "from /dev/drbd100 to /dev/a"),
+        (with_parameter(&cib, "data-disk", "port", "22"), "from 7788 to 22"),
+        (with_parameter(&cib, "data-disk", "minor", "101"), "from 100 to 101"),
     ] {
         assert!(
             refusals(&cib, &after).contains(expected),

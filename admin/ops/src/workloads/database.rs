@@ -90,7 +90,7 @@ fn find<'a>(cib: &'a Doc, id: &str) -> anyhow::Result<Node<'a>> {
 
 /// The nodes that a database is configured for.
 fn nodes_of(cluster: &mut Cluster, cib: &Doc, id: &str) -> anyhow::Result<Vec<String>> {
-    if let Some(listed) = create::listed_nodes(cib, id) {
+    if let Some(listed) = database_workload::needs::listed_nodes(cib, id) {
         return Ok(listed);
     }
     Ok(cluster.info()?.nodes.into_iter().map(|(_, name, _)| name).collect())

@@ -1,10 +1,12 @@
 //! Tries what a change adds on the nodes, before the cluster is given it.
 //!
 //! The rules of `admin/base` see a configuration and the local host. This asks all nodes: whether something else
-//! starts a new resource at boot, whether a new address is taken, and what the first probe will say. A node that does
-//! not answer causes a warning, never a refusal.
+//! starts a new resource at boot, whether a new address is taken, and what the first probe will say. It also repeats
+//! what the creation of a database or volume checks, for parameters that change. A node that does not answer causes a warning, never a refusal.
 
+mod databases;
 pub mod probes;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -49,6 +51,8 @@ pub fn add_objections(
 
     let mut silent = BTreeMap::new();
     examine_hosts(review, cluster, before, after, &mut silent)?;
+    volumes::try_new_addresses(review, cluster, before, after, &mut silent)?;
+    databases::try_changed_parameters(review, cluster, before, after, &mut silent)?;
     if review.refusals.is_empty() {
         probes::try_new_resources(review, cluster, before, after, &mut silent)?;
     }

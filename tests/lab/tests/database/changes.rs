@@ -14,6 +14,38 @@ const PAGE: &str = include_str!("../../../../manual/src/postgresql.md");
 
 #[test]
 #[ignore = "needs root and packages"]
+fn a_parameter_that_creation_would_refuse_is_refused_in_every_change() {
+    let db = start("db-parameters", 2, "");
+    let primary = db.wait_redundant();
+    let _other_server = db.serve("node2", 5440).unwrap();
+
+    for (parameter, reason) in [
+        ("bin_dir=/usr/lib/postgresql/99/bin", "on node1, node2: PostgreSQL"),
+        ("port=5440", "on node2: port 5440 is in use"),
+        ("settings=work_mem=much", "work_mem"),
+        ("never_promote=node7", "node7 is not one of"),
+    ] {
+        let edit = format!("sed 's|port=5432||; s|ocf:systole:postgresql|& {parameter}|'");
+        let save = format!("systole config show | {edit} >/run/site");
+        for command in [
+            format!("systole resource update pg {parameter}"),
+            format!("{save}; systole apply /run/site --yes"),
+            format!(
+                "echo 'pcs resource update pg {parameter}' >/run/pcs; systole import /run/pcs --yes"
+            ),
+        ] {
+            assert_mentions(&refusal(&db, &primary, &command), &[reason]);
+        }
+    }
+
+    db.must(&primary, "resource update pg keep_diverged=3 --wait=60");
+    db.must(&primary, "resource update pg settings=work_mem=8MB --wait=60");
+    assert_eq!(db.wait_redundant(), primary);
+    assert_no_failures(&db, &primary);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
 fn a_preview_changes_nothing_and_a_new_rule_locks_nobody_out() {
     let db = start("db-changes", 2, "");
     let primary = db.wait_redundant();

@@ -11,6 +11,7 @@ pub mod database;
 mod database_restore;
 pub mod follow;
 pub mod needs;
+pub mod parameters;
 mod primitives;
 pub mod read_address;
 mod refusals;

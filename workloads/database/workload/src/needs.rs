@@ -19,6 +19,15 @@ pub fn nodes_id(id: &str) -> String {
     format!("{id}-nodes")
 }
 
+/// The nodes that the database was limited to.
+pub fn listed_nodes(cib: &Doc, id: &str) -> Option<Vec<String>> {
+    let expressions = cib.root().find_id(&nodes_id(id))?.descendants();
+    let named = expressions.filter(|element| element.attr("attribute") == Some("#uname"));
+    let nodes: Vec<String> =
+        named.filter_map(|element| Some(element.attr("value")?.to_owned())).collect();
+    (!nodes.is_empty()).then_some(nodes)
+}
+
 /// Keeps a database on these nodes, or without any, on the cluster nodes.
 pub fn on_nodes(id: &str, clone: &str, nodes: &[String]) -> Constraint {
     let others = Vec::from_iter(nodes.iter().map(|node| format!("#uname ne {node}")));

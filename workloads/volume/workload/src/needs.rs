@@ -84,12 +84,21 @@ fn settings(cib: &Doc, volume: &Definition) -> Vec<Setting> {
         all.push(setting(parameter, value.to_owned(), way.to_owned()));
     }
 
+    // Creation has chosen these from what is free on both nodes.
+    let if_free = "nothing checks that the new one is free on both nodes: make sure of that, and repeat this change \
+                   with --force";
+    all.push(setting("port", volume.port.to_string(), if_free.to_owned()));
+    all.push(setting("minor", volume.minor.to_string(), if_free.to_owned()));
+
+    if let Some(device) = edit::parameter(cib, name, "device") {
+        let way = "only the DRBD device of the volume is replicated: create another volume, and copy the data";
+        all.push(setting("device", device.to_owned(), way.to_owned()));
+    }
     if let Some(directory) = edit::parameter(cib, name, "directory") {
-        let way = "its users would find no data in the former directory: stop them, change their paths, and \
-                   repeat this change with --force";
-        if !resources::users(cib, name).is_empty() {
-            all.push(setting("directory", directory.to_owned(), way.to_owned()));
-        }
+        let way = "the volume would hide the files in the new directory, and its users would find no data in the \
+                   former one: make sure that the new one is empty on both nodes, stop the users, change their \
+                   paths, and repeat this change with --force";
+        all.push(setting("directory", directory.to_owned(), way.to_owned()));
     }
     all
 }

@@ -47,12 +47,7 @@ impl Nodes {
         id: &str,
         params: &[(String, String)],
     ) -> anyhow::Result<Surveys> {
-        // The question is a node attribute, so it must contain no password.
-        let mut asked = params.to_vec();
-        asked.retain(|(name, _)| {
-            name != "password" && !parameters::SECRETS.contains(&name.as_str())
-        });
-        default(&mut asked, "password", "unused");
+        let asked = database_workload::parameters::without_secrets(params);
         check::survey(cluster, id, &self.online, &asked)
     }
 

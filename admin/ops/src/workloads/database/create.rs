@@ -38,15 +38,6 @@ pub(super) fn address_id(id: &str) -> String {
     names::address(id)
 }
 
-/// The nodes that the database was limited to.
-pub(super) fn listed_nodes(cib: &Doc, id: &str) -> Option<Vec<String>> {
-    let expressions = cib.root().find_id(&needs::nodes_id(id))?.descendants();
-    let named = expressions.filter(|element| element.attr("attribute") == Some("#uname"));
-    let nodes: Vec<String> =
-        named.filter_map(|element| Some(element.attr("value")?.to_owned())).collect();
-    (!nodes.is_empty()).then_some(nodes)
-}
-
 /// Checks all nodes, and then creates the database.
 ///
 /// # Errors
