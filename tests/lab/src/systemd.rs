@@ -56,6 +56,35 @@ rm -f /var/lib/man-db/auto-update
 export LAB_UNITS=:/usr/lib/systemd/system
 "#;
 
+/// The environment variable with the directories that a host on such a system keeps.
+const KEPT: &str = "LAB_KEPT";
+
+/// Runs first: replaces the machine's directories by private overlays of a system's, whose units are all visible.
+const WHOLE_SYSTEM: &str = r#"set -e
+for directory in /etc /usr /var; do
+    own=/run/own$directory
+    mkdir -p $own/upper $own/work /run/system$directory
+    mount -t overlay overlay -o "lowerdir=$LAB_SYSTEM$directory,upperdir=$own/upper,workdir=$own/work" /run/system$directory
+done
+for directory in $LAB_KEPT; do
+    mkdir -p /run/system$directory
+    mount --bind $directory /run/system$directory
+done
+cp /etc/hosts /run/system/etc/hosts
+for directory in /etc /var /usr; do
+    mount --rbind /run/system$directory $directory
+done
+# Some units mount /dev/log, which journald would create. That must not happen in the machine's /dev.
+mkdir /run/dev
+mount -t tmpfs -o mode=755 tmpfs /run/dev
+cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty /dev/fd /dev/std* /run/dev
+mkdir -m 1777 /run/dev/shm
+touch /run/dev/log
+mount --move /run/dev /dev
+systemd-tmpfiles --create --prefix=/run
+export LAB_UNITS=:/usr/lib/systemd/system
+"#;
+
 /// As in the distribution, but only with the host's units.
 const TARGETS: &[(&str, &str)] = &[
     ("sysinit.target", "DefaultDependencies=no"),
@@ -97,6 +126,19 @@ impl LabBuilder {
             .unit("systole.service", SYSTOLE)
             .unit("systole.service.d/lab.conf", &daemon)
             .link(format!("{UNITS}/multi-user.target.wants/systole.service"), "../systole.service")
+    }
+
+    /// Like `systemd`, with `/etc`, `/usr` and `/var` from the system in this directory, whose units are installed but
+    /// not enabled. Only the directories that are persistent already keep their changes when a host is powered off, so
+    /// `script` runs at each boot. Outsiders get the system too, but no daemon.
+    pub fn systemd_on(self, system: &Path, script: &str) -> Self {
+        let mut kept = vec![UNITS.to_owned()];
+        kept.extend(self.persistent.iter().map(|directory| directory.display().to_string()));
+
+        self.env(SYSTEM, system)
+            .env(KEPT, kept.join(" "))
+            .systemd_after(&format!("{WHOLE_SYSTEM}{script}\n"))
+            .unit("systole.service.d/nodes.conf", "[Unit]\nConditionHost=node*\n")
     }
 
     /// Runs systemd as PID 1 of the hosts, without the cluster daemon.

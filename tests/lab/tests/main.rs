@@ -76,6 +76,7 @@ mod routed_ip;
 mod running;
 mod san;
 mod sbd;
+mod services;
 mod settings;
 mod site;
 mod smoke;

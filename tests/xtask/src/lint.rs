@@ -11,7 +11,7 @@ const ACTIONLINT_VERSION: &str = "1.7";
 const WORKFLOWS: [&str; 2] = [".github/workflows/ci.yml", ".github/workflows/release.yml"];
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 27] = [
+const SCRIPTS: [&str; 28] = [
     ".ci/run",
     "cli/systole/package/follow-daemon",
     "cli/systole/package/old-names",
@@ -30,6 +30,7 @@ const SCRIPTS: [&str; 27] = [
     "tests/lab/guests/postgresql_image.sh",
     "tests/lab/guests/shop_image.sh",
     "tests/lab/guests/start_corosync.sh",
+    "tests/lab/services/system.sh",
     "tests/lab/site/disk.sh",
     "tests/lab/site/host.sh",
     "tests/lab/site/install.sh",

@@ -1,6 +1,6 @@
 //! `cargo xtask setup`: the Debian packages that the tests need.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, anyhow, bail};
@@ -44,7 +44,7 @@ pub(crate) const FULL: Packages =
 /// Additional packages for the chaos tests.
 pub(crate) const CHAOS: Packages = Packages { installed: FOR_CHAOS, unpacked: &[], fetched: &[] };
 
-/// What installs the system of the reference site.
+/// What installs the systems of the reference site and of the real services.
 const BOOTSTRAP: Packages =
     Packages { installed: &[("mmdebstrap", "/usr/bin/mmdebstrap")], unpacked: &[], fetched: &[] };
 
@@ -265,6 +265,7 @@ pub(crate) fn setup() -> anyhow::Result<()> {
     install(&BASIC)?;
     install(&CI)?;
     build_register_shim()?;
+    install_services(Services::OfGate)?;
 
     // Debian unstable changes daily, and must not keep a change from landing.
     if let Err(error) = install_guest_kernel() {
@@ -277,6 +278,7 @@ pub(crate) fn setup() -> anyhow::Result<()> {
 pub(crate) fn setup_full() -> anyhow::Result<()> {
     setup()?;
     install(&FULL)?;
+    install_services(Services::All)?;
     install_site_system()?;
     install_from_conda()
 }
@@ -292,8 +294,54 @@ pub(crate) fn is_set_up() -> Result<(), String> {
     let absent = [BASIC.not_installed(), CI.not_installed(), CI.not_unpacked()].concat();
     match absent.first() {
         Some(package) => Err(format!("needs the package {package}: run 'cargo xtask setup'")),
-        None => Ok(()),
+        None if has_services(Services::OfGate) => Ok(()),
+        None => Err("needs a system with real services: run 'cargo xtask setup'".to_owned()),
     }
+}
+
+/// Which rows of `tests/lab/tests/services/table.rs` can run.
+#[derive(Clone, Copy)]
+enum Services {
+    OfGate,
+    All,
+}
+
+impl Services {
+    const SCRIPT: &str = include_str!("../../lab/services/system.sh");
+
+    fn argument(self) -> &'static str {
+        match self {
+            Services::OfGate => "gate",
+            Services::All => "all",
+        }
+    }
+
+    /// The file in the system with the script that has made it.
+    fn stamp(self) -> PathBuf {
+        Path::new(UNPACKED_IN).join("services").join(format!("{}.sh", self.argument()))
+    }
+}
+
+fn has_services(wanted: Services) -> bool {
+    let is_current = |services: Services| {
+        std::fs::read_to_string(services.stamp()).is_ok_and(|script| script == Services::SCRIPT)
+    };
+    is_current(wanted) || is_current(Services::All)
+}
+
+/// Installs the root file system of the hosts that run real services.
+fn install_services(wanted: Services) -> anyhow::Result<()> {
+    if has_services(wanted) {
+        return Ok(());
+    }
+    install(&BOOTSTRAP)?;
+
+    let system = Path::new(UNPACKED_IN).join("services");
+    println!("Installing Debian 12 with services in {}", system.display());
+    let mut script = Command::new("sh");
+    script.args(["-c", Services::SCRIPT, "system.sh"]).arg(system).arg(wanted.argument());
+    crate::quiet(&mut script)?;
+    Ok(std::fs::write(wanted.stamp(), Services::SCRIPT)?)
 }
 
 /// Debian 12's guest kernel needs it on recent processors.

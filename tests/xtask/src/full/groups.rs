@@ -15,7 +15,10 @@ pub(super) const OF_RELEASE_RUN: [&str; 3] = [SOURCE, CONFORMANCE, UPGRADE];
 pub(super) const SHARDS: &[Shard] = &[
     Shard { name: "shard-1", groups: &["cluster", "oracle"] },
     Shard { name: "shard-2", groups: &["database", "life-cycle"] },
-    Shard { name: "shard-3", groups: &["workloads", "partners", "storage", "packages"] },
+    Shard {
+        name: "shard-3",
+        groups: &["workloads", "services", "partners", "storage", "packages"],
+    },
     Shard { name: "shard-4", groups: &["volumes", "daemons", "components"] },
     Shard { name: "shard-5", groups: &["site"] },
     Shard { name: "shard-6", groups: &["on-corosync", "debian-12", "debian-13"] },
@@ -107,6 +110,11 @@ pub(super) const GROUPS: &[Group] = &[
         name: "workloads",
         contents: "Debian's agents, containers, databases and the manual's recipes",
         tests: Tests::Modules(&["agents", "container", "postgresql", "recipes", "routed_ip"]),
+    },
+    Group {
+        name: "services",
+        contents: "twelve real services with their packages' defaults, and an application on a database",
+        tests: Tests::Modules(&["services"]),
     },
     Group {
         name: "database",
