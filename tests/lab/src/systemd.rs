@@ -79,6 +79,7 @@ mkdir /run/dev
 mount -t tmpfs -o mode=755 tmpfs /run/dev
 cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty /dev/fd /dev/std* /run/dev
 mkdir -m 1777 /run/dev/shm
+ln -s pts/ptmx /run/dev/ptmx
 touch /run/dev/log
 mount --move /run/dev /dev
 systemd-tmpfiles --create --prefix=/run
