@@ -40,6 +40,9 @@ fn attributes(
 
     let (prefix, cause) = match fault {
         Fault::Starved => (STARVED, "its daemon keeps being paused".to_owned()),
+        Fault::StarvedOut => {
+            (STARVED, "its daemon keeps being paused for too long to stay in contact".to_owned())
+        }
         Fault::Flapping => (EXCLUDED, "it has repeatedly lost contact".to_owned()),
         Fault::Lossy => (EXCLUDED, "most of its packets are lost".to_owned()),
         Fault::Stalling => (EXCLUDED, "its heartbeats pass, but larger packets do not".to_owned()),
@@ -73,7 +76,7 @@ fn log(fault: Fault, node: &str, cause: &str) {
         Fault::Flapping | Fault::Lossy | Fault::Stalling | Fault::CutOffFrom(_) => {
             warn!("node {node} is kept out of the cluster: {cause}; check its network");
         }
-        Fault::Starved => {
+        Fault::Starved | Fault::StarvedOut => {
             warn!("node {node} is overloaded: {cause}; check its load and its processor quota")
         }
         Fault::BlocksMerge(_) => {

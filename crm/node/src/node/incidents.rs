@@ -1,7 +1,7 @@
 //! Reports what this node sees to its replica of the incident log.
 
 use cib_model::reachability::{self, Unreachable};
-use crm_api::faults::{DISK_FAILED, EXCLUDED};
+use crm_api::faults::{DISK_FAILED, EXCLUDED, STARVED};
 use crm_attributes::{Change, Update};
 use crm_controller::WireReport;
 use crm_executor::{Status, code};
@@ -67,7 +67,9 @@ impl Node {
                 for update in updates {
                     if let Some((resource, finding)) = self.finding_in(update) {
                         self.record_incident_finding(now, resource, &update.node, finding);
-                    } else if let Some(fault) = host_fault(update) {
+                    } else if let Some(fault) = host_fault(update)
+                        && !self.is_about_starved_member(update)
+                    {
                         self.record_incident_event(now, Kind::Operation(fault));
                     }
                 }
@@ -180,13 +182,21 @@ impl Node {
             self.record_incident_event(now, Kind::Outage { node, announced, lost });
         }
     }
+
+    /// A starved node that stays a member causes no incident.
+    fn is_about_starved_member(&self, update: &Update) -> bool {
+        let Some(starved) = update.name.strip_prefix(STARVED) else { return false };
+        let mut names = self.view.members.iter().filter_map(|member| self.setup.nodes.get(member));
+        names.any(|name| name == starved)
+    }
 }
 
 /// The partial fault of a node that an attribute reports.
 fn host_fault(update: &Update) -> Option<Operation> {
     let Change::Set(reason) = &update.change else { return None };
-    let node =
-        [DISK_FAILED, EXCLUDED].iter().find_map(|prefix| update.name.strip_prefix(prefix))?;
+    let node = [DISK_FAILED, EXCLUDED, STARVED]
+        .iter()
+        .find_map(|prefix| update.name.strip_prefix(prefix))?;
     Some(Operation {
         node: node.to_owned(),
         action: HOST.to_owned(),

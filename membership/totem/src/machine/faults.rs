@@ -18,6 +18,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub enum Fault {
     /// Its process keeps being paused. That explains its lost packets and absences too.
     Starved,
+    /// The same, and it is no member.
+    StarvedOut,
     /// It is kept out after repeated evictions.
     Flapping,
     /// It is kept out because most of its packets are lost.
@@ -87,8 +89,10 @@ impl Totem {
         if peer.rivals.has_duplicate(self.now) {
             return Some(Fault::Duplicate);
         }
-        if peer.is_starved(self.now) && peer.is_present() {
-            return Some(Fault::Starved);
+        let is_kept_out = peer.conduct.quarantined_for().is_some();
+        if peer.is_starved(self.now) && (peer.is_present() || is_kept_out) {
+            let is_member = self.ring.contains(peer.id);
+            return Some(if is_member { Fault::Starved } else { Fault::StarvedOut });
         }
         if self.ring.contains(peer.id) {
             let links = peer.links.iter().map(|link| (link.number, &link.watch));

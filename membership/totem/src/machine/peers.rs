@@ -23,6 +23,7 @@ use super::path::PathSize;
 use super::pieces::Reassembly;
 use super::quarantine::Conduct;
 use super::rivals::Rivals;
+use super::starvation::Starvation;
 use super::{Effect, LinkStatus, PeerStatus, Reason, Totem};
 use crate::link_watch::LinkWatch;
 use crate::neighbours::NEIGHBOURS;
@@ -167,8 +168,7 @@ pub(crate) struct Peer {
     pub(crate) pieces: Reassembly,
     pub(crate) loss: LossMeter,
     pub(crate) conduct: Conduct,
-    /// When the peer last said that it is starved.
-    pub(super) starved_at: Option<Instant>,
+    pub(super) starved: Option<Starvation>,
 }
 
 impl Link {
@@ -243,7 +243,7 @@ impl Peer {
             pieces: Reassembly::default(),
             loss: LossMeter::default(),
             conduct: Conduct::default(),
-            starved_at: None,
+            starved: None,
         }
     }
 
@@ -601,7 +601,7 @@ impl Totem {
             peer.loss = LossMeter::default();
         }
         peer.conduct.restarted();
-        peer.starved_at = None;
+        peer.starved = None;
 
         self.schedule_heartbeat(from);
         if has_restarted {

@@ -53,6 +53,8 @@ pub(crate) struct Conduct {
 enum Cause {
     /// The peer has lost most packets for longer than the grace period.
     LastingLoss,
+    /// The peer has been starved for longer than the grace period, and the longer wait for it was not enough.
+    LastingStarvation,
     /// The peer gets heartbeats, but not messages or tokens. The ring has made no progress since this time.
     Stall(Instant),
     /// Anything else, with the fault to report if the absences add up.
@@ -102,8 +104,8 @@ impl Conduct {
         }
 
         let episode = EPISODE.max(grace.min(round_trip * EPISODE_ROUND_TRIPS));
-        if cause != Cause::LastingLoss && self.counted_at.is_some_and(|at| now.since(at) < episode)
-        {
+        let is_lasting = matches!(cause, Cause::LastingLoss | Cause::LastingStarvation);
+        if !is_lasting && self.counted_at.is_some_and(|at| now.since(at) < episode) {
             return;
         }
         self.counted_at = Some(now);
@@ -111,6 +113,7 @@ impl Conduct {
 
         match cause {
             Cause::LastingLoss => self.keep_out(Fault::Lossy, None),
+            Cause::LastingStarvation => self.keep_out(Fault::StarvedOut, None),
             Cause::Stall(stuck_since) => match self.stalling_since {
                 Some(since) if now.since(since) >= grace => self.keep_out(Fault::Stalling, None),
                 Some(_) => {}
@@ -187,6 +190,7 @@ impl Totem {
 
         for peer in self.peers.values_mut() {
             let round_trip = peer.measured_round_trip();
+            let keeps_starving = peer.has_starved_for(self.now, grace);
             let conduct = &mut peer.conduct;
             let is_charged_with_stall = std::mem::take(&mut conduct.is_charged_with_stall);
             let was_member = before.contains(&peer.id);
@@ -205,7 +209,9 @@ impl Totem {
                 }
                 let has_withdrawn =
                     withdrawn.contains(&peer.id) && conduct.evictions >= EVICTIONS_FREE - 1;
-                let cause = if peer.loss.is_lasting(self.now, grace) {
+                let cause = if keeps_starving {
+                    Cause::LastingStarvation
+                } else if peer.loss.is_lasting(self.now, grace) {
                     Cause::LastingLoss
                 } else if !peer.loss.is_tolerable() {
                     Cause::Other(Fault::Lossy)
@@ -234,7 +240,9 @@ impl Totem {
                 peer.conduct.keep_out(Fault::Lossy, None);
             }
 
-            let is_reachable = peer.is_connected() && peer.loss.is_tolerable();
+            let still_starves = peer.conduct.quarantined_for() == Some(Fault::StarvedOut)
+                && peer.is_starved(self.now);
+            let is_reachable = peer.is_connected() && peer.loss.is_tolerable() && !still_starves;
             let Some(quarantine) = &mut peer.conduct.quarantine else { continue };
             if peer.liveness == Liveness::Suspect {
                 continue;

@@ -3,6 +3,9 @@
 //! Each eviction and each return holds up the whole cluster for much longer than the pause itself. So a node that
 //! notices repeated pauses says that it is *starved*, and its peers then allow it a longer silence. The ring turns
 //! more slowly with it, but it turns. The failure of any other node is detected as quickly as before.
+//!
+//! A node that is evicted all the same, after starving for longer than the grace period, is kept out until it is
+//! no longer starved: see `quarantine.rs`.
 
 use std::time::Duration;
 
@@ -16,8 +19,6 @@ use crate::wire::Frame;
 const PAUSES_MIN: u32 = 4;
 /// Pauses count together if they are at most this far apart, and a node is starved for this long after the last.
 const MEMORY: Duration = Duration::from_secs(30);
-/// The ring stands still for this long if a starved node really fails.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// The recent pauses of this node.
 #[derive(Default)]
@@ -26,9 +27,22 @@ pub(crate) struct Pauses {
     last_at: Instant,
 }
 
+/// When a peer first and last said that it is starved.
+#[derive(Clone, Copy)]
+pub(super) struct Starvation {
+    since: Instant,
+    said_at: Instant,
+}
+
 impl Peer {
     pub(super) fn is_starved(&self, now: Instant) -> bool {
-        self.starved_at.is_some_and(|at| now.since(at) < MEMORY)
+        self.starved.is_some_and(|starved| now.since(starved.said_at) < MEMORY)
+    }
+
+    /// Whether the peer has kept saying that it is starved for at least this time.
+    pub(super) fn has_starved_for(&self, now: Instant, time: Duration) -> bool {
+        let has_lasted = |starved: Starvation| starved.said_at.since(starved.since) >= time;
+        self.is_starved(now) && self.starved.is_some_and(has_lasted)
     }
 }
 
@@ -39,7 +53,7 @@ impl Totem {
 
     /// Stays well within the token timeout, for which the watchdogs of the waiting members are fed.
     fn starved_silence(&self) -> Duration {
-        SILENCE_MAX.min(self.settings.timing.token * 2 / 3)
+        self.settings.timing.token * 2 / 3
     }
 
     /// Records a pause of this node. Returns whether its peers have already been asked to wait for that long.
@@ -66,7 +80,9 @@ impl Totem {
 
     pub(super) fn on_starved(&mut self, from: NodeId) {
         if let Some(peer) = self.peers.get_mut(&from) {
-            peer.starved_at = Some(self.now);
+            let ongoing = peer.starved.filter(|_| peer.is_starved(self.now));
+            let since = ongoing.map_or(self.now, |starved| starved.since);
+            peer.starved = Some(Starvation { since, said_at: self.now });
         }
     }
 

@@ -65,3 +65,16 @@ fn the_patience_ends_with_the_starvation() {
     world.run_for(ms(60_000));
     assert!(time_to_evict(&mut world, STARVED) < ms(1000));
 }
+
+#[test]
+fn a_starved_node_that_is_evicted_all_the_same_stays_out_while_it_starves() {
+    let mut world = starved(1, 3);
+    world.pause(STARVED, ms(2800));
+    world.run_for(ms(2803));
+    assert!(world.is_one_ring(&ids(1..=2)));
+
+    let before = world.log(NodeId(1)).len();
+    starve(&mut world, 60);
+    assert_eq!(world.log(NodeId(1)).len(), before);
+    assert!(world.run_until(ms(60_000), |world| world.is_one_ring(&ids(1..=3))));
+}

@@ -71,9 +71,9 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
         found.push(Problem::new(Code::NodeRejected, cause, Remedy::repair(remedy)).on(node));
     }
 
-    for (node, reports) in by_node(cluster, &[STARVED]) {
-        let cause =
-            format!("Node {node} is overloaded, and slows the cluster down: {}", reports.cause());
+    let starved = by_node(cluster, &[STARVED]);
+    for (&node, reports) in &starved {
+        let cause = format!("Node {node} is overloaded: {}", reports.cause());
         let remedy =
             "Reduce its load, raise its processor quota, or allow its daemon real-time priority";
         found.push(Problem::new(Code::NodeStarved, cause, Remedy::repair(remedy)).on(node));
@@ -88,6 +88,10 @@ pub(super) fn problems(cluster: &ClusterState) -> Vec<Problem> {
     }
 
     for (node, reports) in by_node(cluster, &[DISK_STALLED, DISK_FAILED]) {
+        // A daemon that hardly runs completes no write either.
+        if starved.contains_key(node) && !by_node(cluster, &[DISK_FAILED]).contains_key(node) {
+            continue;
+        }
         let cause = format!("Node {node} cannot write its CIB: {}", reports.cause());
         found.push(
             Problem::new(Code::StateDiskFailing, cause, Remedy::repair(DISK_REMEDY)).on(node),
