@@ -1,7 +1,8 @@
 //! Each service is created with an address and no option. With its client running, it is moved, is killed, loses its host,
 //! and is deleted. Nothing but the lost host is fenced.
 //!
-//! A row has only what a user must configure to reach the service. Its packages belong in `tests/lab/services/system.sh`.
+//! Each row is a test, so that it can be selected. A row has only what a user must configure to reach the service.
+//! Its packages belong in `tests/lab/services/system.sh`.
 
 use tests_lab::CLIENT;
 
@@ -23,78 +24,138 @@ struct Service {
 const DEFAULTS: Service =
     Service { unit: "", configuration: "", backend: "", request: "", session: "" };
 
-/// Makes a test of each row.
-macro_rules! services {
-    ($($name:ident { $($column:ident: $value:expr,)* })*) => {$(
-        #[test]
-        #[ignore = "needs root and packages"]
-        #[allow(clippy::needless_update, reason = "a row may fill all columns")]
-        fn $name() {
-            live_through(stringify!($name), &Service { $($column: $value,)* ..DEFAULTS });
-        }
-    )*};
+// The proxies forward to a web server on the host `client`, which is 10.77.0.4. The clients' own host is 10.77.0.3.
+
+#[test]
+#[ignore = "needs root and packages"]
+fn nginx() {
+    let service = Service { unit: "nginx", request: "curl -f http://$ADDRESS/", ..DEFAULTS };
+    live_through("nginx", &service);
 }
 
-// The proxies forward to a web server on the host `client`, which is 10.77.0.4. The clients' own host is 10.77.0.3.
-services! {
-    nginx {
-        unit: "nginx",
-        request: "curl -f http://$ADDRESS/",
-    }
-    apache {
-        unit: "apache2",
-        request: "curl -f http://$ADDRESS/",
-    }
-    haproxy {
+#[test]
+#[ignore = "needs root and packages"]
+fn apache() {
+    let service = Service { unit: "apache2", request: "curl -f http://$ADDRESS/", ..DEFAULTS };
+    live_through("apache", &service);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn haproxy() {
+    let service = Service {
         unit: "haproxy",
         configuration: r"printf 'listen web\n bind :80\n server web 10.77.0.4:80\n' >>/etc/haproxy/haproxy.cfg",
         request: "curl -f http://$ADDRESS/",
-    }
-    squid {
+        ..DEFAULTS
+    };
+    live_through("haproxy", &service);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn squid() {
+    let service = Service {
         unit: "squid",
         configuration: "echo 'http_access allow localnet' >/etc/squid/conf.d/clients.conf",
         request: "curl -f --noproxy '' --proxy $ADDRESS:3128 http://10.77.0.4/",
-    }
-    // Debian 12's `postfix.service` has no process. It only pulls in this instance.
-    postfix {
+        ..DEFAULTS
+    };
+    live_through("squid", &service);
+}
+
+/// Debian 12's `postfix.service` has no process. It only pulls in this instance.
+#[test]
+#[ignore = "needs root and packages"]
+fn postfix() {
+    let service = Service {
         unit: "postfix@-",
         request: "swaks --server $ADDRESS --from root@localhost --to root@localhost",
-    }
-    bind {
+        ..DEFAULTS
+    };
+    live_through("postfix", &service);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn bind() {
+    let service = Service {
         unit: "named",
         request: "dig +short +tries=1 @$ADDRESS localhost | grep 127.0.0.1",
-    }
-    dnsmasq {
+        ..DEFAULTS
+    };
+    live_through("bind", &service);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn dnsmasq() {
+    let service = Service {
         unit: "dnsmasq",
         request: "dig +short +tries=1 @$ADDRESS node1 | grep 10.77.0.1",
-    }
-    redis {
+        ..DEFAULTS
+    };
+    live_through("dnsmasq", &service);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn redis() {
+    let service = Service {
         unit: "redis-server",
         configuration: r"printf 'bind *\nrequirepass secret\n' >>/etc/redis/redis.conf",
         request: "redis-cli -e -h $ADDRESS -a secret incr visits",
         session: "redis-cli -h $ADDRESS -a secret subscribe news",
-    }
-    mariadb {
+        ..DEFAULTS
+    };
+    live_through("redis", &service);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn mariadb() {
+    let service = Service {
         unit: "mariadb",
         configuration: r#"
             echo "create user if not exists shop identified by 'secret';" >/etc/mysql/users.sql
             printf '[mysqld]\nbind-address=*\ninit-file=/etc/mysql/users.sql\n' >/etc/mysql/mariadb.conf.d/90-clients.cnf"#,
         request: "mariadb -h $ADDRESS -u shop -psecret -e 'select 1'",
         session: "mariadb -h $ADDRESS -u shop -psecret -e 'select sleep(3600)'",
-    }
-    samba {
+        ..DEFAULTS
+    };
+    live_through("mariadb", &service);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn samba() {
+    let service = Service {
         unit: "smbd",
         configuration: r"printf '[public]\npath = /usr/share/samba\nguest ok = yes\n' >>/etc/samba/smb.conf",
         request: "smbclient -N //$ADDRESS/public -c ls",
         session: "smbclient -N //$ADDRESS/public -c 'notify .'",
-    }
-    mosquitto {
+        ..DEFAULTS
+    };
+    live_through("samba", &service);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn mosquitto() {
+    let service = Service {
         unit: "mosquitto",
         configuration: r"printf 'listener 1883\nallow_anonymous true\n' >/etc/mosquitto/conf.d/clients.conf",
         request: "mosquitto_pub -h $ADDRESS -q 1 -t news -m hello",
         session: "mosquitto_sub -h $ADDRESS -t news",
-    }
-    zabbix {
+        ..DEFAULTS
+    };
+    live_through("mosquitto", &service);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn zabbix() {
+    let service = Service {
         unit: "zabbix-server",
         configuration: r"printf 'DBHost=10.77.0.3\nDBPassword=secret\n' >/etc/zabbix/zabbix_server.conf.d/database.conf",
         backend: r#"
@@ -105,7 +166,9 @@ services! {
             runuser -u postgres -- psql -c "create user zabbix password 'secret'" -c 'create database zabbix owner zabbix'
             zcat schema.sql.gz images.sql.gz data.sql.gz | runuser -u zabbix -- psql -q zabbix"#,
         request: super::application::ZABBIX_REQUEST,
-    }
+        ..DEFAULTS
+    };
+    live_through("zabbix", &service);
 }
 
 fn live_through(name: &str, service: &Service) {
