@@ -1,4 +1,4 @@
-//! The commands with which well-known servers test their configuration. Like [`crate::known_agents`], this is only data.
+//! The commands with which well-known servers test their configuration. This file is only data.
 
 /// A test that is safe while the server runs.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, VecDeque};
 use cib_xml::Doc;
 
 use super::{SECTIONS, render_entries, section, words};
+use crate::ErrorKind;
 use crate::syntax::entry;
-use crate::writing::disruption::refused;
 
 pub(super) const FIRST_LINE: &str = "# Systole configuration, complete only with the line '# end'";
 pub(super) const LAST_LINE: &str = "# end";
@@ -59,6 +59,12 @@ pub fn check_text(before: &Doc, after: &Doc, text: &str) -> anyhow::Result<()> {
         ))),
         None => Ok(()),
     }
+}
+
+fn refused(reason: &str) -> anyhow::Error {
+    ErrorKind::Refused.error(format!(
+        "nothing was changed: {reason}; use --force on the command line to override"
+    ))
 }
 
 type Words = Vec<String>;
