@@ -44,7 +44,9 @@ pub fn slow_stops(scenario: &Scenario) -> Report {
     world.unit = Unit { limit_ms, survives_kill: stop == Stop::Unkillable, kills: 0 };
 
     world.start_unit(stop);
-    world.take_unit_away(stop);
+    if world.checker.violation.is_none() {
+        world.take_unit_away(stop);
+    }
     world.report()
 }
 
