@@ -1,4 +1,4 @@
-//! Stops the users of a primary's address before the primary is demoted.
+//! Stops the applications that use a database before its primary is demoted.
 //!
 //! A database's address stops after the demotion, so that its clients learn of the shutdown. An application that is
 //! ordered after the address stops before that address, but in no order with the demotion. Many applications cannot
@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use cib_model::Role;
+use cib_model::known_agents::{self, AgentKind};
 
 use super::{Constrained, Ordering};
 use crate::base::{OrderFlags, RscFlags, RscIx, Sym, task};
@@ -54,6 +55,19 @@ impl Constrained {
                 self.order_rscs(client, task::STOP, database, task::DEMOTE, OrderFlags::ORDERED);
             }
         }
+    }
+
+    /// Whether a promotion in this clone is a switchover of one of our databases. It then restarts whatever is ordered
+    /// after the promotion. Pacemaker restarts only what runs on the promoted node.
+    pub(crate) fn promotion_restarts_all_clients(&self, clone: RscIx) -> bool {
+        let is_database = |instance: &RscIx| {
+            let def = &self[*instance].def;
+            def.provider.as_deref() == Some("systole")
+                && known_agents::of(def).kind == AgentKind::Server
+        };
+        self.config.production_mode
+            && self[clone].children.first().is_some_and(is_database)
+            && self.has_working_primary(clone)
     }
 
     /// After a failure there is nothing left that a client could use, so the promotion does not wait for it.

@@ -49,6 +49,12 @@ impl Ordered {
         if node.is_none() || !self.is_clone(rsc) {
             return flags;
         }
+        if self[action].task.uncompleted() == task::PROMOTE
+            && self.promotion_restarts_all_clients(rsc)
+        {
+            return flags;
+        }
+
         let runnable = flags & ActionFlags::RUNNABLE;
         self.action_flags(action, node) | runnable
     }
