@@ -78,16 +78,15 @@ fn start_with_subscriptions(name: &str, version: u32, scripts: &std::path::Path)
     );
 
     assert_outbound_is_complete(&db);
-    protect_inbound(&db);
+    wait_until_inbound_is_durable(&db);
     db
 }
 
-fn protect_inbound(db: &Database) {
-    let risk = wait_until_named(db, "commits-unreplicated", "inbound");
-    assert!(!db.must("node1", "database status pg").contains("lose no acknowledged commit"));
-
-    db.must_sql("node1", statement_of(&risk));
-    db.until("the remedy works", || named(db, "commits-unreplicated").is_empty());
+fn wait_until_inbound_is_durable(db: &Database) {
+    db.until("the subscription waits for the standbys", || {
+        db.must_sql("node1", "select subsynccommit from pg_subscription") == "on"
+    });
+    db.until("no commits are at stake", || named(db, "commits-unreplicated").is_empty());
 }
 
 #[track_caller]
@@ -183,6 +182,28 @@ fn only_the_named_subscriber_is_cut_off_and_only_by_force_on_15() {
     reboot_all(&db, "--force");
     assert_inbound_is_complete(&db);
     fail_over(&db);
+    assert_inbound_is_complete(&db);
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_copy_from_a_backup_neither_subscribes_nor_archives() {
+    let scripts = tempfile::tempdir().unwrap();
+    let db = start_with_subscriptions("db-stakes-copy", 15, scripts.path());
+
+    let backup = format!(
+        "{}/pg_basebackup -h /run/postgresql -p 5432 -c fast -D $PGDATA && \
+         printf \"archive_mode=on\\narchive_command=true\\n\" | tee -a $PGDATA/postgresql.conf >>$PGDATA/postgresql.auto.conf",
+        programs(15)
+    );
+    let create = format!(
+        "systole database create staging postgresql --port 5433 --wait --restore '{backup}'"
+    );
+    db.exec("node1", &["sh", "-c", &create], Duration::from_secs(180)).unwrap();
+
+    let query = "select subenabled, current_setting('archive_mode') from pg_subscription";
+    let copy = as_postgres(&db, "node1", &format!("psql -p 5433 -XAtc \"{query}\""));
+    assert_eq!(copy.trim(), "f|off");
     assert_inbound_is_complete(&db);
 }
 

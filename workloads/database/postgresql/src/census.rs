@@ -5,12 +5,14 @@
 //!
 //! [`Stakes`]: database_replication::stakes::Stakes
 
+mod subscriptions;
 mod unlogged;
 
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use common_fs::shortage;
+use database_replication::Durability;
 use database_replication::stakes::{Exemption, ITEMS_MAX, Listed, Table, printable};
 
 use self::unlogged::Finder;
@@ -78,17 +80,32 @@ impl Census {
             return Ok(());
         }
         self.due_at = Some(Instant::now() + INTERVAL);
-        let exemptions = exemptions(sql)?;
+        let mut exemptions = exemptions(sql)?;
 
         let config = config.clone();
         let asked_ms = self.asked_ms;
         let mut finder = std::mem::take(&mut self.finder);
         self.running = Some(shortage::thread(move || {
             let began = Instant::now();
+            protect_subscriptions(&config, &mut exemptions);
             let unlogged = finder.find(&config, version);
             (Findings { as_of: Some(end), asked_ms, exemptions, unlogged }, finder, began.elapsed())
         }));
         Ok(())
+    }
+}
+
+/// A subscription stays among the exemptions only if it cannot be changed. The next census then tries again.
+fn protect_subscriptions(config: &Config, exemptions: &mut Vec<Exemption>) {
+    let is_subscription =
+        |exemption: &Exemption| matches!(exemption, Exemption::Subscription { .. });
+    let has_standbys = config.policy.instances > 1 && config.policy.durability != Durability::Async;
+
+    if has_standbys
+        && exemptions.iter().any(is_subscription)
+        && subscriptions::make_durable(config).is_ok()
+    {
+        exemptions.retain(|exemption| !is_subscription(exemption));
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::fs::File;
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, bail};
 use common_fs::{durable, volatile};
@@ -42,26 +43,93 @@ const OVERRIDES: [&str; 16] = [
 ];
 
 impl Work {
+    /// The command for a server that has its settings in the directory `scratch`. `mode` has its first arguments.
+    fn isolated_server(
+        &self,
+        installation: &Installation,
+        scratch: &Path,
+        mode: &[&str],
+    ) -> anyhow::Result<Command> {
+        let file = scratch.join("postgresql.conf");
+        volatile::write(&file, self.recovery_settings())?;
+        volatile::write(scratch.join("pg_hba.conf"), "local all all reject\n")?;
+        volatile::write(scratch.join("pg_ident.conf"), "")?;
+
+        let mut server = installation.command("postgres");
+        server.args(mode).arg("-D").arg(self.data()).args(OVERRIDES);
+        for (name, path) in [
+            ("config_file", &*file),
+            ("data_directory", self.data()),
+            ("external_pid_file", &scratch.join("server.pid")),
+            ("hba_file", &scratch.join("pg_hba.conf")),
+            ("ident_file", &scratch.join("pg_ident.conf")),
+            ("unix_socket_directories", scratch),
+        ] {
+            server.arg(format!("--{name}={}", path.display()));
+        }
+        Ok(server)
+    }
+
+    /// Keeps a recovered copy from touching its original, which may still run. The copy would take rows from the
+    /// publishers of its subscriptions, and write its own timeline into the archive.
+    pub(super) fn detach_from_original(
+        &self,
+        installation: &Installation,
+        log: &File,
+    ) -> anyhow::Result<()> {
+        let scratch = tempfile::Builder::new().prefix("systole-recovery-").tempdir()?;
+        let script = scratch.path().join("detach.sql");
+        // `ALTER SUBSCRIPTION` would need a session in each database.
+        volatile::write(
+            &script,
+            "update pg_subscription set subenabled = false where subenabled\n",
+        )?;
+
+        let mut server = self.isolated_server(installation, scratch.path(), &["--single"])?;
+        server.args([
+            "--archive_mode=off",
+            "--exit_on_error=on",
+            "--default_transaction_read_only=off",
+        ]);
+        server.arg("template1").stdin(File::open(&script)?);
+        let status = self.wait_for(&mut spawn_logged(&mut server, log)?, || false)?;
+        if !status.is_some_and(|status| status.success()) {
+            bail!("the subscriptions of the copy cannot be disabled: {}", self.restore_error());
+        }
+
+        self.stop_archiving(installation)?;
+        self.journal.note("the copy has its subscriptions disabled, and archives nothing");
+        Ok(())
+    }
+
+    /// Overrides what the backup's own files say. The parameter `settings` still takes precedence.
+    fn stop_archiving(&self, installation: &Installation) -> anyhow::Result<()> {
+        let mut overrides = vec![("archive_mode", "off"), ("archive_command", "")];
+        if installation.version >= 15 {
+            overrides.push(("archive_library", ""));
+        }
+        let names = Vec::from_iter(overrides.iter().map(|(name, _)| *name));
+        settings::remove_from_auto_file(self.data(), &names)?;
+
+        let file = self.data().join("postgresql.conf");
+        if !file.exists() {
+            return Ok(());
+        }
+        let mut lines = "\n# A copy must not write to the archive of its original.\n".to_owned();
+        for (name, value) in overrides {
+            settings::put(&mut lines, name, value);
+        }
+
+        let content = [untrusted::read(&file)?, lines.into_bytes()].concat();
+        durable::replace(&file, content, durable::Access::KeptOr(0o600))
+            .with_context(|| format!("cannot write {}", file.display()))
+    }
+
     pub(super) fn recover(&self, installation: &Installation, log: &File) -> anyhow::Result<()> {
         let data = self.data();
         let scratch = tempfile::Builder::new().prefix("systole-recovery-").tempdir()?;
         let file = scratch.path().join("postgresql.conf");
-        volatile::write(&file, self.recovery_settings())?;
-        volatile::write(scratch.path().join("pg_hba.conf"), "local all all reject\n")?;
-        volatile::write(scratch.path().join("pg_ident.conf"), "")?;
-
-        let mut server = installation.command("postgres");
-        server.arg("-D").arg(data).args(OVERRIDES);
-        for (name, path) in [
-            ("config_file", &*file),
-            ("data_directory", data),
-            ("external_pid_file", &scratch.path().join("server.pid")),
-            ("hba_file", &scratch.path().join("pg_hba.conf")),
-            ("ident_file", &scratch.path().join("pg_ident.conf")),
-            ("unix_socket_directories", scratch.path()),
-        ] {
-            server.arg(format!("--{name}={}", path.display()));
-        }
+        let mut server = self.isolated_server(installation, scratch.path(), &[])?;
 
         // A timeline that was chosen without asking the archive may be in it already, so it is kept out of it.
         let is_requested = self.request_recovery()?;

@@ -25,6 +25,15 @@ const POLL: Duration = Duration::from_millis(20);
 /// The files with settings, which a restore must not take back in time.
 const SETTINGS_FILES: [&str; 4] = ["postgresql.conf", "pg_hba.conf", "pg_ident.conf", AUTO_FILE];
 
+/// What the restored data is to the database from which the backup was made.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Relation {
+    /// It replaces that database.
+    Successor,
+    /// It is another database, and the original may still run.
+    Copy,
+}
+
 impl Work {
     pub(super) fn restore(&self, id: u64, serial: u64) -> anyhow::Result<()> {
         let place = &self.config.place;
@@ -47,7 +56,7 @@ impl Work {
         staging.write(place)?;
 
         self.create_directory()?;
-        self.fill(&self.restore_command, &staging, &layout)?;
+        self.fill(&self.restore_command, &staging, &layout, Relation::Successor)?;
         if let Some(aside) = &staging.aside {
             keep_settings(aside, self.data())?;
         }
@@ -93,7 +102,7 @@ impl Work {
         let staging = Staging { is_vacated: true, began, ..Staging::default() };
         staging.write(place)?;
 
-        self.fill(command, &staging, &Layout::default())?;
+        self.fill(command, &staging, &Layout::default(), Relation::Copy)?;
         self.mark_as_new()?;
         Staging::remove(place)
     }
@@ -120,7 +129,13 @@ impl Work {
     }
 
     /// Leaves a database that is recovered, shut down and on the disk.
-    fn fill(&self, script: &str, staging: &Staging, layout: &Layout) -> anyhow::Result<()> {
+    fn fill(
+        &self,
+        script: &str,
+        staging: &Staging,
+        layout: &Layout,
+        relation: Relation,
+    ) -> anyhow::Result<()> {
         let log = volatile::create(self.restore_log()).context("cannot create its log")?;
         let mut command = self.installation.shell(script);
         command.env("PGDATA", self.data());
@@ -143,6 +158,9 @@ impl Work {
         self.copy_linked_files(staging, layout, &log)?;
         layout.apply(&self.config.place)?;
         self.recover(&installation, &log)?;
+        if relation == Relation::Copy {
+            self.detach_from_original(&installation, &log)?;
+        }
         output(installation.command("initdb").arg("--sync-only").arg(self.data())).map(drop)
     }
 
