@@ -26,14 +26,14 @@ pub const TIMEOUT: &str = "health_timeout";
 
 /// The application that a bundle is a service of.
 pub const APPLICATION: &str = "application";
-/// Whether the container is meant to exit: [`JOB`], [`MAY_COMPLETE`] or [`MAY_COMPLETE_EARLY`].
+/// Whether the container is meant to exit: [`JOB`], [`MAY_COMPLETE`] or [`WITHOUT_POLICY`].
 pub const COMPLETION: &str = "completion";
 /// The start waits until the container has exited with status 0.
 pub const JOB: &str = "required";
 /// An exit with status 0 is no failure.
 pub const MAY_COMPLETE: &str = "allowed";
-/// The same, unless the container has run for a while: a server also exits with 0 when something else stops it.
-pub const MAY_COMPLETE_EARLY: &str = "early";
+/// The same, for a service without a restart policy. Deployed services have this value, and another would restart them.
+pub const WITHOUT_POLICY: &str = "early";
 /// How long a healthy container keeps serving after its stop has begun.
 pub const DRAIN_PERIOD: &str = "drain_period";
 /// How long a container has to exit before it is killed.

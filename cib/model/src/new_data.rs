@@ -29,3 +29,18 @@ pub fn application_of(id: &str) -> Option<&str> {
 pub fn image_volumes_constraint(service: &str) -> String {
     format!("{service}.image-volumes")
 }
+
+/// That constraint, for data on this node.
+pub fn image_volumes_location(service: &str, node: &str) -> cib_xml::Doc {
+    let id = image_volumes_constraint(service);
+    let mut location = cib_xml::Doc::with_attrs("rsc_location", &[("id", &id), ("rsc", service)]);
+
+    let rule_id = format!("{id}.rule");
+    let rule = [("id", &*rule_id), ("score", "-INFINITY")];
+    let rule = location.append_with(location.root_id(), "rule", &rule);
+
+    let test_id = format!("{id}.node");
+    let test = [("id", &*test_id), ("attribute", "#uname"), ("operation", "ne"), ("value", node)];
+    location.append_with(rule, "expression", &test);
+    location
+}

@@ -160,7 +160,14 @@ fn notes_on_application(
     application::ensure_supported(session)?;
     session.authority = Authority::OfApplication(source.name.clone());
 
-    let warnings = application::data_left_behind(before, after, &source);
+    if !source.left_behind.is_empty() && !session.force {
+        let reasons = source.left_behind.join("; ");
+        let reason = format!("nothing was changed: {reasons}. To go on without that, use --force");
+        return Err(admin_ops::ErrorKind::Refused.error(reason));
+    }
+
+    let mut warnings = application::data_left_behind(before, after, &source);
+    warnings.extend_from_slice(&source.left_behind);
     let mut notes = Notes { changes: source.changes.clone(), warnings, ..Notes::default() };
 
     if session.is_live() {

@@ -6,6 +6,7 @@ mod compose;
 mod daily_work;
 mod differential;
 mod engines;
+mod image_data;
 mod logs;
 mod neighbours;
 mod recovery;

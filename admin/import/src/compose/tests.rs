@@ -392,10 +392,11 @@ fn a_name_resolves_to_an_address_or_is_reported() {
     with("").warns(&["line 3: web cannot always resolve db"]);
     with("x-systole: {address: 10.0.0.5}").warns(&["offers none of the container's own ports"]);
     with("expose: [5432], x-systole: {address: 10.0.0.5/24}")
-        .warns(&["open to the whole network"])
+        .warns(&["open to whoever reaches that address"])
         .has(&[
             "--add-host=db:10.0.0.5",
-            "port='5432' internal-port='5432'",
+            "--publish=10.0.0.5:5432:5432",
+            "name='floating_address' value='10.0.0.5'",
             "rsc='shop-db-address' with-rsc='shop-db' score='INFINITY'",
             "name='health_port' value='5432'",
         ]);
@@ -405,9 +406,9 @@ fn a_name_resolves_to_an_address_or_is_reported() {
 fn services_with_the_same_port_run_on_different_nodes() {
     let shop = deployed(
         "services:
-  a: {image: x, expose: [53], x-systole: {address: 10.0.0.5}}
-  b: {image: x, expose: [53], x-systole: {address: 10.0.0.6}}
-  c: {image: x, ports: ['53:53/udp']}
+  a: {image: x, ports: ['54:54'], x-systole: {address: 10.0.0.5}}
+  b: {image: x, expose: [54], x-systole: {address: 10.0.0.6}}
+  c: {image: x, ports: ['54:54/udp']}
 ",
     );
     shop.has(&["rsc='shop-b' with-rsc='shop-a' score='-INFINITY'"]);

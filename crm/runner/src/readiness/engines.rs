@@ -109,41 +109,55 @@ pub(super) async fn has_image(
     }
 }
 
-/// The directory of each runtime's store. Asking for it is expensive, and fails once the store is full.
+/// Where containerd keeps its data by default. Docker does not report that directory.
+const CONTAINERD_ROOT: &str = "/var/lib/containerd";
+
+/// The directories of each runtime's store. Asking for them is expensive, and fails once the store is full.
 #[derive(Clone, Default)]
-pub(super) struct Stores(Arc<Mutex<BTreeMap<String, PathBuf>>>);
+pub(super) struct Stores(Arc<Mutex<BTreeMap<String, Vec<PathBuf>>>>);
 
 impl Stores {
     pub(super) async fn has_room(&self, runtime: &str, kill: oneshot::Receiver<()>) -> Verdict {
         let known = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let remembered = known().get(runtime).cloned();
-        let directory = match remembered {
-            Some(directory) => directory,
+        let directories = match remembered {
+            Some(directories) => directories,
             None => match store_of(runtime, kill).await {
-                Ok(directory) => directory,
+                Ok(directories) => directories,
                 Err(reason) => return Verdict::Unknown(reason),
             },
         };
-        known().insert(runtime.to_owned(), directory.clone());
+        known().insert(runtime.to_owned(), directories.clone());
 
-        match nix::sys::statvfs::statvfs(&directory) {
-            Ok(usage) => {
-                let bytes = |blocks| usage.fragment_size().saturating_mul(blocks);
-                // As for `df`, reserved blocks are not part of the total.
-                let used = bytes(usage.blocks().saturating_sub(usage.blocks_free()));
-                let available = bytes(usage.blocks_available());
-                let space = (available, used.saturating_add(available));
-                judge_room(&directory, space, (usage.files_available(), usage.files()))
-            }
-            Err(error) => {
-                known().remove(runtime);
-                Verdict::Unknown(format!("cannot access {}: {error}", directory.display()))
+        for directory in directories {
+            match room_in(&directory) {
+                Ok(Verdict::Passed) => {}
+                Ok(verdict) => return verdict,
+                Err(error) => {
+                    known().remove(runtime);
+                    return Verdict::Unknown(format!(
+                        "cannot access {}: {error}",
+                        directory.display()
+                    ));
+                }
             }
         }
+        Verdict::Passed
     }
 }
 
-async fn store_of(runtime: &str, kill: oneshot::Receiver<()>) -> Result<PathBuf, String> {
+fn room_in(directory: &Path) -> nix::Result<Verdict> {
+    let usage = nix::sys::statvfs::statvfs(directory)?;
+    let bytes = |blocks| usage.fragment_size().saturating_mul(blocks);
+
+    // As for `df`, reserved blocks are not part of the total.
+    let used = bytes(usage.blocks().saturating_sub(usage.blocks_free()));
+    let available = bytes(usage.blocks_available());
+    let space = (available, used.saturating_add(available));
+    Ok(judge_room(directory, space, (usage.files_available(), usage.files())))
+}
+
+async fn store_of(runtime: &str, kill: oneshot::Receiver<()>) -> Result<Vec<PathBuf>, String> {
     let engine = Program::find(runtime)?;
     let answer = engine
         .ask(&["info", "--format", "{{json .}}"], kill)
@@ -155,7 +169,21 @@ async fn store_of(runtime: &str, kill: oneshot::Receiver<()>) -> Result<PathBuf,
     let directory =
         Engine::ALL.iter().find_map(|engine| info.pointer(engine.store_pointer())?.as_str());
     let directory = directory.filter(|path| path.starts_with('/'));
-    directory.map(PathBuf::from).ok_or_else(|| format!("{} does not name its store", engine.name()))
+    let directory =
+        directory.ok_or_else(|| format!("{} does not name its store", engine.name()))?;
+
+    let mut directories = vec![PathBuf::from(directory)];
+    // A containerd that Docker has started itself keeps its data inside Docker's directory.
+    if uses_containerd_store(&info) && Path::new(CONTAINERD_ROOT).exists() {
+        directories.push(CONTAINERD_ROOT.into());
+    }
+    Ok(directories)
+}
+
+/// Whether Docker keeps images and layers in containerd's store, as a fresh Docker 29 does.
+fn uses_containerd_store(info: &serde_json::Value) -> bool {
+    let mut pairs = info["DriverStatus"].as_array().into_iter().flatten();
+    pairs.any(|pair| pair[0] == "driver-type" && pair[1] == "io.containerd.snapshotter.v1")
 }
 
 /// Each pair has what is free, and the total. Some file systems have no limit on inodes, and report none.
@@ -178,6 +206,13 @@ fn judge_room(directory: &Path, bytes: (u64, u64), inodes: (u64, u64)) -> Verdic
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_containerd_store_is_told_from_the_classic_one() {
+        let info = |pair| serde_json::json!({"DriverStatus": [pair]});
+        assert!(uses_containerd_store(&info(["driver-type", "io.containerd.snapshotter.v1"])));
+        assert!(!uses_containerd_store(&info(["Backing Filesystem", "extfs"])));
+    }
 
     #[test]
     fn a_store_runs_full_of_bytes_or_of_inodes() {

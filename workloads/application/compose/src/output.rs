@@ -40,7 +40,7 @@ pub struct Source {
     pub removed_builds: BTreeMap<String, String>,
     /// Describes the containers of Compose that go on writing to data which a service would write to as well.
     pub second_writers: Vec<String>,
-    /// Describes the data and settings of Compose that a takeover would not carry over, each with a remedy.
+    /// Describes the data and settings of Compose that a deployment would not carry over, each with a remedy.
     pub left_behind: Vec<String>,
     /// Describes the containers that share a network with the services, but would not follow them to another node.
     pub outsiders: Vec<String>,

@@ -47,6 +47,8 @@ pub(crate) fn decide<'a>(
     let mut relocator = replicated.map(|storage| Relocator::new(project, storage, services));
     storage::place(project, services, relocator.as_mut(), source, notes)?;
 
+    let left_behind = services.iter().flat_map(|service| service.left_behind.iter().cloned());
+    source.left_behind.extend(std::collections::BTreeSet::from_iter(left_behind));
     origins::note_remaining_containers(project, services, source, notes);
 
     for service in services.iter_mut() {

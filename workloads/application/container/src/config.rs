@@ -17,7 +17,7 @@ use super::exits::Exits;
 use super::health::Health;
 use super::login::Login;
 use super::parameters::{Completion, LOCAL_IMAGE, completion, configured};
-use super::runtime::{AnonymousVolumes, Runtime};
+use super::runtime::Runtime;
 use super::{api, secrets};
 
 #[derive(Default)]
@@ -172,6 +172,7 @@ impl Config {
             run_opts: words(context, "run_opts").unwrap_or_default(),
             network: context.parameter("network").map(str::to_owned),
             ports: list(context, "port", &[',', ' ']),
+            volumes: json_list(context, VOLUMES).unwrap_or_default(),
             // If in doubt, the container is kept.
             reuse: context.flag("reuse").unwrap_or(true),
             completion: completion(context).unwrap_or_default(),
@@ -183,11 +184,6 @@ impl Config {
 
     pub(super) fn image_to_run(&self) -> &str {
         self.image_id.as_deref().unwrap_or(&self.image)
-    }
-
-    /// Only a service that release 0.2.0 has started has any, and they may hold its data.
-    pub(super) fn anonymous_volumes(&self) -> AnonymousVolumes {
-        if self.is_service { AnonymousVolumes::Keep } else { AnonymousVolumes::Delete }
     }
 
     pub(super) fn command(&self) -> Result<Command, Failure> {

@@ -51,8 +51,7 @@ impl Exits {
     pub(super) fn of(context: &Context, container: &str) -> Option<Exits> {
         context.node()?;
         let restart_limit = context.parsed_or_default("restart_limit");
-        let may_complete =
-            matches!(completion(context), Ok(Completion::Early | Completion::Allowed));
+        let may_complete = matches!(completion(context), Ok(Completion::Allowed));
         if !may_complete && restart_limit.is_none() {
             return None;
         }

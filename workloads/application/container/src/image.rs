@@ -229,19 +229,23 @@ fn fetch(context: &Context, config: &Config) -> Result<Vec<String>, Failure> {
         return Ok(vec![local?.0]);
     }
 
+    // The pull would replace such a build with the registry's older one, which only `--pull` may do.
+    if let Ok((id, names)) = &local
+        && context.variable(IS_REPEATED).is_none()
+        && is_unpublished(context, config, &command, (id, names))
+    {
+        return Ok(vec![id.clone()]);
+    }
+
     if let Err(failure) = command.pull(config, image, context.timeout()) {
         // The operator may have loaded the image because the host cannot reach the registry.
         let reason = failure.reason.as_deref().unwrap_or_default().to_lowercase();
         let is_unreachable = UNREACHABLE.iter().any(|wording| reason.contains(wording));
-        let is_unknown = UNKNOWN.iter().any(|wording| reason.contains(wording));
-        let Some((id, names)) = local.ok().filter(|_| context.variable(IS_REPEATED).is_none())
-        else {
+        let Some((id, _)) = local.ok().filter(|_| context.variable(IS_REPEATED).is_none()) else {
             return Err(failure);
         };
 
-        // Docker's containerd store gives every image its id as a digest, also one that was built here.
-        let may_be_built_here = names.iter().all(|name| name.ends_with(&id));
-        if is_unreachable || (is_unknown && may_be_built_here) {
+        if is_unreachable {
             return Ok(vec![id]);
         }
         return Err(failure);
@@ -251,6 +255,25 @@ fn fetch(context: &Context, config: &Config) -> Result<Vec<String>, Failure> {
     // image available for a rollback after its tag has moved on.
     let (id, names) = inspect(&command, image)?;
     Ok([id].into_iter().chain(in_registry(context, config, &command, &names)).collect())
+}
+
+/// Whether the registry lacks an image in Docker's containerd store. That store gives every image its id as a digest,
+/// also one that was built or loaded here.
+fn is_unpublished(
+    context: &Context,
+    config: &Config,
+    command: &Command,
+    (id, names): (&str, &[String]),
+) -> bool {
+    if !names.iter().all(|name| name.ends_with(id)) {
+        return false;
+    }
+
+    let by_digest = format!("{}@sha256:{id}", repository(&config.image));
+    command.pull(config, &by_digest, context.timeout()).is_err_and(|failure| {
+        let reason = failure.reason.unwrap_or_default().to_lowercase();
+        UNKNOWN.iter().any(|wording| reason.contains(wording))
+    })
 }
 
 /// An image's name without its tag.

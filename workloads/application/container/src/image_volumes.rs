@@ -1,16 +1,23 @@
-//! Keeps the data in the volumes that a service's image declares, and on which nothing is mounted.
+//! Keeps the data in the volumes that a container's image declares, and on which nothing is mounted.
 //!
 //! The runtime would give each new container empty ones. Compose passes them on, so each replica gets named volumes of
 //! the runtime instead. Nothing deletes those.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use cib_model::container::RunOptions;
 use cib_model::container::copy::image_volume_name;
+use common_fs::durable::Access;
 use resource_agents_agents::ocf::Failure;
 
 use super::command::Command;
 use super::config::Config;
+use super::payload::PROGRAMS;
+
+/// A hung engine must not make a probe time out.
+const INSPECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The paths in the container that would get an anonymous volume. The image must be on the host.
 pub(super) fn unmounted(command: &Command, config: &Config) -> Result<Vec<String>, Failure> {
@@ -40,15 +47,61 @@ pub(super) fn mount(command: &Command, config: &mut Config) -> Result<Vec<String
     let declared = unmounted(command, config)?;
     config.run_opts.extend(declared.iter().map(|path| format!("--volume={path}")));
 
+    let name_of = |path: &str| {
+        let name = image_volume_name(&config.name, &normal(path));
+        std::fs::read_to_string(adoption_record(&name)).unwrap_or(name)
+    };
+    Ok(name_anonymous(&mut config.run_opts, name_of))
+}
+
+/// Gives a name to each volume among these arguments of `run` that has none. Returns the names.
+fn name_anonymous(options: &mut [String], name_of: impl Fn(&str) -> String) -> Vec<String> {
     let mut names = Vec::new();
-    for option in &mut config.run_opts {
-        if let Some(path) = option.strip_prefix("--volume=").filter(|path| !path.contains(':')) {
-            let name = image_volume_name(&config.name, &normal(path));
-            *option = format!("--volume={name}:{path}");
+    let mut follows_flag = false;
+
+    for option in options {
+        let prefix = if follows_flag { "" } else { "--volume=" };
+        follows_flag = matches!(option.as_str(), "-v" | "--volume");
+
+        let Some(path) = option.strip_prefix(prefix) else { continue };
+        if path.starts_with('/') && !path.contains(':') {
+            let name = name_of(path);
+            *option = format!("{prefix}{name}:{path}");
             names.push(name);
         }
     }
-    Ok(names)
+    names
+}
+
+/// The file that names the anonymous volume which is used in place of the volume `name`.
+fn adoption_record(name: &str) -> PathBuf {
+    Path::new(PROGRAMS).join(".image-volumes").join(name)
+}
+
+/// Records the anonymous volumes of an existing container, so that its successors get their data. Returns whether it
+/// has any.
+pub(super) fn adopt_anonymous(config: &Config) -> Result<bool, Failure> {
+    let format = r#"{{range .Mounts}}{{if eq .Type "volume"}}{{.Name}} {{println .Destination}}{{end}}{{end}}"#;
+    let engine = config.command()?.within(INSPECTION_TIMEOUT);
+    let mounts =
+        engine.call_successfully(&["container", "inspect", "--format", format, &config.name])?;
+
+    let mut has_any = false;
+    for (volume, path) in mounts.lines().filter_map(|line| line.split_once(' ')) {
+        // The engines name an anonymous volume with 32 random bytes.
+        if volume.len() != 64 || !volume.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            continue;
+        }
+        has_any = true;
+
+        let record = adoption_record(&image_volume_name(&config.name, &normal(path)));
+        common_fs::durable::create_directories(&record.with_file_name(""), 0o700)
+            .and_then(|()| common_fs::durable::replace(&record, volume, Access::PRIVATE))
+            .map_err(|error| {
+                Failure::generic(format!("Cannot write {}: {error}", record.display()))
+            })?;
+    }
+    Ok(has_any)
 }
 
 fn normal(path: &str) -> String {
@@ -71,6 +124,18 @@ mod tests {
             "--volume=/srv/a:/a/:ro -v /b --tmpfs=/c:size=1m --mount type=tmpfs,dst=/d -e X=/e";
         let options: Vec<String> = options.split(' ').map(str::to_owned).collect();
         assert_eq!(targets(&options), ["/a", "/b", "/c", "/d"]);
+    }
+
+    #[test]
+    fn every_spelling_of_an_anonymous_volume_gets_a_name() {
+        let options = "--volume=/a -v /b --volume /c -v /host:/d -w /e";
+        let mut options: Vec<String> = options.split(' ').map(str::to_owned).collect();
+
+        let names = name_anonymous(&mut options, |path| path.replace('/', "own-"));
+
+        assert_eq!(names, ["own-a", "own-b", "own-c"]);
+        let named = "--volume=own-a:/a -v own-b:/b --volume own-c:/c -v /host:/d -w /e";
+        assert_eq!(options.join(" "), named);
     }
 
     #[test]

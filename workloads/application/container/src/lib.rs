@@ -4,7 +4,7 @@
 //! This file dispatches the agent's actions, and implements `start` and `monitor`. A container is either a server,
 //! which must keep running, or a task, which counts as running after it has exited successfully (`Completion`). The
 //! marker file `Config::started_mark` tells later actions what is known about the container. It is empty after a
-//! start, and may later contain `SERVER` or `COMPLETED`.
+//! start, and may later contain `COMPLETED`.
 //!
 //! The agent keeps the invariants of all agents in [`resource_agents_agents`]. How the engines differ is stated in
 //! [`application_workload::engine`].
@@ -33,7 +33,9 @@ mod networks;
 mod one_off;
 mod parameters;
 mod payload;
+mod placement;
 mod ports;
+mod privacy;
 mod propagation;
 mod record;
 mod runtime;
@@ -48,7 +50,7 @@ mod volumes;
 use std::time::Duration;
 
 use cib_model::agent_log::WARNING;
-use cib_model::container::copy;
+use cib_model::container::{APPLICATION, BUNDLE, copy};
 use cib_model::not_ready::{CHECK, Lack};
 use resource_agents_agents::Agent;
 use resource_agents_agents::container_spec::END_COMMANDS;
@@ -61,14 +63,10 @@ use self::exits::Outcome;
 use self::instance::Instance;
 use self::metadata::METADATA;
 use self::parameters::Completion;
-use self::runtime::{Runtime, State, Verdict};
+use self::runtime::{AnonymousVolumes, Runtime, State, Verdict};
 
 /// How long before its timeout a start stops waiting for the health checks.
 const REPORT_TIME: Duration = Duration::from_secs(3);
-/// With [`Completion::Early`], a container that a monitor finds running after this time is a server.
-const EARLY_EXIT_PERIOD: Duration = Duration::from_secs(9);
-/// The content of a server's [`Config::started_mark`].
-const SERVER: &str = "server";
 /// The content of the marker file once the cluster has a record of the container's completion.
 const COMPLETED: &str = "completed";
 
@@ -147,7 +145,7 @@ fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
         }
         State::Ended { .. } | State::Absent => {
             if state != State::Absent {
-                runtime.remove(&config.name, config.anonymous_volumes())?;
+                runtime.remove(&config.name, AnonymousVolumes::Keep)?;
             }
             provide(context, &mut config)?;
             create(context, &mut config, &mut deadline)?;
@@ -197,9 +195,9 @@ fn is_completion_recorded(config: &Config) -> bool {
 
 /// Writes what a container needs on the host before it runs.
 fn provide(context: &Context, config: &mut Config) -> Result<(), Failure> {
-    // Docker would create an empty directory in place of a missing source.
-    if config.is_service {
-        lost_data::ensure_none(context, config)?;
+    lost_data::ensure_none(context, config)?;
+    // Docker would create an empty directory in place of a missing source. Pacemaker's bundles rely on that.
+    if config.is_service || context.parameter(BUNDLE).is_none() {
         host::ensure_paths(config)?;
     }
 
@@ -225,14 +223,12 @@ fn create(context: &Context, config: &mut Config, deadline: &mut Deadline) -> Re
     for network in &config.networks {
         networks::ensure(&command, network)?;
     }
-    volumes::prepare(&command, config)?;
+    volumes::prepare(context.parameter(APPLICATION), &command, config)?;
 
-    let mut has_data = !config.volumes.is_empty();
-    if config.is_service {
-        let names = image_volumes::mount(&command, config)?;
-        lost_data::ensure_none_in_image(context, &command, &names)?;
-        has_data |= !names.is_empty();
-    }
+    let names = image_volumes::mount(&command, config)?;
+    lost_data::ensure_none_in_image(context, &command, &names)?;
+    placement::follow_data(context, !names.is_empty())?;
+    let has_data = !config.volumes.is_empty() || !names.is_empty();
 
     let _permit = config.floating_address.and_then(ports::permit_binding);
     let leases = Leases::inherit(&command, config);
@@ -243,7 +239,7 @@ fn create(context: &Context, config: &mut Config, deadline: &mut Deadline) -> Re
         Err(failure) if !leases.is_empty() => {
             eprintln!("{}; trying again with new addresses", failure.reason.unwrap_or_default());
             if command.state(&config.name)? != State::Absent {
-                command.remove(&config.name, config.anonymous_volumes())?;
+                command.remove(&config.name, AnonymousVolumes::Keep)?;
             }
             run(&Leases::default())?;
         }
@@ -296,24 +292,22 @@ fn has_completed(config: &Config, state: &State) -> bool {
     config.completion != Completion::Never && matches!(status.as_str(), "exited" | "stopped")
 }
 
-/// Whether a successful exit counts as completion. It does not if the cluster has not started the container, or if the
-/// container has turned out to be a server.
+/// Whether a successful exit counts as completion. It does not if the cluster has not started the container.
 fn may_stay_exited(config: &Config) -> bool {
-    std::fs::read_to_string(&config.started_mark).is_ok_and(|text| text != SERVER)
+    config.started_mark.exists()
 }
 
-/// Marks a running container as a server once it has outlived [`EARLY_EXIT_PERIOD`]. A later exit is then a failure.
-fn mark_if_server(config: &Config) {
-    if config.completion != Completion::Early {
-        return;
+/// Protects the data of a container that was not started by this release, without a restart.
+fn protect_existing_data(context: &Context, config: &Config, state: &State) -> Result<(), Failure> {
+    if let Some(application) = context.parameter(APPLICATION) {
+        return volumes::restrict(application, &config.volumes);
     }
-    let Ok(started_at) = config.started_mark.metadata().and_then(|mark| mark.modified()) else {
-        return;
-    };
-
-    if started_at.elapsed().is_ok_and(|age| age >= EARLY_EXIT_PERIOD) && may_stay_exited(config) {
-        // If the write fails, the next monitor tries again.
-        let _ = common_fs::volatile::write(&config.started_mark, SERVER);
+    if *state == State::Absent || !image_volumes::adopt_anonymous(config)? {
+        return Ok(());
+    }
+    match state {
+        State::Running { .. } => placement::follow_data(context, true),
+        _ => Ok(()),
     }
 }
 
@@ -330,6 +324,12 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
         }
         other => other?,
     };
+
+    if context.is_probe()
+        && let Err(failure) = protect_existing_data(context, config, &state)
+    {
+        eprintln!("{WARNING}{}", failure.reason.unwrap_or_default());
+    }
 
     record_completion(config, &state);
     match state {
@@ -349,7 +349,6 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
             }
             if !context.is_probe() {
                 ports::restore_forwarding(config);
-                mark_if_server(config);
             }
             check_health(&instance, config, pid)
         }

@@ -196,8 +196,8 @@ pub(crate) const METADATA: Metadata = Metadata {
             Kind::Text,
             None,
             "Whether the container is meant to exit",
-            "\"allowed\": a container that has exited with status 0 counts as started. \"early\": only if it \
-             exits within about 10 s. \"required\": the start also waits for that exit.",
+            "\"allowed\" or \"early\": a container that has exited with status 0 counts as started. \
+             \"required\": the start also waits for that exit.",
         ),
         Parameter::new(
             "application",

@@ -1,6 +1,6 @@
 //! What the modules that read parameters have in common.
 
-use cib_model::container::{COMPLETION, JOB, MAY_COMPLETE, MAY_COMPLETE_EARLY};
+use cib_model::container::{COMPLETION, JOB, MAY_COMPLETE, WITHOUT_POLICY};
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 /// The parameter with `NAME=ID` of an image that is in no registry.
@@ -10,7 +10,6 @@ pub(super) const LOCAL_IMAGE: &str = "local_image";
 pub(super) enum Completion {
     #[default]
     Never,
-    Early,
     Allowed,
     Required,
 }
@@ -22,11 +21,10 @@ pub(super) fn configured(reason: String) -> Failure {
 pub(super) fn completion(context: &Context) -> Result<Completion, Failure> {
     match context.parameter(COMPLETION) {
         None => Ok(Completion::Never),
-        Some(MAY_COMPLETE) => Ok(Completion::Allowed),
-        Some(MAY_COMPLETE_EARLY) => Ok(Completion::Early),
+        Some(MAY_COMPLETE | WITHOUT_POLICY) => Ok(Completion::Allowed),
         Some(JOB) => Ok(Completion::Required),
-        Some(other) => Err(configured(format!(
-            "completion={other} is not valid: use {MAY_COMPLETE_EARLY}, {MAY_COMPLETE} or {JOB}"
-        ))),
+        Some(other) => {
+            Err(configured(format!("completion={other} is not valid: use {MAY_COMPLETE} or {JOB}")))
+        }
     }
 }

@@ -13,7 +13,7 @@ use super::config::Config;
 use super::instance::Instance;
 use super::kernel;
 use super::record::Init;
-use super::runtime::{Runtime, State};
+use super::runtime::{AnonymousVolumes, Runtime, State};
 
 /// Timeout for a killed container to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -147,7 +147,7 @@ impl Stop<'_> {
             Some(fault) => Err(Failure::generic(fault)),
             None => self
                 .instance
-                .request(available, |engine| engine.remove(name, self.config.anonymous_volumes())),
+                .request(available, |engine| engine.remove(name, AnonymousVolumes::Keep)),
         };
 
         if let Err(failure) = result {

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command as Process, Stdio};
 
+use cib_model::agent_log::WARNING;
 use cib_model::container::host_paths;
 use resource_agents_agents::container_spec::Volume;
 use resource_agents_agents::ocf::{ExitCode, Failure};
@@ -15,6 +16,7 @@ use rustix::io::Errno;
 use super::command::Command;
 use super::config::Config;
 use super::payload::PROGRAMS;
+use super::privacy;
 
 /// The contents of a volume's mark while the image's files are being copied, and afterwards.
 const COPYING: &str = "copying\n";
@@ -23,7 +25,11 @@ const READY: &str = "copying\nready\n";
 const MARK_ATTRIBUTE: &str = "user.systole.seed";
 
 /// Creates the volumes that do not exist. The image must be on the host.
-pub(super) fn prepare(command: &Command, config: &Config) -> Result<(), Failure> {
+pub(super) fn prepare(
+    application: Option<&str>,
+    command: &Command,
+    config: &Config,
+) -> Result<(), Failure> {
     for volume in &config.volumes {
         let Volume::Host { path, seed, shared, .. } = volume else {
             ensure_in_runtime(command, volume)?;
@@ -32,6 +38,15 @@ pub(super) fn prepare(command: &Command, config: &Config) -> Result<(), Failure>
 
         let directory = Path::new(path);
         let failed = |error| Failure::generic(format!("Cannot prepare the volume {path}: {error}"));
+        if let Some(application) = application
+            && let Err(error) = privacy::prepare(application, volume)
+        {
+            // A file server may refuse the change, and then has its own control of access.
+            if !shared {
+                return Err(failed(error));
+            }
+            eprintln!("{WARNING}Cannot make the volume {path} private: {error}");
+        }
         if !directory.exists() {
             // The mark of a volume that the operator has deleted does not apply to the new one.
             common_fs::durable::remove(&beside(directory, "")).ok();
@@ -46,6 +61,18 @@ pub(super) fn prepare(command: &Command, config: &Config) -> Result<(), Failure>
             }
         }
         record_use(Path::new(PROGRAMS), volume).map_err(failed)?;
+    }
+    Ok(())
+}
+
+/// Makes existing volumes private. Those on a file server are left to the next start, because that may hang.
+pub(super) fn restrict(application: &str, volumes: &[Volume]) -> Result<(), Failure> {
+    for volume in volumes {
+        if let Volume::Host { path, shared: false, .. } = volume {
+            privacy::restrict(application, volume).map_err(|error| {
+                Failure::generic(format!("Cannot make the volume {path} private: {error}"))
+            })?;
+        }
     }
     Ok(())
 }

@@ -52,7 +52,8 @@ fn a_container_whose_processes_cannot_be_seen_needs_its_engine() {
 fn a_start_that_the_engine_has_not_answered_may_still_happen() {
     let sandbox = Sandbox::new(
         "test -e down && exit 125
-         case $1 in container) echo no such container web >&2; exit 125;; run) touch down; kill -9 $PPID;; esac",
+         case $1 in image) echo null;; container) echo no such container web >&2; exit 125;;
+         run) touch down; kill -9 $PPID;; esac",
     );
     let start = [("runtime", &*sandbox.path("program")), ("image", "web:1")];
     assert_eq!(sandbox.output("start", &start).status.code(), None);
@@ -117,6 +118,7 @@ fn a_leftover_in_podmans_storage_is_removed_at_start() {
     let sandbox = Sandbox::new(
         r#"case "$*" in
         container*) test -e runs && echo true running 0 9 && exit; echo no such container web >&2; exit 125;;
+        image*) echo null;;
         "rm --force --storage web") touch clean;;
         run*) test -e clean && touch runs && exit
             echo 'Error: creating container storage: the container name "web" is already in use' >&2

@@ -169,7 +169,7 @@ fn every_port_that_opens_to_the_network_is_reported() {
   c: {image: x, network_mode: host}
 networks: {own: }",
     );
-    shop.warns(&["the port 82 of a is open", "under expose (6379) is open to the whole network"]);
+    shop.warns(&["the port 82 of a is open", "under expose (6379) is open to whoever reaches"]);
 
     let warnings = |before: &Doc| {
         let plan = Plan::deployment(before, &shop.cib, shop.source.clone(), &Settings::default());
@@ -179,7 +179,7 @@ networks: {own: }",
         warnings(&Doc::parse(CLUSTER).unwrap()),
         [
             "shop-a becomes reachable from the network on port 80, port 82",
-            "shop-b becomes reachable from the network on port 6379",
+            "shop-b becomes reachable from the network on port 6379 of 10.0.0.5",
             "shop-c becomes reachable from the network on every port that it listens on",
         ]
     );

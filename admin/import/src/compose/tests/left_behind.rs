@@ -163,3 +163,16 @@ fn a_proxy_outside_the_cluster_is_part_of_the_forecast() {
     assert_eq!(outsiders.len(), 1, "{outsiders:?}");
     assert!(outsiders[0].contains("front-web-1 in the network proxy would not survive"));
 }
+
+#[test]
+fn a_plain_deployment_does_not_begin_on_empty_volumes_beside_those_of_compose() {
+    let file = "name: shop\nservices: {db: {image: x, volumes: ['db:/db']}}\nvolumes: {db: }";
+    let plain = |volumes| Directory { replicated: None, ..host(&[], volumes) };
+
+    let reason = refusal(&plain(&[("shop", "shop_db")]), file);
+    assert!(
+        reason.contains("would begin empty, but Compose has its data in /volumes/shop_db"),
+        "{reason}"
+    );
+    assert_eq!(refusal(&plain(&[("blog", "blog_db")]), file), "");
+}

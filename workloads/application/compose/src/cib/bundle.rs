@@ -1,15 +1,13 @@
 //! Writes the bundle, the address and the constraints of each service.
 
-use std::net::IpAddr;
-
 use anyhow::Context;
 use application_workload::application::exits::{MIGRATION_TIMEOUT, RESTART_LIMIT};
 use application_workload::application::{
     CONSTRAINT_PREFIX, Definition, address_id, storage_tie_prefix,
 };
 use cib_model::container::{
-    APPLICATION, COMPLETION, DRAIN_PERIOD, INTERVAL, JOB, MAY_COMPLETE, MAY_COMPLETE_EARLY,
-    NETWORKS, REGISTRY_CREDENTIALS, START_TIMEOUT, STOP_TIMEOUT, TIMEOUT, VOLUMES,
+    APPLICATION, COMPLETION, DRAIN_PERIOD, INTERVAL, JOB, MAY_COMPLETE, NETWORKS,
+    REGISTRY_CREDENTIALS, START_TIMEOUT, STOP_TIMEOUT, TIMEOUT, VOLUMES, WITHOUT_POLICY,
 };
 use cib_xml::{Doc, Node, NodeId};
 use common_text::words::joined;
@@ -22,7 +20,7 @@ use super::health::START_PERIOD;
 use super::payload;
 use crate::input::Purpose;
 use crate::model::project::Project;
-use crate::model::service::{Ending, Need, Pull, Service};
+use crate::model::service::{Ending, Need, Pull, Service, port_prefix};
 use crate::output::Source;
 
 /// Outweighs any usual stickiness. A mandatory colocation would stop a service along with the other one.
@@ -174,7 +172,7 @@ fn parameters(
         Ending::Failure => all.extend(health(service)),
         Ending::Unknown | Ending::Completion => {
             let completion =
-                if service.ending == Ending::Unknown { MAY_COMPLETE_EARLY } else { MAY_COMPLETE };
+                if service.ending == Ending::Unknown { WITHOUT_POLICY } else { MAY_COMPLETE };
             all.push((COMPLETION, completion.to_owned()));
             all.extend(health(service));
         }
@@ -193,10 +191,6 @@ fn parameters(
 }
 
 /// What binds a published port to an address.
-fn port_prefix(address: IpAddr) -> String {
-    if address.is_ipv6() { format!("[{address}]:") } else { format!("{address}:") }
-}
-
 /// Podman's name server has port 53 on the host's address in each network, so a service gets it only on its own.
 fn published(project: &Project<'_>, service: &Service) -> Vec<String> {
     let address = if project.quirks().has_separate_dns_server {

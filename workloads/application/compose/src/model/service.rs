@@ -60,6 +60,8 @@ pub(crate) struct Service {
     pub(crate) is_pinned: bool,
     /// Those of its paths on one node that the file does not place there.
     pub(crate) stranded: Vec<String>,
+    /// Describes its volumes that would begin empty although Compose has data for them.
+    pub(crate) left_behind: Vec<String>,
     /// Set by `together`: the services on whose node it should run, and whether all its replicas do so.
     pub(crate) stays_with: BTreeSet<String>,
     pub(crate) is_gathered: bool,
@@ -101,7 +103,7 @@ pub(crate) enum Pull {
 pub(crate) enum Ending {
     #[default]
     Failure,
-    /// The file has no restart policy, so it may be a server or a task.
+    /// The file has no restart policy, so it is a task that is repeated until it succeeds.
     Unknown,
     Completion,
     /// It runs to its completion during a deployment.
@@ -139,4 +141,9 @@ pub(crate) struct Prerequisite {
     pub(crate) id: String,
     /// The service needs the promotion of an instance, and not only its start.
     pub(crate) is_promoted: bool,
+}
+
+/// What a published port begins with if it is bound to this address.
+pub(crate) fn port_prefix(address: std::net::IpAddr) -> String {
+    if address.is_ipv6() { format!("[{address}]:") } else { format!("{address}:") }
 }

@@ -6,27 +6,31 @@ use std::collections::BTreeSet;
 
 use super::together::{Link, Through};
 use crate::model::network::is_internal;
-use crate::model::service::{Ending, Service};
+use crate::model::service::{Ending, Service, port_prefix};
 
-/// The ports that a container offers to its network must be published for other nodes.
+/// The ports that a container offers to its network must be published for other nodes. They find it at its address,
+/// so no other address of the node gets those ports.
 pub(crate) fn publish_exposed(service: &mut Service) {
-    if service.extension.address.is_none() || service.networks.is_empty() {
+    let Some(address) = &service.extension.address else { return };
+    if service.networks.is_empty() {
         return;
     }
 
     let mut opened = Vec::new();
     for port in &service.exposed {
         let port = port.trim_end_matches("/tcp");
-        let published = format!("{}:{port}", port.split('/').next().unwrap_or(port));
-        if !service.ports.contains(&published) {
-            service.ports.push(published);
+        let everywhere = format!("{}:{port}", port.split('/').next().unwrap_or(port));
+        let at_address = port_prefix(address.ip) + &everywhere;
+
+        if !service.ports.contains(&everywhere) && !service.ports.contains(&at_address) {
+            service.ports.push(at_address);
             opened.push(port);
         }
     }
     if !opened.is_empty() {
         service.notes.push(format!(
-            "line {}: {} has an address, so what it has under expose ({}) is open to the whole network, unlike in \
-             Compose; give it a password or a firewall rule",
+            "line {}: {} has an address, so what it has under expose ({}) is open to whoever reaches that address; \
+             give it a password or a firewall rule",
             service.line,
             service.name,
             opened.join(", ")

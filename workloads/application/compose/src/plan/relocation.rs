@@ -498,7 +498,7 @@ impl<'a> Relocator<'a> {
             let is_first = previous.services.is_empty() && self.in_use.is_empty();
             let takeover =
                 Takeover { project: self.project, services, definition, relocation, is_first };
-            source.left_behind = takeover.losses(notes);
+            source.left_behind.extend(takeover.losses(notes));
         }
 
         for transfer in &mut relocation.transfers {

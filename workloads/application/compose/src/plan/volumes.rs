@@ -7,6 +7,7 @@ use resource_agents_agents::container_spec::Volume;
 
 use super::data::{Data, Movable, Named, host_data};
 use super::locations::{SHARED, detected_home, file_systems, runtime_directory, storage};
+use super::origins::is_set_aside;
 use crate::document::paths::absolute;
 use crate::document::values::{as_options, external_name, text};
 use crate::document::yaml::YamlNode;
@@ -151,7 +152,7 @@ pub(crate) fn named_volume(
         ));
     }
     if project.replicated.is_none() || matches!(movable, Movable::No) {
-        service.notes.extend(earlier_data(runtime_name, name, &path));
+        service.left_behind.extend(earlier_data(project, runtime_name, name, &path));
     }
     if let Some(Home::Replicated(replicated)) = &mut extension.home {
         replicated.named = Some((name.to_owned(), path.trim_end_matches('/').to_owned()));
@@ -162,10 +163,13 @@ pub(crate) fn named_volume(
 
 /// Whether a volume's directory may have data already, or is on storage that other nodes can use.
 fn is_taken(project: &Project<'_>, path: &str) -> bool {
+    may_have_data(project, path) || detected_home(project, path).is_some()
+}
+
+fn may_have_data(project: &Project<'_>, path: &str) -> bool {
     project.previous.services.iter().any(|service| service.uses(path))
         || project.history.data.contains_key(path)
         || Path::new(path).exists()
-        || detected_home(project, path).is_some()
 }
 
 /// A volume that is external, or that has a driver or options.
@@ -196,15 +200,28 @@ fn runtime_volume(key: &str, name: &str, declared: &YamlNode, home: Option<Home>
     Some(Data { source: name.to_owned(), volume, home: home.or(implied), movable: Movable::No })
 }
 
-/// Warns if Compose has run the project on this host, so that the new volume would begin without its data.
-fn earlier_data(runtime_name: &str, name: &str, path: &str) -> Option<String> {
-    if Path::new(path).exists() {
+/// The reason to refuse a new volume that would begin without the data that Compose has for it on this host.
+fn earlier_data(
+    project: &Project<'_>,
+    runtime_name: &str,
+    name: &str,
+    path: &str,
+) -> Option<String> {
+    if may_have_data(project, path) {
         return None;
     }
 
-    let old = runtime_directory(runtime_name)?;
+    // The engine may be stopped, or keep its volumes elsewhere.
+    let mut volumes = project.survey.engines().volumes.iter();
+    let listed = volumes.find(|volume| volume.name == runtime_name && volume.is_local);
+    let old = runtime_directory(runtime_name).or(listed.map(|volume| volume.directory.clone()))?;
+
+    let is_empty = Path::new(&old).read_dir().is_ok_and(|mut entries| entries.next().is_none());
+    if is_empty || is_set_aside(Path::new(&old)) {
+        return None;
+    }
     Some(format!(
-        "the volume {name} begins empty, but this host has data in {old}; to keep that, first copy it to {path}, \
-         or let --replicated place the volume"
+        "the volume {name} would begin empty, but Compose has its data in {old}; let --replicated take the project \
+         over, or stop it and copy the data to {path}"
     ))
 }

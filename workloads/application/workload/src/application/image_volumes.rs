@@ -3,7 +3,7 @@
 //! Those volumes are known only once the nodes have the image, so the constraint is not part of the definition: the
 //! deployment maintains it.
 
-use cib_model::new_data::image_volumes_constraint as constraint_id;
+use cib_model::new_data::{image_volumes_constraint as constraint_id, image_volumes_location};
 use cib_xml::{Doc, Node};
 
 use super::Service;
@@ -31,13 +31,10 @@ pub fn recorded<'a>(history: &'a History, service: &str) -> Vec<(&'a str, &'a st
     entries.filter_map(|(key, node)| Some((key.strip_prefix(&prefix)?, node.as_str()))).collect()
 }
 
-/// Whether the data in its image's volumes must decide where a service runs. It does not if the file says where the
-/// service may run, or has put its data on storage that other nodes can use.
+/// Whether the data in its image's volumes must decide where a service runs. It does wherever the service could move,
+/// also with other data that moves: the container would find these volumes empty there.
 pub(crate) fn decide_placement_of(service: &Service) -> bool {
-    service.replicas() == 1
-        && !service.is_job()
-        && service.nodes().is_empty()
-        && service.data_sources().is_empty()
+    service.replicas() == 1 && !service.is_job() && service.nodes().len() != 1
 }
 
 /// The node that has a service's image volumes, if the service must stay there.
@@ -53,16 +50,10 @@ pub(crate) fn pin(cib: &mut Doc, service: &str, node: &str) {
     }
     let Some(section) = cib_model::section(cib.root(), "constraints").map(Node::id) else { return };
 
-    let id = constraint_id(service);
-    let location = cib.append_with(section, "rsc_location", &[("id", &id), ("rsc", service)]);
-    let rule =
-        cib.append_with(location, "rule", &[("id", &format!("{id}.rule")), ("score", "-INFINITY")]);
-    let test_id = format!("{id}.node");
-    let test = [("id", &*test_id), ("attribute", "#uname"), ("operation", "ne"), ("value", node)];
-    cib.append_with(rule, "expression", &test);
+    cib.append_copy(section, image_volumes_location(service, node).root());
 }
 
-/// Does to a preview what the deployment will do to a service whose other data decides where it runs.
+/// Does to a preview what the deployment will do to a service that has only one node anyway.
 pub fn release_if_placed(cib: &mut Doc, service: &Service) {
     if !decide_placement_of(service) {
         release(cib, &service.id);

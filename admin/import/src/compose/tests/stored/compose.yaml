@@ -3,7 +3,7 @@ name: shop
 services:
   db:
     image: postgres:17
-    expose: [5432]
+    ports: ["5432:5432"]
     stop_grace_period: 2m
     volumes:
       - data:/var/lib/postgresql/data:Z
