@@ -59,6 +59,7 @@ pub mod syntax_tests;
 pub mod text;
 mod time;
 pub mod timeouts;
+mod timeouts_in_effect;
 mod transient_changes;
 mod unprotected;
 mod unsupported;

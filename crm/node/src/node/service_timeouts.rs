@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cib_model::timeouts::{ATTRIBUTE, Declared};
-use cib_model::{AgentMetadata, section};
+use cib_model::AgentMetadata;
+use cib_model::timeouts::{ATTRIBUTE, Declared, agent_types};
 use crm_attributes::{Change, Update, Written};
 use crm_controller::CibChange;
 use crm_executor::{Agent, Input};
@@ -78,9 +78,7 @@ impl Node {
             return;
         }
 
-        let resources = section(self.store.doc().root(), "resources");
-        let elements = resources.into_iter().flat_map(cib_xml::Node::descendants);
-        let types = BTreeSet::from_iter(elements.filter_map(|element| element.attr("type")));
+        let types = agent_types(self.store.doc().root());
         unused.retain(|agent| !types.contains(agent.name.as_str()));
 
         for agent in unused {

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::time::Duration;
 
+use cib_model::container::Engine;
 use zbus::OwnedVariant;
 
 use super::protocol::{PROPERTIES, SERVICE};
@@ -18,13 +19,13 @@ pub(super) type ExecCommand = (String, Vec<String>, bool, u64, u64, u64, u64, u3
 /// Programs that have another service run their work, outside the unit's control group.
 const CLIENTS: [&str; 11] = [
     "ctr",
-    "docker",
+    Engine::Docker.name(),
     "docker-compose",
     "incus",
     "lxc",
     "machinectl",
     "nerdctl",
-    "podman",
+    Engine::Podman.name(),
     "podman-compose",
     "systemd-run",
     "virsh",
