@@ -90,6 +90,9 @@ pub(super) fn draw_with(scenario: &Scenario, forgets: bool) -> Vec<Planned> {
     if Workload::of(scenario.seed).has_dumps() {
         draw.crash_kernels(end);
     }
+    if allows(scenario.seed, Addition::FailingForks) {
+        draw.fail_forks(scenario.seed, end);
+    }
     // One run in five has only one kind of fault, from which the cluster must recover sooner.
     if scenario.seed.is_multiple_of(5) && !draw.all.is_empty() {
         let nth = draw.rng.below(draw.all.len() as u64) as usize;
@@ -317,6 +320,19 @@ impl Draw {
         let lasts = self.within(500, 20_000);
         self.add(Fault::DiskHangs(id));
         self.add_after(lasts, Fault::DiskFree(id));
+    }
+
+    /// In some runs, one host cannot fork for a while. A generator of its own leaves the seed's other faults alone.
+    fn fail_forks(&mut self, seed: u64, end: Duration) {
+        let mut rng = Rng::new(seed ^ 0x0066_6f72_6b73);
+        if !rng.chance(200) {
+            return;
+        }
+
+        let id = NodeId(1 + rng.below(self.nodes.into()) as u32);
+        let at = ms(rng.between(ms(CALM_MS), end).as_millis() as u64);
+        let lasts = ms(500 + rng.below(9500));
+        self.all.push(Planned { at, fault: Fault::NoForks(id, lasts) });
     }
 
     /// Hosts crash and write a dump. No notification is forged: nothing could tell it from a real one.

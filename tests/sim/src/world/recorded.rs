@@ -29,6 +29,7 @@ pub(super) enum Addition {
     PreviousRelease,
     /// A remote node in a cluster with watchdogs or SBD.
     RemoteWithSelfFencing,
+    FailingForks,
 }
 
 /// Whether a run with this seed may have the addition.
