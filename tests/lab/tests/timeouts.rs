@@ -33,7 +33,7 @@ fn start() -> Cluster {
         lab = lab.unit(&format!("{name}.service"), text);
     }
     let agents = "/usr/lib/ocf/resource.d/pacemaker";
-    let lab = lab.persistent(agents).content(&format!("{agents}/advised"), AGENT);
+    let lab = lab.persistent(agents).content(format!("{agents}/advised"), AGENT);
 
     let cluster = Cluster::start_lab(lab.build().expect("a lab (root, openipmi, systemd, dbus)"));
     for node in cluster.nodes() {

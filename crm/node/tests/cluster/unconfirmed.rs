@@ -11,16 +11,20 @@ const PERIOD: Duration = Duration::from_secs(120);
 fn change(cluster: &mut Cluster) {
     let before = cluster.nodes[&NodeId(2)].cib().clone();
     let mut after = before.clone();
-    let options = cib_model::section(before.root(), "crm_config").unwrap().id();
+    let options = cib_model::section(before.root(), "crm_config").expect("every CIB has it").id();
     after.append_with(options, "cluster_property_set", &[("id", "risky")]);
 
-    let until_s = BOOTED_S + i64::try_from(cluster.now / 1000 + PERIOD.as_secs()).unwrap();
+    let until_s =
+        BOOTED_S + i64::try_from(cluster.now / 1000 + PERIOD.as_secs()).expect("a short test");
     let until = cib_model::Time::from_epoch(until_s).text();
-    cluster.input(NodeId(2), root(unconfirmed::change(&before, &after, PERIOD, &until).unwrap()));
+    cluster.input(
+        NodeId(2),
+        root(unconfirmed::change(&before, &after, PERIOD, &until).expect("a valid change")),
+    );
 }
 
 fn is_in_effect(cluster: &Cluster) -> bool {
-    let options = cib_model::section(cluster.cib(2), "crm_config").unwrap();
+    let options = cib_model::section(cluster.cib(2), "crm_config").expect("every CIB has it");
     options.children().any(|block| block.attr("id") == Some("risky"))
 }
 
