@@ -23,7 +23,6 @@ use super::path::PathSize;
 use super::pieces::Reassembly;
 use super::quarantine::Conduct;
 use super::rivals::Rivals;
-use super::starvation::Starvation;
 use super::{Effect, LinkStatus, PeerStatus, Reason, Totem};
 use crate::link_watch::LinkWatch;
 use crate::neighbours::NEIGHBOURS;
@@ -89,6 +88,14 @@ pub(crate) struct Challenge {
     pub(crate) number: u64,
     pub(crate) first: Instant,
     pub(crate) last: Option<Instant>,
+}
+
+/// When a peer first and last said that it is starved, and how often. It says so after each pause.
+#[derive(Clone, Copy)]
+pub(super) struct Starvation {
+    pub(super) since: Instant,
+    pub(super) said_at: Instant,
+    pub(super) times: u32,
 }
 
 /// What this node knows about another configured node.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use membership_base::{Feature, Instant, NodeId};
 
 use super::Totem;
-use super::peers::Peer;
+use super::peers::{Peer, Starvation};
 use crate::wire::Frame;
 
 /// A snapshot or a live migration pauses a host once or twice, and the suspicion timeout adapts to a few pauses.
@@ -20,18 +20,14 @@ const PAUSES_MIN: u32 = 4;
 /// Pauses count together if they are at most this far apart, and a node is starved for this long after the last.
 const MEMORY: Duration = Duration::from_secs(30);
 
+/// A peer is kept out only after this many more pauses. A few of them cost the cluster less than its fence would.
+const LASTING_PAUSES: u32 = 8;
+
 /// The recent pauses of this node.
 #[derive(Default)]
 pub(crate) struct Pauses {
     count: u32,
     last_at: Instant,
-}
-
-/// When a peer first and last said that it is starved.
-#[derive(Clone, Copy)]
-pub(super) struct Starvation {
-    since: Instant,
-    said_at: Instant,
 }
 
 impl Peer {
@@ -41,7 +37,9 @@ impl Peer {
 
     /// Whether the peer has kept saying that it is starved for at least this time.
     pub(super) fn has_starved_for(&self, now: Instant, time: Duration) -> bool {
-        let has_lasted = |starved: Starvation| starved.said_at.since(starved.since) >= time;
+        let has_lasted = |starved: Starvation| {
+            starved.times >= LASTING_PAUSES && starved.said_at.since(starved.since) >= time
+        };
         self.is_starved(now) && self.starved.is_some_and(has_lasted)
     }
 }
@@ -82,7 +80,8 @@ impl Totem {
         if let Some(peer) = self.peers.get_mut(&from) {
             let ongoing = peer.starved.filter(|_| peer.is_starved(self.now));
             let since = ongoing.map_or(self.now, |starved| starved.since);
-            peer.starved = Some(Starvation { since, said_at: self.now });
+            let times = ongoing.map_or(1, |starved| starved.times.saturating_add(1));
+            peer.starved = Some(Starvation { since, said_at: self.now, times });
         }
     }
 
