@@ -13,6 +13,8 @@ const SPARED: &str = "[Service]\nExecStart=/bin/sh -c 'trap \"\" TERM; exec slee
 /// It ignores its stop signal, and systemd waits for ever.
 const DEAF: &str = "[Service]\nExecStart=/bin/sh -c 'trap \"\" TERM; exec sleep 3333'\n\
     TimeoutStopSec=infinity\nRestart=always\n";
+/// systemd calls it stopped at once, and sends it no signal.
+const ABANDONED: &str = "[Service]\nExecStart=/bin/sleep 5555\nKillMode=none\n";
 /// It has no process, and never undoes its work.
 const RULES: &str = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n\
     ExecStop=/bin/sleep 4444\nTimeoutStopSec=2\n";
@@ -29,7 +31,13 @@ esac
 
 fn start() -> Cluster {
     let mut lab = Lab::cluster("timeouts", 3).bmc(Bmc::IpmiSim).systemd();
-    for (name, text) in [("saving", SAVING), ("spared", SPARED), ("deaf", DEAF), ("rules", RULES)] {
+    for (name, text) in [
+        ("saving", SAVING),
+        ("spared", SPARED),
+        ("deaf", DEAF),
+        ("abandoned", ABANDONED),
+        ("rules", RULES),
+    ] {
         lab = lab.unit(&format!("{name}.service"), text);
     }
     let agents = "/usr/lib/ocf/resource.d/pacemaker";
@@ -61,6 +69,7 @@ fn a_unit_gets_its_time_then_a_kill_and_only_then_a_fence() {
     create_on_node2(&cluster, "saving", "systemd:saving");
     create_on_node2(&cluster, "spared", "systemd:spared");
     create_on_node2(&cluster, "deaf", "systemd:deaf op stop timeout=3s");
+    create_on_node2(&cluster, "abandoned", "systemd:abandoned op stop timeout=3s");
 
     let shown = cluster.must("node3", "resource show saving");
     assert!(shown.contains("saving stop timeout=90s (from the unit)"), "{shown}");
@@ -78,7 +87,7 @@ fn a_unit_gets_its_time_then_a_kill_and_only_then_a_fence() {
     cluster.wait_for(Duration::from_secs(90), "all units have moved", || {
         let has_moved =
             |unit| ["node1", "node3"].iter().any(|node| is_active(&cluster, unit, node));
-        ["saving", "spared", "deaf"].into_iter().all(has_moved)
+        ["saving", "spared", "deaf", "abandoned"].into_iter().all(has_moved)
     });
     cluster.sh("node2", "test -e /run/saved && ! pgrep -x sleep").unwrap();
     assert!(cluster.fenced(began).is_empty());

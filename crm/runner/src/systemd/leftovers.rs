@@ -1,7 +1,7 @@
 //! What is left of a unit whose stop has timed out, and the forced stop that kills it.
 //!
 //! systemd reports a stop as done even if it has given up on it. With `SendSIGKILL=no` or `KillMode=process`, the
-//! unit's processes are then still running.
+//! unit's processes are then still running. With `KillMode=none`, it does not even wait for them.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,6 +19,9 @@ use super::{POLL_INTERVAL, failed, jobs, journal};
 /// After a kill, systemd runs the unit's `ExecStopPost`. That gets this long before it is killed too.
 const KILL_INTERVAL: Duration = Duration::from_secs(5);
 
+/// A unit whose stop has only waited for other units has had no stop signal yet. It gets this long after one.
+const LATE_GRACE: Duration = Duration::from_secs(8);
+
 /// A process of a unit: its control group, id and command line.
 type Process = (String, u32, String);
 
@@ -31,9 +34,25 @@ async fn processes(unit: &Unit) -> zbus::Result<Vec<Process>> {
     }
 }
 
+/// Waits for the processes of a unit with `KillMode=none`. The operation's timeout limits the wait.
+///
+/// What `KillMode=process` leaves is no longer the service, but for example a session of sshd.
+async fn wait_for_abandoned(unit: &Unit) -> zbus::Result<()> {
+    if processes(unit).await?.is_empty() {
+        return Ok(());
+    }
+
+    let service = Service::read(unit).await?.unwrap_or_default();
+    while service.abandons_processes && !processes(unit).await?.is_empty() {
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
 /// The outcome of a stop whose job is done. `was_down` says that the unit had nothing to undo.
 pub(super) async fn after_stop(unit: &Unit, was_down: bool) -> zbus::Result<Outcome> {
     if unit.result().await.as_deref() != Some("timeout") {
+        wait_for_abandoned(unit).await?;
         return Ok(Outcome::done(code::OK));
     }
 
@@ -59,6 +78,7 @@ pub(super) async fn force_stop(unit: &Unit) -> zbus::Result<Outcome> {
     warn!("{name} has not stopped in time: killing its processes; {}", journal(name));
 
     // systemd restarts no unit that has a stop job. The job may be waiting for those of other units.
+    let was_waiting = unit.activity().await? == Activity::Up;
     jobs::queue(unit, "stop", "ignore-dependencies").await?;
 
     // A main process can leave the control group, as through `su`. Its children are then unknown.
@@ -68,7 +88,7 @@ pub(super) async fn force_stop(unit: &Unit) -> zbus::Result<Outcome> {
     };
     let has_escaped = processes(unit).await?.iter().any(is_outside);
 
-    let mut kill_at = Instant::now();
+    let mut kill_at = Instant::now() + if was_waiting { LATE_GRACE } else { Duration::ZERO };
     while unit.activity().await? != Activity::Down || !processes(unit).await?.is_empty() {
         if Instant::now() >= kill_at {
             kill_at += KILL_INTERVAL;

@@ -43,6 +43,8 @@ pub(super) struct Service {
     start: Vec<ExecCommand>,
     stop: Vec<ExecCommand>,
     stop_post: Vec<ExecCommand>,
+    /// `KillMode=none`: systemd reports a stop as done without signalling any process, or waiting for one.
+    pub(super) abandons_processes: bool,
     /// Empty if the unit has none at present.
     pub(super) control_group: String,
 }
@@ -69,6 +71,7 @@ impl Service {
             start: take(all, "ExecStart")?,
             stop: take(all, "ExecStop")?,
             stop_post: take(all, "ExecStopPost")?,
+            abandons_processes: take::<String>(all, "KillMode")? == "none",
             control_group: take(all, "ControlGroup")?,
         }))
     }
