@@ -22,6 +22,7 @@ fn a_parameter_that_creation_would_refuse_is_refused_in_every_change() {
     for (parameter, reason) in [
         ("bin_dir=/usr/lib/postgresql/99/bin", "on node1, node2: PostgreSQL"),
         ("port=5440", "on node2: port 5440 is in use"),
+        ("port=80", "may not listen on port 80"),
         ("settings=work_mem=much", "work_mem"),
         ("never_promote=node7", "node7 is not one of"),
     ] {

@@ -34,6 +34,7 @@ fn survey(config: &Config) -> anyhow::Result<Survey> {
     let installation = Installation::find(config)?;
     let node = crate::cluster::own_node().unwrap_or_default();
     crate::processes::become_user(&config.place.user)?;
+    ensure_port_is_allowed(config)?;
 
     let mut survey = inspect(config, installation.version);
     if survey.is_empty {
@@ -43,6 +44,16 @@ fn survey(config: &Config) -> anyhow::Result<Survey> {
         adoption::examine(config, &installation, &node, &mut survey);
     }
     Ok(survey)
+}
+
+/// Call as the database's user, for whom a privileged port looks unused.
+fn ensure_port_is_allowed(config: &Config) -> anyhow::Result<()> {
+    let (user, port) = (&config.place.user.name, config.port);
+    let bound = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port));
+    if bound.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
+        anyhow::bail!("the user {user} may not listen on port {port}; choose one above 1023");
+    }
+    Ok(())
 }
 
 fn inspect(config: &Config, version: u32) -> Survey {
