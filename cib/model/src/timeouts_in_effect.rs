@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::timeouts::{Source, Timeout, configured_ms};
-use crate::{Attrs, Model, ResourceDef, RuleInput, container};
+use crate::{Attrs, Blocks, Model, ResourceDef, RuleInput, container};
 
 impl Model {
     /// The timeout that is in effect for an operation. A probe has that of the most frequent monitor.
@@ -30,6 +30,12 @@ impl Model {
             Some(ms) => Timeout { ms, source: Source::OperationDefaults },
             None => self.service_timeouts.of(def, action),
         }
+    }
+
+    /// Whether a stop would have less time once the resource is deleted, which leaves only the name of its agent.
+    pub fn deletion_shortens_stop(&self, def: &ResourceDef) -> bool {
+        let deleted = ResourceDef { ops: Vec::new(), params: Blocks::default(), ..def.clone() };
+        self.timeout(&deleted, "stop", 0).ms < self.timeout(def, "stop", 0).ms
     }
 
     /// By how much the longest timeout of an action exceeds the default. A wait that includes this action, and that

@@ -1,8 +1,8 @@
 //! Stops resources before a change deletes them.
 //!
-//! The cluster also stops deleted resources, but by then their order constraints and notifications are gone,
-//! and agents such as PAF cannot read their own configuration. A stop that fails for these reasons causes the
-//! node to be fenced.
+//! The cluster also stops deleted resources, but by then their order constraints, timeouts and notifications are
+//! gone, and agents such as PAF cannot read their own configuration. A stop that fails for these reasons causes
+//! the node to be fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -85,8 +85,8 @@ impl Stops {
     }
 }
 
-/// The top-level resources to stop before the change: active ones being deleted that have several members,
-/// are promotable, use notifications, connect a remote node, or are ordered relative to each other.
+/// The resources to stop before the change: active ones being deleted that have several members, are promotable,
+/// use notifications, connect a remote node, are ordered relative to each other, or have settings for their stop.
 fn stopped_first(before: &Doc, after: &Doc) -> BTreeSet<String> {
     let deleted = deleted(before, after);
     if deleted.is_empty() {
@@ -123,20 +123,41 @@ fn parts(resource: Node<'_>) -> impl Iterator<Item = &str> {
     resource.descendants().filter(|part| KINDS.contains(&part.name())).filter_map(|p| p.attr("id"))
 }
 
-/// Top-level resources that are deleted entirely. Members of a dissolved group or clone keep running.
+/// Top-level resources that are deleted entirely, and the primitives that the others lose. Members of a dissolved
+/// group or clone keep running.
 fn deleted<'a>(before: &'a Doc, after: &Doc) -> Vec<Node<'a>> {
     let section = |cib: &'a Doc| cib_model::section(cib.root(), "resources");
     let kept = cib_model::section(after.root(), "resources");
     let kept: BTreeSet<&str> = kept.into_iter().flat_map(parts).collect();
     let all = section(before).into_iter().flat_map(Node::children);
-    all.filter(|top| KINDS.contains(&top.name()) && !parts(*top).any(|id| kept.contains(id)))
-        .collect()
+    let is_gone = |resource: &Node<'_>| !parts(*resource).any(|id| kept.contains(id));
+
+    let mut deleted = Vec::new();
+    for top in all.filter(|top| KINDS.contains(&top.name())) {
+        if is_gone(&top) {
+            deleted.push(top);
+        } else {
+            let primitives = top.descendants().filter(|part| part.name() == "primitive");
+            deleted.extend(primitives.filter(is_gone));
+        }
+    }
+    deleted
 }
 
-/// The primitives and instances of a top-level resource.
+/// The primitives and instances of a top-level resource, or the instances of a member.
 fn instances<'a>(view: &'a Overview, id: &str) -> Vec<&'a RscView> {
     let top = view.top.iter().map(|at| &view.resources[*at]).filter(|rsc| &*rsc.id == id);
-    primitives(view, top)
+    let found = primitives(view, top);
+    if !found.is_empty() {
+        return found;
+    }
+    view.resources.iter().filter(|rsc| &*rsc.def.id == id).collect()
+}
+
+/// Whether the stop would lose time that it may need, or an `on-fail` that prevents a fence.
+fn has_stop_settings(view: &Overview, rsc: &RscView) -> bool {
+    let mut stops = rsc.def.ops.iter().filter(|op| &*op.name == "stop");
+    stops.any(|op| op.on_fail.is_some()) || view.model().deletion_shortens_stop(&rsc.def)
 }
 
 /// Whether any part of the resource is running and the cluster may stop it. The connection of a remote node is
@@ -162,8 +183,9 @@ fn needing_stop(cib: &Doc, view: &Overview, deleted: &[Node<'_>]) -> BTreeSet<St
         let primitives = top.descendants().filter(|part| part.name() == "primitive").count();
         // A deleted connection could not be started again if its host failed before the node is empty.
         let is_connection = |rsc: &&RscView| rsc.def.is_remote_connection();
-        let needs_definition =
-            instances(view, id).iter().any(|rsc| is_replicated(rsc) || is_connection(rsc));
+        let needs_definition = instances(view, id)
+            .iter()
+            .any(|rsc| is_replicated(rsc) || is_connection(rsc) || has_stop_settings(view, rsc));
         if primitives > 1 || top.name() == "bundle" || needs_definition {
             ids.insert(id.to_owned());
         }
@@ -285,6 +307,29 @@ mod tests {
         ] {
             let found = stopped_first(&before, &without(&before, deleted));
             assert_eq!(Vec::from_iter(found), expected, "{deleted:?}");
+        }
+    }
+
+    #[test]
+    fn a_resource_is_stopped_first_if_its_stop_would_lose_time_or_protection() {
+        for id in ["web", "disk"] {
+            for (setting, is_stopped) in
+                [("timeout='120s'", true), ("timeout='20s'", false), ("on-fail='block'", true)]
+            {
+                let start = format!(r#"<primitive id="{id}" class="ocf" provider="x" type="y""#);
+                let stop = format!("<op id='slow' name='stop' interval='0' {setting}/>");
+                let xml = cib(true).root().to_xml(cib_xml::Style::Compact).replace(
+                    &format!("{start}/>"),
+                    &format!("{start}><operations>{stop}</operations></primitive>"),
+                );
+                let before = Doc::parse(&xml).unwrap();
+                let found = stopped_first(&before, &without(&before, &[id]));
+                assert_eq!(
+                    Vec::from_iter(found),
+                    Vec::from_iter(is_stopped.then_some(id)),
+                    "{setting}"
+                );
+            }
         }
     }
 

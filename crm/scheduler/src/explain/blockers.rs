@@ -138,7 +138,7 @@ pub(crate) fn commands_to_manage(plan: &Ordered, rsc: RscIx) -> Vec<CommandLine>
 
 fn target_role(plan: &Ordered, rsc: RscIx) -> Option<Fact> {
     if plan.is_being_deleted(rsc) {
-        let text = format!("{} is being deleted", plan[plan.outermost(rsc)].id);
+        let text = format!("{} is being deleted", plan[rsc].def.id);
         return Some(Fact::new(Origin::Setting, text));
     }
 

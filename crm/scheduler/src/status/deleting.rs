@@ -8,8 +8,8 @@ use cib_model::Str;
 use super::Status;
 use crate::base::RscIx;
 
-/// Prefix of a transient attribute on any node; the id of a top-level resource follows. The value is the time
-/// until which the resource is kept stopped, in seconds since the epoch.
+/// Prefix of a transient attribute on any node; the id of a top-level resource or primitive follows. The value is
+/// the time until which the resource is kept stopped, in seconds since the epoch.
 pub const DELETING: &str = "#deleting-";
 
 impl Status {
@@ -29,6 +29,7 @@ impl Status {
 
     /// Whether the resource, or one that contains it, is about to be deleted.
     pub(crate) fn is_being_deleted(&self, rsc: RscIx) -> bool {
-        !self.deleting.is_empty() && self.deleting.contains(&self[self.outermost(rsc)].id)
+        let is_named = |id: &Str| *id == self[rsc].def.id || *id == self[self.outermost(rsc)].id;
+        self.deleting.iter().any(is_named)
     }
 }
