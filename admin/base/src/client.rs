@@ -13,7 +13,6 @@ use std::sync::{Once, OnceLock};
 use crm_api::{Login, Request, exit};
 use crm_ipc::remote::{Certificates, Server};
 use crm_ipc::{Client, Error};
-use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 
 use crate::cib::{env, groups_from_env};
 use crate::qdevice;
@@ -119,23 +118,28 @@ fn password(user: &str, host: &str) -> Result<String, Error> {
     if let Some(password) = env("CIB_passwd").or_else(|| TYPED.get().cloned()) {
         return Ok(password);
     }
-    let terminal = std::io::stdin();
-    if !terminal.is_terminal() {
+    if !std::io::stdin().is_terminal() {
         return Err(wrong(format!(
             "CIB_passwd is not set: set it to the password of {user} on {host}"
         )));
     }
     crate::print::eprint(format_args!("Password for {user} on {host}: "));
-    let visible = tcgetattr(&terminal).map_err(|error| wrong(error.to_string()))?;
-    let mut hidden = visible.clone();
-    hidden.local_flags.remove(LocalFlags::ECHO);
-    let mut line = String::new();
-    let read = tcsetattr(&terminal, SetArg::TCSAFLUSH, &hidden)
-        .map_err(std::io::Error::from)
-        .and_then(|()| common_fs::bounded::read_line(&mut line));
-    let _ = tcsetattr(&terminal, SetArg::TCSAFLUSH, &visible);
-    errln!("");
-    read.map_err(|error| wrong(format!("cannot read the password: {error}")))?;
-    let password = line.trim_end_matches(['\r', '\n']).to_owned();
+    let password =
+        read_password().map_err(|error| wrong(format!("cannot read the password: {error}")))?;
     Ok(TYPED.get_or_init(|| password).clone())
+}
+
+/// Reads a line from the terminal without showing it.
+///
+/// # Errors
+/// If there is no terminal, or its input ends.
+pub fn read_password() -> std::io::Result<String> {
+    // A process that has no controlling terminal may still have one as its standard input.
+    let mut stderr = std::io::stderr();
+    let config = rpassword::ConfigBuilder::new();
+    let config = match std::fs::File::open("/dev/tty") {
+        Ok(_) => config,
+        Err(_) => config.input_file_path("/dev/stdin").output_writer(&mut stderr),
+    };
+    rpassword::read_password_with_config(config.build())
 }

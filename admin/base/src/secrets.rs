@@ -121,6 +121,12 @@ pub fn fill_in(
 ) -> Result<Vec<(String, String)>, ToolError> {
     let resource = cib_model::container::secret_owner(resource, &params).to_owned();
     let fill = |(name, value): (String, String)| {
+        // A login with the placeholder could lock the account.
+        if value == cib_model::HIDDEN && cib_model::is_password_name(&name) {
+            let text =
+                format!("ACLs hide {name} of {resource} from this user: run the command as root");
+            return Err(ToolError::new(exit::INSUFFICIENT_PRIVILEGES, text));
+        }
         if value != MARK {
             return Ok((name, value));
         }

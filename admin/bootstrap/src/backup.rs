@@ -4,7 +4,7 @@ use std::io::ErrorKind as IoError;
 use std::path::{Path, PathBuf};
 
 use admin_base::secrets;
-use admin_ops::configure::secrets::{secrets_in, secrets_with_revisions};
+use admin_ops::configure::secrets::{remedy_for_lacking, secrets_in, secrets_with_revisions};
 use admin_ops::recovery::backup::{Backup, Private};
 use admin_ops::shared::corosync_conf::{CONF, running_conf};
 use admin_ops::{Cluster, ErrorKind};
@@ -110,10 +110,12 @@ impl Restore {
                     restore.changes.push(format!("{verb} the secret {place}"));
                     restore.requests.push(Request::KeepSecret(secret.clone()));
                 }
-                None if present.is_none() && needed.contains(&place) => restore.warnings.push(format!(
-                    "the secret {place} is neither in the backup nor on this node; the resource fails until you \
-                     run 'systole secret set' and 'systole resource cleanup'"
-                )),
+                None if present.is_none() && needed.contains(&place) => {
+                    restore.warnings.push(format!(
+                        "the secret {place} is neither in the backup nor on this node; {}",
+                        remedy_for_lacking(&place)
+                    ))
+                }
                 _ => {}
             }
         }

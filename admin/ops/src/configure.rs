@@ -8,5 +8,6 @@ pub mod object;
 pub mod property;
 pub mod relations;
 pub mod resource;
+pub mod roles;
 pub mod secrets;
 pub mod ticket;

@@ -10,5 +10,6 @@ pub mod corosync_conf;
 pub mod edit;
 pub mod error;
 pub(crate) mod on_corosync;
+pub mod passwords;
 pub(crate) mod random;
 pub mod waits;

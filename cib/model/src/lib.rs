@@ -106,7 +106,10 @@ pub use rule::{
 pub use score::{
     HealthScores, INFINITY, add_scores, parse_score, parse_score_with, readable_score,
 };
-pub use secret::{HIDDEN, SECRET_NAMES, is_secret_name};
+pub use secret::{
+    HIDDEN, SECRET_NAMES, STORED, STORED_REVISION, has_stored_passwords, is_password_name,
+    is_secret_name,
+};
 pub use section::{identified_in_resources, section};
 pub use settings::{
     ALERT_META, CIB, CLONE_META, FENCE_DEVICE, IDLE_ATTRIBUTES, Ignored, META, OPERATION,

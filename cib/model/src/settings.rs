@@ -513,7 +513,7 @@ impl<'a> Place<'a> {
                     || MARKER_OPTIONS.contains(&name)
                     || is_upgraded
             }
-            Kind::FenceDevice => !name.starts_with("pcmk_"),
+            Kind::FenceDevice => !name.starts_with("pcmk_") || name == crate::STORED_REVISION,
             _ => false,
         };
         if may_be_unknown {

@@ -8,14 +8,16 @@
 //!
 //! [`Rules`] are one user's permissions, and [`Marks`] are their effect on one element. A query gets a
 //! [`readable_copy`] of the CIB, and a change is checked by a `Guard`. [`decisions`] only explains the outcome to a
-//! user, and enforces nothing.
+//! user, and enforces nothing. Neither sees the passwords in elements that the user may not change.
 
 mod changes;
+mod passwords;
 mod view;
 mod wrappers;
 
 use cib_xml::{Budget, Doc, Found, Node, NodeId, XPath, XPathError};
 
+use self::passwords::HiddenPasswords;
 use self::wrappers::Wrapper;
 use crate::error::{ErrorKind, StoreError};
 use crate::operation::Requester;
@@ -29,6 +31,12 @@ pub(crate) const CHANGE_VISITS: usize = 100;
 /// Users to whom no rules apply.
 const PRIVILEGED: [&str; 2] = ["root", "hacluster"];
 
+/// The group of all tools and agents on remote nodes, guest nodes and in bundles.
+pub const REMOTE_NODES: &str = "systole-remote-nodes";
+
+/// The least of the roles that setup creates.
+pub const VIEWER_ROLE: &str = "systole-viewer";
+
 /// The expressions that select the root element in every CIB.
 const ROOT_PATHS: [&str; 5] = ["/cib", "//cib", "/", "/*", "//*"];
 
@@ -37,7 +45,7 @@ const ROOT_PATHS: [&str; 5] = ["/cib", "//cib", "/", "/*", "//*"];
 pub enum Scope {
     /// Something may be hidden.
     Part,
-    /// Only the records of procedures are hidden, but not everything is writable.
+    /// Only passwords and the records of procedures are hidden, but not everything is writable.
     ReadsAll,
     /// No rules apply.
     Administrator,
@@ -269,8 +277,14 @@ impl Rules {
     }
 
     /// The part of `doc` that is readable with these marks.
-    fn readable(&self, doc: &Doc, marks: &[Marks]) -> Result<Doc, StoreError> {
+    fn readable(
+        &self,
+        doc: &Doc,
+        marks: &[Marks],
+        hidden: &HiddenPasswords,
+    ) -> Result<Doc, StoreError> {
         let mut copy = doc.clone();
+        hidden.mask(&mut copy);
         // Within a readable element, only what is denied is removed.
         for denied in doc.root().descendants().filter(|n| marks[n.id().index()].deny) {
             remove_unreadable(&mut copy, denied.id(), marks);
@@ -287,6 +301,14 @@ impl Rules {
     fn nothing_readable(&self, doc: &Doc) -> StoreError {
         let mut denials = self.0.iter().filter(|permission| permission.mode == Mode::Deny);
         match denials.find_map(|denial| Rules::matches(doc, &denial.xpath).err()) {
+            None if self.is_empty() && doc.root().find_id(VIEWER_ROLE).is_some() => {
+                StoreError::new(
+                    ErrorKind::Denied,
+                    format!(
+                        "this user has no role; root can assign one: 'systole acl user create USER {VIEWER_ROLE}'"
+                    ),
+                )
+            }
             None => StoreError::from(ErrorKind::Denied),
             Some(error) => StoreError::new(
                 ErrorKind::Denied,
@@ -327,7 +349,9 @@ pub fn readable_copy(doc: &Doc, who: &Requester) -> Result<Option<Doc>, StoreErr
         return Ok(None);
     }
     let rules = Rules::of(doc, who);
-    rules.readable(doc, &rules.marks(doc)).map(Some)
+    let marks = rules.marks(doc);
+    let hidden = HiddenPasswords::find(doc, &marks);
+    rules.readable(doc, &marks, &hidden).map(Some)
 }
 
 /// Removes what is not readable from `id` and below; returns whether anything is left. An element
@@ -559,15 +583,23 @@ impl Decisions<'_> {
 }
 
 /// The rules that apply to a change by `who`; `None` if there are none.
-pub(crate) fn guard(doc: &Doc, who: &Requester) -> Option<Guard> {
+pub(crate) fn guard(doc: &Doc, who: &Requester, hides_passwords: bool) -> Option<Guard> {
     if !required(who) || !enabled(doc) {
         return None;
     }
     let rules = Rules::of(doc, who);
     let marks = rules.marks(doc);
     let access = inherit_access(doc, &marks);
-    let readable = rules.readable(doc, &marks).ok();
-    Some(Guard { before: doc.clone(), rules, marks, access, readable })
+    let hidden = if hides_passwords {
+        HiddenPasswords::find(doc, &marks)
+    } else {
+        HiddenPasswords::default()
+    };
+    let readable = rules.readable(doc, &marks, &hidden).ok();
+
+    let mut before = doc.clone();
+    hidden.mask(&mut before);
+    Some(Guard { before, hidden, rules, marks, access, readable })
 }
 
 /// The ACL context for one change.
@@ -576,7 +608,9 @@ pub(crate) fn guard(doc: &Doc, who: &Requester) -> Option<Guard> {
 /// target is therefore looked up in the user's readable view, and a change to anything else is rejected
 /// regardless of its effect. Only the existence of an id cannot be hidden.
 pub(crate) struct Guard {
+    /// The CIB before the change, with the `hidden` passwords masked.
     before: Doc,
+    hidden: HiddenPasswords,
     rules: Rules,
     marks: Vec<Marks>,
     access: Vec<Access>,
@@ -585,6 +619,23 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
+    pub(crate) fn hides_passwords(&self) -> bool {
+        !self.hidden.is_empty()
+    }
+
+    /// Lets `change` work on a copy of `real` without the hidden passwords, so that its outcome cannot depend on them.
+    /// Returns the result with the passwords.
+    pub(crate) fn change_masked(
+        &self,
+        real: &Doc,
+        change: impl FnOnce(&mut Doc) -> Result<(), StoreError>,
+    ) -> Result<Doc, StoreError> {
+        let mut copy = self.before.clone();
+        change(&mut copy)?;
+        self.hidden.restore(real, &mut copy);
+        Ok(copy)
+    }
+
     /// Whether the user may read an element. Elements created by the same change are readable.
     pub(crate) fn sees(&self, id: NodeId) -> bool {
         self.access.get(id.index()).is_none_or(|access| *access != Access::Denied)

@@ -60,6 +60,8 @@ pub struct Context<'a> {
     pub valid: bool,
     /// Whether to refuse CIBs with a newer feature set than ours.
     pub check_features: bool,
+    /// Whether a change by a user whom ACLs restrict is made on the CIB without the passwords that the user cannot read.
+    pub hides_passwords: bool,
 }
 
 impl<'a> Context<'a> {
@@ -72,6 +74,7 @@ impl<'a> Context<'a> {
             validate: false,
             valid: false,
             check_features: false,
+            hides_passwords: true,
         }
     }
 }
@@ -118,9 +121,11 @@ pub fn apply(doc: &mut Doc, op: &Operation, cx: &Context<'_>) -> Run<Applied> {
         let (config_changed, patch, edits) = (false, None, Some(Vec::new()));
         return Ok(Applied { output, old, new: old, config_changed, patch, edits });
     }
-    let before = needs_copy(op).then(|| doc.clone());
+    let limits = Limits::of(doc, cx);
+    let is_masked = limits.guard.as_ref().is_some_and(acl::Guard::hides_passwords);
+    let before = (is_masked || needs_copy(op)).then(|| doc.clone());
     doc.begin();
-    match change(doc, before.as_ref(), op, cx, old) {
+    match change(doc, before.as_ref(), op, cx, &limits, old) {
         Ok(change) => {
             let journal = doc.commit();
             let patch = match &before {
@@ -170,18 +175,27 @@ fn change(
     before: Option<&Doc>,
     op: &Operation,
     cx: &Context<'_>,
+    limits: &Limits,
     old: Version,
 ) -> Run<Option<bool>> {
-    let limits = Limits::of(doc, cx);
-    let done = perform(doc, op, &limits);
     let Some(guard) = &limits.guard else {
-        done?;
+        perform(doc, op, limits)?;
         return conclude(doc, before, op, cx, old);
     };
 
-    let spend = |visits| limits.spend(visits);
-    let checked = done.and_then(|()| guard.check(doc, spend));
-    checked.map_err(|error| guard.redact(error))?;
+    let perform_checked = |doc: &mut Doc| {
+        let checked =
+            perform(doc, op, limits).and_then(|()| guard.check(doc, |visits| limits.spend(visits)));
+        checked.map_err(|error| guard.redact(error))
+    };
+    if guard.hides_passwords() {
+        let result = guard.change_masked(doc, perform_checked)?;
+        if !result.root().is_written_as(doc.root()) {
+            replace_whole(doc, result.root())?;
+        }
+    } else {
+        perform_checked(doc)?;
+    }
 
     // Nothing differs, or the check would have failed. But a replacement by the same content would still
     // increment the epoch, and could reorder attributes.

@@ -60,7 +60,7 @@ use std::time::Duration;
 
 use cib_xml::Doc;
 use membership_base::mutant::{Mutant, mutant};
-use membership_base::{Incarnation, Instant, NodeId, View};
+use membership_base::{Feature, Incarnation, Instant, NodeId, View};
 
 use self::disks::{Generation, Journal, Unsaved};
 pub use self::vouching::Doubt;
@@ -697,6 +697,8 @@ impl Store {
                 validate: true,
                 valid: self.valid,
                 check_features: true,
+                // Fallback for 0.6.0: its members would come to another result.
+                hides_passwords: self.view.supports(Feature::HIDDEN_PASSWORDS),
             };
             apply(&mut self.doc, &write.op, &context)
         };

@@ -12,8 +12,10 @@ use admin_base::dates::Date;
 use admin_base::exit;
 use admin_ops::ErrorKind;
 use admin_ops::configure::resource::placement;
+use admin_ops::configure::secrets;
 use admin_ops::recovery::expected_data;
 use admin_ops::shared::edit::{delete, difference, refusal};
+use admin_ops::shared::passwords;
 use admin_ops::syntax::replace::with_file;
 use admin_ops::syntax::text::{self, completeness};
 use admin_ops::syntax::xml_file::{XmlFile, is_xml};
@@ -212,12 +214,23 @@ pub(crate) fn preview_and_change(
         );
     }
 
+    let mut after = after.clone();
+    let mut lacking = Vec::new();
+    if session.is_live() {
+        passwords::keep_stored(before, &mut after);
+        // An application brings its own.
+        if notes.application.is_none() {
+            lacking = secrets::lacking(before, &after);
+        }
+    }
+    let after = &after;
+
     let mut preview = match rolling {
         Some(rolling) => rolling.preview(session, before, after)?,
         None => Preview::of(session, before, after)?
             .with(&[], &admin_ops::writing::preview::doubtful_starts(session, after)?),
     };
-    preview = preview.with(&notes.changes, &notes.warnings);
+    preview = preview.with(&notes.changes, &notes.warnings).with(&[], &lacking);
     preview.left_alone = notes.left_alone;
     if preview.outcome == Outcome::NothingToDo {
         preview.tell(session.json);
@@ -300,6 +313,12 @@ fn apply_at_once(
         Some(source) => Some(Stored::store(session, source)?),
         None => None,
     };
+
+    let mut after = after.clone();
+    if period.is_some() {
+        session.stash_new_passwords(before, &mut after);
+    }
+    let after = &after;
 
     let result = session.change_with_consent(cib, &mut |cluster, cib| {
         ensure_unchanged(before, cib)?;

@@ -52,7 +52,7 @@ pub(crate) fn save(session: &mut Session, args: &BackupArgs) -> anyhow::Result<(
     if args.file == Path::new("-") {
         ensure!(
             !std::io::stdout().is_terminal(),
-            "a backup contains passwords: redirect it, or name a file"
+            "a backup may contain passwords: redirect it, or name a file"
         );
         out!("{}", backup.to_text());
         return Ok(());
@@ -71,10 +71,7 @@ pub(crate) fn save(session: &mut Session, args: &BackupArgs) -> anyhow::Result<(
     }
     durable::replace(&args.file, backup.to_text(), Access::PRIVATE)
         .with_context(|| format!("cannot write {name}"))?;
-    let private = match args.with_secrets {
-        true => "It includes the keys and secrets: store it like a root password.",
-        false => "Keys and secrets are not included; see --with-secrets.",
-    };
+    let private = backup.describe_secrets();
     let text = format!(
         "Saved the configuration and corosync.conf of {} in {name}. {private}",
         backup.cluster
@@ -121,6 +118,7 @@ fn restore_cluster(
     let mut after = backup.configuration(&before, &session.info()?, session.force)?;
     let expected = expected_data::describe(&before, &after);
     let left_alone = agent_state::keep(&before, &mut after);
+    admin_ops::shared::passwords::keep_stored(&before, &mut after);
     let wrong = preview::schema_problems(&after);
     if !wrong.is_empty() {
         return Err(ErrorKind::Invalid.error(format!("nothing was changed: {}", wrong.join("; "))));

@@ -76,6 +76,7 @@ mod options;
 mod outcome;
 mod pair;
 mod phrases;
+mod pinning;
 mod preview;
 mod procedure;
 mod property;

@@ -16,6 +16,7 @@ use admin_ops::fence::audit;
 use admin_ops::judge::verify;
 use admin_ops::operate::command::Command;
 use admin_ops::shared::edit::{each, refusal, refused, without_secrets};
+use admin_ops::shared::passwords;
 use admin_ops::state::settle;
 use admin_ops::writing::disruption::{self, DisruptionPolicy};
 use admin_ops::writing::needs::{self, Authority};
@@ -183,7 +184,10 @@ impl Session {
         done: &[String],
     ) -> anyhow::Result<()> {
         let before = self.cib()?;
-        let operation = plan(&before)?;
+        let mut operation = plan(&before)?;
+        if self.is_live() {
+            operation = passwords::without_stored(&before, operation);
+        }
         if !self.checks_changes {
             return self.change_quietly(operation);
         }
@@ -394,6 +398,7 @@ impl Session {
     pub(crate) fn change_with_consent(&mut self, cib: Doc, plan: Plan<'_>) -> anyhow::Result<Doc> {
         let consent = self.consent(self.wait.unwrap_or_default());
         let before = Transaction::new(consent).commit(&mut self.cluster, cib, plan)?;
+        self.print_warnings_of_writes();
         if self.before.is_some() {
             // The change may have waited for a hold or a limit. Failures during that time were not caused by it.
             self.before = Some(before.clone());
@@ -409,7 +414,15 @@ impl Session {
 
     /// Changes the CIB without checks or warnings.
     pub(crate) fn change_quietly(&mut self, operation: Operation) -> anyhow::Result<()> {
-        self.write(operation)
+        self.write(operation)?;
+        self.print_warnings_of_writes();
+        Ok(())
+    }
+
+    fn print_warnings_of_writes(&mut self) {
+        for text in self.take_warnings() {
+            self.warn(&text);
+        }
     }
 
     /// Whether the command waits for the effects of its changes.

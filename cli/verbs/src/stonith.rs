@@ -170,7 +170,13 @@ impl Verb {
 pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Create { id, agent, words } => {
-            let words = crate::reservations::with_defaults(&session.cib()?, &agent, words);
+            let mut words = crate::reservations::with_defaults(&session.cib()?, &agent, words);
+            if session.is_live()
+                && let Some(pin) =
+                    crate::pinning::pin_for_new(&device(&id, &agent, words.clone())?, &words)
+            {
+                words.insert(0, pin);
+            }
             session.change(edit::create("resources", &device(&id, &agent, words)?))
         }
         Verb::Update { id, words } => crate::resource::update(session, &id, &words),

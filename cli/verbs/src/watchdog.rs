@@ -7,7 +7,7 @@ use admin_ops::fence::audit::{self, read_conf};
 use admin_ops::fence::watchdog::{self, Survey};
 use admin_ops::shared::corosync_conf::CONF;
 use clap::Subcommand;
-use crm_api::watchdog::State;
+use crm_api::watchdog::{DOUBTFUL, State, UNORDERED};
 use serde::Serialize;
 
 use crate::print_json;
@@ -76,6 +76,28 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
             crate::drill::of_watchdog(session, node, *yes, Duration::from_secs(*wait))
         }
     }
+}
+
+/// Why the watchdogs are not enabled without an order, with the command that gives it.
+pub(crate) fn doubt(session: &mut Session) -> anyhow::Result<Option<String>> {
+    let mut doubts = Vec::new();
+    for (node, state) in watchdog::survey(session, Some(UNORDERED))? {
+        // Fallback for 0.6.0: its nodes give another reason, and are not doubted.
+        if let State::Unusable(reason) = state
+            && let Some(reason) = reason.strip_prefix(DOUBTFUL)
+        {
+            doubts.push(format!("{node} could run resources after it counts as fenced: {reason}"));
+        }
+    }
+    if doubts.is_empty() {
+        return Ok(None);
+    }
+
+    Ok(Some(format!(
+        "The watchdogs are not used:\n  {}\nFence through the hypervisor instead. If these machines are never paused or \
+         suspended, run 'systole stonith watchdog enable', and drill each watchdog.",
+        doubts.join("\n  ")
+    )))
 }
 
 /// Returns a description of the result; `None` after a dry run.

@@ -5,6 +5,8 @@
 pub enum Dialect {
     /// A POSIX shell: `#` begins a comment, and a newline or one of `|&;<>()` ends a command.
     Shell,
+    /// As `Shell`, but a backslash is an ordinary character.
+    Verbatim,
     /// Compose and pcs: only white space, quotes and backslashes are special.
     Plain,
     /// As `Plain`, but a standalone `#` begins a comment.
@@ -25,11 +27,12 @@ pub struct Script {
 pub fn script(text: &str, dialect: Dialect) -> Script {
     let (mut commands, mut words, mut word) = (Vec::new(), Vec::new(), None::<String>);
     let (mut quote, mut has_open_escape) = (None, false);
-    let is_shell = dialect == Dialect::Shell;
+    let is_shell = matches!(dialect, Dialect::Shell | Dialect::Verbatim);
     let is_escaped_in_quotes = |c: &char| match dialect {
         Dialect::Shell => "$`\"\\\n".contains(*c),
         Dialect::Plain | Dialect::Crm => "\"\\".contains(*c),
         Dialect::Parameter => true,
+        Dialect::Verbatim => false,
     };
     let is_space =
         |c: char| c.is_ascii_whitespace() || dialect == Dialect::Parameter && c.is_whitespace();
@@ -38,7 +41,7 @@ pub fn script(text: &str, dialect: Dialect) -> Script {
         let is_alone = chars.peek().is_none_or(char::is_ascii_whitespace);
         match (quote, c) {
             (Some(end), _) if c == end => quote = None,
-            (None | Some('"'), '\\') => {
+            (None | Some('"'), '\\') if dialect != Dialect::Verbatim => {
                 let escaped = chars.next_if(|next| quote.is_none() || is_escaped_in_quotes(next));
                 has_open_escape = dialect == Dialect::Parameter && escaped.is_none();
                 if !(is_shell && escaped == Some('\n')) {

@@ -149,6 +149,11 @@ impl Place {
         Place { resource: "0-remote".to_owned(), parameter: "key".to_owned() }
     }
 
+    /// Whether this is a parameter of a resource, and not one of the cluster's own keys.
+    pub fn is_of_resource(&self) -> bool {
+        !self.resource.starts_with(|c: char| c.is_ascii_digit())
+    }
+
     /// The id of the primitive.
     pub fn resource(&self) -> &str {
         &self.resource

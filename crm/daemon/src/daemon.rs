@@ -21,6 +21,7 @@ mod readiness;
 mod reboot_worker;
 mod requests;
 mod saved_edits;
+mod secret_expiry;
 mod slow_steps;
 mod startup;
 mod vip_watcher;
@@ -172,6 +173,7 @@ struct Daemon {
     views_processed: u64,
     load: LoadMeter,
     reboot_worker: RebootWorker,
+    secret_expiry: secret_expiry::SecretExpiry,
     /// The tools' requests that the loop has not handled yet.
     requests: ipc::Requests,
     /// The listener for tools on other hosts.
@@ -284,6 +286,7 @@ impl Daemon {
 
         self.last_standing.refresh();
         self.reboot_worker.update(&self.node);
+        self.secret_expiry.update(&self.node, &self.agents);
         self.check_health();
 
         let mut wait = self.beat_interval();

@@ -4,7 +4,7 @@ pub(crate) mod archive;
 pub(crate) mod attributes;
 pub(crate) mod cib;
 mod directory;
-mod history;
+pub(crate) mod history;
 pub(crate) mod incidents;
 pub(crate) mod last_run;
 pub(crate) mod last_standing;

@@ -3,6 +3,7 @@
 //! Meaning and defaults of the `pcmk_*` parameters: `pacemaker-fenced(7)`, "Special Options
 //! Available for Fencing Resources".
 
+use cib_model::fence_obstacle;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -402,6 +403,9 @@ impl Device {
             if !name.starts_with("pcmk_") && name != "action" {
                 out.push((name.clone(), value.clone()));
             }
+        }
+        if self.agent == "fence_systole_redfish" || self.params.contains_key(fence_obstacle::PIN) {
+            out.push((fence_obstacle::DEVICE_ID.to_owned(), self.id.clone()));
         }
         let Some(target) = target else { return out };
 

@@ -29,7 +29,7 @@ const NOT_SELECTING: [&str; 12] = [
     "verbose",
 ];
 /// Parameters that do not select the host at a given address. Without one, an account may select it.
-const LOGIN: [&str; 12] = [
+const LOGIN: [&str; 13] = [
     "community",
     "identity_file",
     "login",
@@ -39,12 +39,11 @@ const LOGIN: [&str; 12] = [
     "password_script",
     "snmp_version",
     "ssl",
+    "ssl_fingerprint",
     "ssl_insecure",
     "ssl_secure",
     "username",
 ];
-/// The CIB's placeholder for a secret value.
-const HIDDEN: &str = "lrm://";
 
 /// Two nodes whose fence devices control the same host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -188,7 +187,7 @@ fn target<'a>(device: &'a Device, node: &str) -> Option<(Endpoint<'a>, Vec<Optio
         cib_model::is_true(device.param("port_as_ip")) || matches!(argument, Some("ip" | "ipaddr"));
     let address = if plug_is_address { Some(plug.as_str()) } else { param(&["ip", "ipaddr"]) };
     let system = param(&["systems_uri", "systems-uri"]);
-    if [address, Some(plug.as_str()), system].contains(&Some(HIDDEN)) {
+    if [address, Some(plug.as_str()), system].contains(&Some(cib_model::STORED)) {
         return None;
     }
     let protocol = built_in_for_bmc(&device.agent);

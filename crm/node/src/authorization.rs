@@ -7,7 +7,7 @@ use cib_store::Requester;
 use cib_store::acl::{self, StatePart};
 use cib_xml::{Doc, Node};
 use crm_api::inquiry::{Call, Question};
-use crm_api::{Request, Response, exit};
+use crm_api::{Request, Response, exit, secret};
 use crm_attributes::{Change, Dampening, Update};
 use crm_procedures::Workloads;
 
@@ -122,7 +122,28 @@ pub(crate) fn authorize(
                 None => Allowed,
             }
         }
-        Request::KeepSecret(_) => Denied(denial(who, "change secrets: root is required")),
+        Request::KeepSecret(change) if password_owner(cib, change).is_some() => {
+            acls_if(is_restricted(cib, who))
+        }
+        Request::KeepSecret(_) => Denied(denial(who, "change this secret: root is required")),
+    }
+}
+
+/// If a change sets a password that could be written into the CIB instead, the element that would take it: the
+/// resource, or the section for a new one.
+fn password_owner<'a>(cib: &'a Doc, change: &secret::Change) -> Option<Node<'a>> {
+    let place = &change.place;
+    if change.value.is_none()
+        || !place.is_of_resource()
+        || !cib_model::is_password_name(place.parameter())
+    {
+        return None;
+    }
+
+    let section = cib_model::section(cib.root(), "resources")?;
+    match section.find_id(place.resource()) {
+        Some(resource) => cib_model::has_stored_passwords(resource).then_some(resource),
+        None => Some(section),
     }
 }
 
@@ -135,6 +156,19 @@ pub(crate) fn check_acls(
     request: &Request,
 ) -> Result<(), Response> {
     let may = |node: Option<&str>, part| acl::may_write_state(cib, who, node, part);
+    if let Request::KeepSecret(change) = request
+        && !workloads.is_unused_secret(cib, &change.place)
+        && let Some(owner) = password_owner(cib, change)
+    {
+        let access = acl::access(cib, who);
+        let is_new = owner.name() == "resources";
+        let may_write = |element: Node<'_>| access[element.id().index()] == acl::Access::Write;
+        if may_write(owner) && (is_new || owner.descendants().all(may_write)) {
+            return Ok(());
+        }
+        return Err(denial(who, "set this password: it requires write access to its resource"));
+    }
+
     let rules = workloads.access(cib, who);
     for access in &rules {
         access.check(request).map_err(|what| denial(who, what))?;

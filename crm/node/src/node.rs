@@ -619,6 +619,19 @@ impl Node {
         self.store.is_synced() && !self.awaits_names()
     }
 
+    /// The ids of all resources that may need their secrets. `None` if the CIB may be outdated, or may have been lost.
+    pub fn secret_owners(&self) -> Option<BTreeSet<String>> {
+        let resources = cib_model::identified_in_resources(self.cib().root());
+        let mut owners = BTreeSet::from_iter(resources.map(|(id, _)| id.to_owned()));
+        if owners.is_empty() || !self.view.quorate {
+            return None;
+        }
+
+        let recorded = crm_procedures::demands::secrets(self.setup.workloads, self.cib());
+        owners.extend(recorded.iter().map(|place| place.resource().to_owned()));
+        Some(owners)
+    }
+
     /// Whether the node has left the cluster in an emergency. It then ignores delivered messages.
     pub fn is_in_emergency(&self) -> bool {
         self.fatal_errors.is_emergency()

@@ -148,6 +148,7 @@ fn attempt(cib: &Doc, who: &Requester, operation: &Operation) -> Result<Doc, Sto
         validate: true,
         valid: false,
         check_features: true,
+        hides_passwords: true,
     };
     let mut copy = cib.clone();
     cib_store::apply(&mut copy, operation, &cx)?;

@@ -487,7 +487,9 @@ async fn params_with_secrets(
     let is_recurring = operation.interval_ms > 0;
     let awaits_writes = has_secrets && !is_recurring && operation.action != "stop";
     let read = async {
-        if awaits_writes {
+        if operation.agent.class == "stonith" {
+            secrets.filled_in_for_device(resource, params, worker).await
+        } else if awaits_writes {
             let secrets = secrets.clone();
             let fill = move || fill_in_secrets(&secrets, &resource, params);
             worker.answer(fill).await.flatten()

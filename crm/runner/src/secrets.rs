@@ -1,9 +1,10 @@
 //! Secrets on disk, and how agents receive them.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use common_fs::bounded;
@@ -11,6 +12,9 @@ use common_fs::durable::{self, Access, Staged};
 use crm_api::secret::{Change, FILE_MAX, MARK, Place, Secret, Versions};
 use crm_node::{SecretFiles, fill_in_secrets};
 
+use tracing::warn;
+
+use crate::FileWorker;
 use crate::used_secrets::UsedSecrets;
 
 /// The directory of all secrets.
@@ -19,6 +23,8 @@ pub struct Secrets {
     state_dir: Arc<Path>,
     directory: Arc<Path>,
     pub(crate) used: Option<UsedSecrets>,
+    /// The newest value of each secret that this daemon has read or was given, with its timestamp.
+    known: Arc<Mutex<BTreeMap<Place, (u64, Secret)>>>,
 }
 
 impl Secrets {
@@ -27,6 +33,7 @@ impl Secrets {
             state_dir: state_dir.into(),
             directory: state_dir.join("lrm/secrets").into(),
             used: None,
+            known: Arc::default(),
         }
     }
 
@@ -55,6 +62,77 @@ impl Secrets {
         read.await.unwrap_or_else(|error| Err(error.to_string()))
     }
 
+    /// As [`Secrets::filled_in`], for a fence device. A fence must not depend on the disk, so the values come from
+    /// memory. `worker` then repairs their files, if necessary.
+    pub async fn filled_in_for_device(
+        &self,
+        device: String,
+        mut params: Vec<(String, String)>,
+        worker: &FileWorker,
+    ) -> Result<Vec<(String, String)>, String> {
+        for (name, value) in params.iter_mut().filter(|(_, value)| value == MARK) {
+            let place = Place::new(&device, name)?;
+            let Some((_, secret)) = self.known().get(&place).cloned() else { continue };
+            secret.expose().clone_into(value);
+
+            // If the worker is busy, the next check of the device tries again.
+            let secrets = self.clone();
+            let _ = worker.send(move || secrets.repair(&place));
+        }
+        self.filled_in(device, params).await
+    }
+
+    fn known(&self) -> MutexGuard<'_, BTreeMap<Place, (u64, Secret)>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Writes a secret again if its files are missing, damaged or outdated.
+    fn repair(&self, place: &Place) {
+        let stored = self.read(place).ok();
+        let Some((at_ms, secret)) = self.known().get(place).cloned() else { return };
+        if stored.is_some_and(|(_, stored)| stored == secret) {
+            return;
+        }
+
+        let path = self.file_of(place);
+        match self.store(place, &secret, at_ms) {
+            Ok(()) => {
+                warn!("{} was missing, damaged or outdated, and has been repaired", path.display())
+            }
+            Err(error) => warn!("cannot repair {}: {error}; check the disk", path.display()),
+        }
+    }
+
+    /// Deletes the secrets of resources for which `is_needed` is false, and that have not been changed since `before_ms`.
+    /// Returns their places.
+    pub fn delete_unneeded(
+        &mut self,
+        before_ms: u64,
+        is_needed: impl Fn(&Place) -> bool,
+    ) -> Vec<Place> {
+        let names_in = |directory: &Path| {
+            let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+            Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()))
+        };
+
+        let mut deleted = Vec::new();
+        for resource in names_in(&self.directory) {
+            for parameter in names_in(&self.directory.join(&resource)) {
+                // The files with digests and versions have no valid names.
+                let Ok(place) = Place::new(&resource, &parameter) else { continue };
+                if is_needed(&place) || !self.read(&place).is_ok_and(|(at_ms, _)| at_ms < before_ms)
+                {
+                    continue;
+                }
+                match self.write(0, &Change { place: place.clone(), value: None }) {
+                    Ok(()) => deleted.push(place),
+                    Err(error) => warn!("{error}"),
+                }
+            }
+        }
+        deleted
+    }
+
     /// Pacemaker and earlier releases write no versions.
     fn versions(&self, place: &Place) -> Versions {
         let bytes = bounded::read(place.versions_file(&self.directory), FILE_MAX);
@@ -69,7 +147,7 @@ impl Secrets {
         }
 
         let mut versions = self.versions(place);
-        if let Ok((former_at_ms, former)) = self.read(place) {
+        if let Ok((former_at_ms, former)) = self.read_files(place) {
             versions.add(former.sign(), former_at_ms);
         }
         versions.add(secret.sign(), at_ms);
@@ -103,10 +181,8 @@ impl Secrets {
         }
         Ok(())
     }
-}
 
-impl SecretFiles for Secrets {
-    fn read(&self, place: &Place) -> Result<(u64, Secret), String> {
+    fn read_files(&self, place: &Place) -> Result<(u64, Secret), String> {
         // Remote nodes and standalone executors read secrets without claiming the directory.
         common_fs::format::STATE.check(&self.state_dir).map_err(|error| error.to_string())?;
         let (path, sign_path) = place.files(&self.directory);
@@ -140,11 +216,28 @@ impl SecretFiles for Secrets {
         let at_ms = since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
         Ok((at_ms, secret))
     }
+}
+
+impl SecretFiles for Secrets {
+    fn read(&self, place: &Place) -> Result<(u64, Secret), String> {
+        let found = self.read_files(place)?;
+        let mut known = self.known();
+        if known.get(place).is_none_or(|(at_ms, _)| *at_ms < found.0) {
+            known.insert(place.clone(), found.clone());
+        }
+        Ok(found)
+    }
 
     fn write(&mut self, at_ms: u64, change: &Change) -> Result<(), String> {
         let done = match &change.value {
-            Some(secret) => self.store(&change.place, secret, at_ms),
-            None => self.remove(&change.place),
+            Some(secret) => {
+                self.known().insert(change.place.clone(), (at_ms, secret.clone()));
+                self.store(&change.place, secret, at_ms)
+            }
+            None => {
+                self.known().remove(&change.place);
+                self.remove(&change.place)
+            }
         };
         let (path, _) = change.place.files(&self.directory);
         done.map_err(|error| format!("cannot store the secret {}: {error}", path.display()))

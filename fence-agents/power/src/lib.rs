@@ -16,7 +16,7 @@ mod settings;
 mod switching;
 mod termination;
 
-pub use cib_model::fence_obstacle::Obstacle;
+pub use cib_model::fence_obstacle::{DEVICE_ID, Obstacle, PIN};
 pub use limits::{Limit, Limits};
 pub use run::run;
 pub use settings::{ACTIONS, Password, SPECS};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use fence_agents_power::{Limits, Logout};
+use http::{Method, Uri};
 use serde_json::{Value, json};
-use ureq::http::Method;
 use zeroize::Zeroizing;
 
 use crate::error::{Condition, Error};
@@ -287,14 +287,14 @@ impl Client {
         let is_same_resource = path.trim_end_matches('/') == from.trim_end_matches('/');
         let is_name = host.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:[]".contains(c));
         let is_new = match &self.transport.host {
-            Some(known) => known == host && path != from,
+            Some(known) => *known == host && path != from,
             None => true,
         };
         if !is_same_resource || !is_name || !is_new {
             return Err(elsewhere);
         }
-        self.transport.host = Some(host.to_owned());
-        Ok(path.to_owned())
+        self.transport.host = Some(host);
+        Ok(path)
     }
 
     /// The path of a URI returned by the BMC, unless it refers to another host.
@@ -302,14 +302,15 @@ impl Client {
         let address = &self.transport.address;
         let path = match split_uri(uri) {
             Some((host, path)) => {
-                let is_own = address.eq_ignore_ascii_case(host)
+                let is_own = address.eq_ignore_ascii_case(&host)
                     || address.eq_ignore_ascii_case(&format!("{host}:443"));
                 if is_own { Some(path) } else { None }
             }
-            None => Some(uri).filter(|uri| uri.starts_with('/') && !uri.starts_with("//")),
+            None => {
+                Some(uri.to_owned()).filter(|uri| uri.starts_with('/') && !uri.starts_with("//"))
+            }
         };
-        path.map(str::to_owned)
-            .ok_or_else(|| Error::Elsewhere { address: address.clone(), to: uri.to_owned() })
+        path.ok_or_else(|| Error::Elsewhere { address: address.clone(), to: uri.to_owned() })
     }
 }
 
@@ -320,15 +321,19 @@ impl Drop for Client {
 }
 
 /// The host, with its port, and the path of an absolute HTTPS URI.
-fn split_uri(uri: &str) -> Option<(&str, &str)> {
-    let rest = uri.strip_prefix("https://")?;
-    Some(rest.split_at(rest.find('/').unwrap_or(rest.len())))
+fn split_uri(uri: &str) -> Option<(String, String)> {
+    let uri: Uri = uri.parse().ok()?;
+    if uri.scheme_str() != Some("https") {
+        return None;
+    }
+    Some((uri.authority()?.to_string(), uri.path_and_query()?.to_string()))
 }
 
 /// The path of a new session. Its URI may use another host name for the BMC, which is never contacted.
 fn session_path(answer: &HttpResponse) -> Option<String> {
     let body = answer.json().unwrap_or_default();
-    let uri = answer.header("Location").or(body["@odata.id"].as_str())?;
-    let rest = uri.strip_prefix("https://").unwrap_or(uri);
-    rest.find('/').map(|at| rest[at..].to_owned())
+    let text = answer.header("Location").or(body["@odata.id"].as_str())?;
+    // Some BMCs leave out the scheme.
+    let uri = text.parse::<Uri>().or_else(|_| format!("https://{text}").parse()).ok()?;
+    uri.path_and_query().map(ToString::to_string)
 }

@@ -43,10 +43,15 @@ pub(crate) enum Error {
     )]
     NoResponse { address: String, request: String, waited: Duration },
     #[error(
-        "the certificate of BMC {address} is not trusted ({reason}): install a certificate from a CA that \
-         this system trusts on the BMC, or set ssl_insecure=1"
+        "the certificate of BMC {address} is not trusted ({reason}): if the BMC shows the same fingerprint, run \
+         'systole stonith update {device} {pin}'"
     )]
-    Untrusted { address: String, reason: String },
+    Untrusted { address: String, reason: String, device: String, pin: String },
+    #[error(
+        "BMC {address} cannot prove that the certificate is its own ({reason}): give it an X.509 v3 certificate \
+         with at least 2048 bits, or remove ssl_fingerprint and set ssl_insecure=1"
+    )]
+    Unverifiable { address: String, reason: String },
     #[error(
         "TLS connection to BMC {address} failed: {reason}; check ipport. The built-in agent needs TLS 1.3, \
          or TLS 1.2 with ECDHE and either AES-GCM or ChaCha20; it has no CBC ciphers and no RSA key \

@@ -13,7 +13,7 @@
 //!   system is a host that can be reset;
 //! - the power-off is sent even if the BMC reports `Off`, and `power_wait` defaults to 2 s;
 //! - a busy BMC is retried, and a reboot that leaves the host off is not reported as a reboot;
-//! - a self-signed certificate is only accepted with `ssl_insecure`, even if this system trusts it;
+//! - a self-signed certificate is only accepted with `ssl_fingerprint` or `ssl_insecure`, even if this system trusts it;
 //! - `ssl_insecure=0` means that the certificate is verified;
 //! - a BMC without basic authentication gets a session, which is closed when the agent exits.
 //!
@@ -30,6 +30,7 @@ mod preference;
 mod response;
 mod source_address;
 mod system;
+mod tls;
 mod transport;
 
 use bmc::Bmc;

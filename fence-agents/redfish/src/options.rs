@@ -1,17 +1,20 @@
 //! Options with the names of `fence_redfish`.
 
 use fence_agents_options::{Agent, RawOptions, Spec, join};
+use fence_agents_power::{DEVICE_ID, PIN};
+
+use crate::tls::Trust;
 
 pub(crate) const AGENT: Agent = Agent {
     short: "Fence agent for Redfish",
     long: "Controls a host's power through its BMC, using Redfish over HTTPS. Succeeds only after the BMC \
         reports the requested power state.",
-    specs: &join::<30>(&fence_agents_power::SPECS, &AGENT_OPTIONS),
+    specs: &join::<32>(&fence_agents_power::SPECS, &AGENT_OPTIONS),
     actions: fence_agents_power::ACTIONS,
 };
 
 /// The options that only this agent has.
-const AGENT_OPTIONS: [Spec; 10] = [
+const AGENT_OPTIONS: [Spec; 12] = [
     Spec::integer("ipport", "port", "TCP port of the BMC").short('u').by_default("443"),
     Spec::text("plug", "system", "System to fence if the BMC manages several: the last segment of its URI. With port_as_ip, the \
          BMC's address").short('n')
@@ -23,7 +26,10 @@ const AGENT_OPTIONS: [Spec; 10] = [
     .formerly("systems-uri"),
     Spec::switch("ssl", "Use HTTPS (always enabled)").short('z').by_default("1"),
     Spec::switch("ssl_secure", "Verify the BMC's certificate: the default, unless ssl_insecure is set"),
-    Spec::switch("ssl_insecure", "Accept any certificate, such as the self-signed one of a new BMC"),
+    Spec::switch("ssl_insecure", "Accept any certificate, unless ssl_fingerprint is set"),
+    Spec::text(PIN, "sha256", "Accept only the certificate with this SHA-256 fingerprint, such as the self-signed one of \
+         a new BMC"),
+    Spec::text(DEVICE_ID, "name", "Name of the fence device, for messages; the cluster sets it"),
     Spec::seconds("shell_timeout", "Request timeout; 0 disables it").by_default("10"),
     Spec::text("gnutlscli_path", "path", "Ignored: no external tool is used"),
 ];
@@ -35,8 +41,9 @@ pub(crate) struct Options {
     pub(crate) ip: String,
     pub(crate) port: u16,
     pub(crate) username: String,
-    /// Whether any certificate is accepted.
-    pub(crate) insecure: bool,
+    pub(crate) trust: Trust,
+    /// The id of the fence device, or a placeholder.
+    pub(crate) device: String,
     /// The Redfish service root.
     pub(crate) root: String,
     /// The system, if it is configured.
@@ -73,13 +80,21 @@ impl Options {
                 (ip, port.parse().map_err(|_| format!("ipport={port} is not a valid port"))?)
             }
         };
+        let trust = match text(PIN) {
+            Some(pin) => Trust::Pinned(pin.parse().map_err(|()| {
+                format!("{PIN} must be a SHA-256 fingerprint, with 64 hexadecimal digits")
+            })?),
+            None if given.is_on("ssl_insecure") => Trust::Any,
+            None => Trust::Authorities,
+        };
         let plug = text("plug").filter(|_| !has_address);
         let node = text("nodename");
         Ok(Options {
             ip: ip.to_owned(),
             port,
             username: username.to_owned(),
-            insecure: given.is_on("ssl_insecure"),
+            trust,
+            device: text(DEVICE_ID).unwrap_or("DEVICE").to_owned(),
             root: path("redfish_uri")?.unwrap_or_default(),
             system: path("systems_uri")?,
             plug: plug.map(str::to_owned),
@@ -128,7 +143,11 @@ mod tests {
         for (text, insecure) in
             [("", false), ("ssl_insecure=0", false), ("ssl_secure=1\nssl_insecure=1", true)]
         {
-            assert_eq!(read(&format!("{LOGIN}{text}")).unwrap().insecure, insecure, "{text}");
+            assert_eq!(
+                read(&format!("{LOGIN}{text}")).unwrap().trust == Trust::Any,
+                insecure,
+                "{text}"
+            );
         }
     }
 

@@ -2,16 +2,14 @@
 
 use std::io::ErrorKind;
 use std::net::IpAddr;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use fence_agents_power::Limits;
+use fence_agents_power::{Limits, PIN};
 use rustls::CertificateError;
 use serde_json::Value;
 use ureq::http::{Method, Request, Response};
-use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
 use ureq::unversioned::resolver::DefaultResolver;
-use ureq::unversioned::transport::{Connector, RustlsConnector, TcpConnector};
+use ureq::unversioned::transport::{Connector, TcpConnector};
 use ureq::{Agent, Body, Timeout};
 use zeroize::Zeroizing;
 
@@ -19,18 +17,13 @@ use crate::error::Error;
 use crate::options::Options;
 use crate::response::{HttpResponse, RESPONSE_BYTES_MAX};
 use crate::source_address::BindingConnector;
+use crate::tls::{Rejected, TlsConnector};
 
 /// Connect timeout when run by a cluster, so that a dead BMC does not delay the next fencing level for the
 /// cluster's whole timeout.
 const CONNECT_UNDER_CLUSTER: Duration = Duration::from_secs(15);
 /// Timeout for the logout, which does not affect the result.
 const LOGOUT_TIME: Duration = Duration::from_secs(3);
-/// CA bundle locations of common distributions.
-const TRUSTED: [&str; 3] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-];
 
 /// The name and value of the header that authenticates a request.
 pub(crate) type Credential = (&'static str, Zeroizing<String>);
@@ -42,22 +35,17 @@ pub(crate) struct Transport {
     pub(crate) address: String,
     /// The header `Host`, if the BMC wants to be called by another name.
     pub(crate) host: Option<String>,
+    /// The id of the fence device, for remedies.
+    device: String,
 }
 
 impl Transport {
     pub(crate) fn new(options: &Options, limits: Limits) -> Transport {
-        let mut tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(common_tls::provider())
-            .disable_verification(options.insecure);
-        if !options.insecure {
-            tls = tls.root_certs(RootCerts::new_with_certs(&trusted()));
-        }
         let connect = limits.login.time(Some(CONNECT_UNDER_CLUSTER));
         let request = limits.request.time(None);
         let whole = connect.zip(request).map(|(connect, request)| connect + request);
         let answer = if whole.is_none() { request } else { None };
         let config = Agent::config_builder()
-            .tls_config(tls.build())
             .https_only(true)
             // BMCs are on the local network, so ignore proxy environment variables.
             .proxy(None)
@@ -72,14 +60,19 @@ impl Transport {
 
         let connector = BindingConnector { source_for: common_net::source_for }
             .chain(TcpConnector::default())
-            .chain(RustlsConnector::default());
+            .chain(TlsConnector::new(options.trust));
         let agent = Agent::with_parts(config, connector, DefaultResolver::default());
 
         let ip = match options.ip.parse() {
             Ok(IpAddr::V6(ip)) => format!("[{ip}]"),
             _ => options.ip.clone(),
         };
-        Transport { agent, address: format!("{ip}:{}", options.port), host: None }
+        Transport {
+            agent,
+            address: format!("{ip}:{}", options.port),
+            host: None,
+            device: options.device.clone(),
+        }
     }
 
     pub(crate) fn exchange(
@@ -147,8 +140,8 @@ impl Transport {
             ureq::Error::Io(error) => {
                 let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
                 match (tls, error.kind()) {
-                    (Some(rustls::Error::InvalidCertificate(reason)), _) => {
-                        Error::Untrusted { address, reason: describe_certificate_error(reason) }
+                    (Some(rustls::Error::InvalidCertificate(error)), _) => {
+                        self.explain_certificate(error)
                     }
                     (Some(tls), _) => Error::Tls { address, reason: tls.to_string() },
                     (
@@ -163,39 +156,20 @@ impl Transport {
             error => Error::Invalid { request, reason: error.to_string() },
         }
     }
-}
 
-/// Why a certificate is not trusted.
-fn describe_certificate_error(error: &CertificateError) -> String {
-    let reason = match error {
-        CertificateError::UnknownIssuer => "unknown issuer",
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            "issued for a different address"
+    fn explain_certificate(&self, error: &CertificateError) -> Error {
+        let address = self.address.clone();
+        if let CertificateError::Other(other) = error
+            && let Some(Rejected { reason, fingerprint }) = other.0.downcast_ref()
+        {
+            let pin = format!("{PIN}={fingerprint}");
+            return Error::Untrusted {
+                address,
+                reason: reason.clone(),
+                device: self.device.clone(),
+                pin,
+            };
         }
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "certificate has expired"
-        }
-        // The library has no variant for this case, although most BMCs ship such a certificate.
-        CertificateError::Other(other) if other.to_string().contains("CaUsedAsEndEntity") => {
-            "self-signed certificate"
-        }
-        other => return other.to_string(),
-    };
-    reason.to_owned()
-}
-
-/// The certificates that this system trusts.
-fn trusted() -> Vec<Certificate<'static>> {
-    let own = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
-    let known = TRUSTED.iter().map(PathBuf::from);
-    let text = own
-        .into_iter()
-        .chain(known)
-        .find_map(|path| common_fs::bounded::read(path, common_fs::SETTINGS_MAX).ok());
-    let items: Vec<_> = parse_pem(&text.unwrap_or_default()).flatten().collect();
-    let certificate = |item| match item {
-        PemItem::Certificate(certificate) => Some(certificate),
-        _ => None,
-    };
-    items.into_iter().filter_map(certificate).collect()
+        Error::Unverifiable { address, reason: error.to_string() }
+    }
 }

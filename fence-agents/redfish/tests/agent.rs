@@ -134,8 +134,16 @@ fn a_certificate_is_verified_unless_that_is_switched_off() {
         run(&input, "/etc/ssl/certs/ca-certificates.crt")
     };
     let (code, _, err) = asked("");
-    assert!(code == 1 && err.contains("unknown issuer") && err.contains("ssl_insecure=1"), "{err}");
+    assert!(code == 1 && err.contains("unknown issuer"), "{err}");
+    let pin = err.split([' ', '\'']).find(|word| word.starts_with("ssl_fingerprint=")).expect(&err);
+
+    // A pin outranks ssl_insecure.
+    let (code, _, changed) =
+        asked(&format!("device_id=bmc\nssl_insecure=1\nssl_fingerprint={}", "0".repeat(64)));
+    assert!(code == 1 && changed.contains("has changed"), "{changed}");
+    assert!(changed.contains(&format!("'systole stonith update bmc {pin}'")), "{changed}");
     assert_eq!(bmc.state().requests, 0, "it has not got the password");
+    assert_eq!(asked(pin).0, 0);
     assert_eq!(asked("ssl_insecure=1").0, 0);
 }
 

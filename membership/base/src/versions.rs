@@ -35,6 +35,8 @@ macro_rules! features {
 features! {
     /// A node that keeps being paused does not say so, and is evicted at each pause.
     STARVED_NODES since 18;
+    /// A change by a user whom ACLs restrict is made on the real CIB, so one that repeats a hidden password is refused.
+    HIDDEN_PASSWORDS since 18;
 }
 
 /// An inclusive range of supported protocol versions.

@@ -54,6 +54,7 @@ mod pairs;
 mod parameters;
 mod partial_faults;
 mod passing_conditions;
+mod passwords;
 mod patience;
 mod peers;
 mod postgresql;

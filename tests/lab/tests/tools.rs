@@ -106,7 +106,10 @@ fn secrets_are_kept_beside_the_cib_and_reach_agents() {
     tools.says("cibsecret get r passwd", &["from-input"]);
 
     // The fence agent gets its secret, for monitors and for fencing.
-    tools.ok("node1", "cibsecret stash fence-node3 password");
+    tools.ok(
+        "node1",
+        "cibsecret unstash fence-node3 password && cibsecret stash fence-node3 password",
+    );
     cluster.settle();
     cluster.must("node1", "resource refresh fence-node3");
     cluster.settle();

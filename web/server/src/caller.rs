@@ -131,6 +131,7 @@ impl Writer {
             let mut expected = Vec::new();
             let mut changed = transaction.apply(cluster, &mut |cluster, cib| {
                 let mut after = plan(cluster, cib)?;
+                admin_ops::shared::passwords::keep_stored(cib, &mut after);
                 expected = admin_ops::recovery::expected_data::describe(cib, &after);
                 left_alone = if resets_agent_state {
                     agent_state::keep_volumes(cib, &mut after)

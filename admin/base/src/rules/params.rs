@@ -134,6 +134,7 @@ fn invalid_parameters(
         // `trace_ra` and similar parameters are read by the shell library of the OCF agents.
         let may_be_unlisted = (is_fencing && is_for_fencer(name))
             || is_container_secret(agent, name)
+            || name == cib_model::STORED_REVISION
             || known.is_empty()
             || name.starts_with("trace_");
         if may_be_unlisted {

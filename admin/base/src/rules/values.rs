@@ -33,7 +33,7 @@ pub(super) fn masked_secrets(input: &Input<'_>) -> Vec<Finding> {
         if element.name() == "nvpair" {
             let name = element.attr("name").unwrap_or_default();
             let value = element.attr("value").unwrap_or_default();
-            if redaction::has_placeholder(name, value) {
+            if redaction::has_placeholder(name, value) && !is_hidden_by_acls(owner_of(element)) {
                 found.push(masked(
                     name,
                     if value == HIDDEN { "is" } else { "contains" },
@@ -51,6 +51,12 @@ pub(super) fn masked_secrets(input: &Input<'_>) -> Vec<Finding> {
         }
     }
     found
+}
+
+/// Whether the daemon has masked the passwords of a resource for this user. It then masks its digests too.
+fn is_hidden_by_acls(resource: Node<'_>) -> bool {
+    let histories = resource.doc().elements_with_id(resource.attr("id").unwrap_or_default());
+    histories.flat_map(Node::children).any(|operation| operation.attr("op-digest") == Some(HIDDEN))
 }
 
 /// Names and values with characters that are probably not intended.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cib_xml::{Doc, Node};
+use common_text::command;
 use crm_api::secret::{MARK, Place};
 
 use crate::configure::resource;
@@ -25,4 +26,27 @@ pub fn secrets_with_revisions(cib: &Doc) -> BTreeSet<Place> {
     places.insert(Place::of_witness());
     places.extend(crm_procedures::demands::secrets(workloads_list::ALL, cib));
     places
+}
+
+/// A warning for each secret that a change begins to refer to, and that this node does not have. Only root can tell.
+pub fn lacking(before: &Doc, after: &Doc) -> Vec<String> {
+    if admin_base::secrets::names().is_err() {
+        return Vec::new();
+    }
+
+    let known = secrets_in(before);
+    let mut new = secrets_in(after);
+    new.retain(|place| !known.contains(place) && !admin_base::secrets::exists(place));
+    new.iter()
+        .map(|place| {
+            format!("the secret {place} is not on this node; {}", remedy_for_lacking(place))
+        })
+        .collect()
+}
+
+/// What to do about a secret that a resource needs, and that no node has.
+pub fn remedy_for_lacking(place: &Place) -> String {
+    let set = command!("systole secret set {} {}", place.resource(), place.parameter());
+    let cleanup = command!("systole resource cleanup {}", place.resource());
+    format!("the resource fails until you run {set} and {cleanup}")
 }

@@ -1,12 +1,13 @@
 //! The backup file of a cluster, and the configuration that results from restoring it.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use admin_base::agent_state::owned;
 use admin_base::dates::Date;
 use admin_base::{complexity, exit};
 use anyhow::Context;
-use cib_model::section;
+use cib_model::{STORED, is_password_name, redaction, section};
 use cib_xml::{Doc, Node, NodeId, Style};
 use crm_api::Info;
 use crm_procedures::claims::Claims;
@@ -177,6 +178,31 @@ impl Backup {
         ))
     }
 
+    /// Says which keys and passwords the backup has, and which it lacks.
+    pub fn describe_secrets(&self) -> String {
+        if self.private.is_some() {
+            return "It includes the keys and secrets: store it like a root password.".to_owned();
+        }
+        let Ok(cib) = Doc::parse(&self.cib) else { return String::new() };
+
+        let mut text = "Keys and stored secrets are not included; see --with-secrets.".to_owned();
+        let stored = secrets_in(&cib);
+        let owners = BTreeSet::from_iter(stored.iter().map(|place| place.resource()));
+        if !owners.is_empty() {
+            let owners = Vec::from_iter(owners).join(", ");
+            text += &format!(" If all nodes are lost, you must set the secrets of {owners} again.");
+        }
+
+        let owners = with_passwords(&cib);
+        if !owners.is_empty() {
+            let owners = Vec::from_iter(owners).join(", ");
+            text += &format!(
+                " It does contain the passwords that are in the CIB, of {owners}: keep it private."
+            );
+        }
+        text
+    }
+
     /// Warnings about the parts that an unprivileged process cannot restore.
     pub fn needs_root(&self) -> Vec<String> {
         let has_secrets = Doc::parse(&self.cib).is_ok_and(|cib| !secrets_in(&cib).is_empty());
@@ -192,6 +218,28 @@ impl Backup {
             })
             .collect()
     }
+}
+
+/// The resources and other entries of a configuration that contain a password.
+fn with_passwords(cib: &Doc) -> BTreeSet<&str> {
+    let mut owners = BTreeSet::new();
+    for element in cib.root().descendants() {
+        let name = element.attr("name").filter(|name| is_password_name(name)).unwrap_or_default();
+        let has_password = element.attrs().any(|(attribute, value)| {
+            let name = if attribute == "value" { name } else { "" };
+            !value.is_empty() && value != STORED && redaction::value(name, value) != value
+        });
+        if !has_password {
+            continue;
+        }
+
+        let is_part =
+            |node: &Node<'_>| node.name() == "nvpair" || node.name().ends_with("_attributes");
+        let mut upwards = std::iter::successors(Some(element), |node| node.parent());
+        let owner = upwards.find(|node| !is_part(node) && node.attr("id").is_some());
+        owners.insert(owner.and_then(|owner| owner.attr("id")).unwrap_or("the defaults"));
+    }
+    owners
 }
 
 /// Takes the revisions of applications from a backup. Those of other applications stay, because they tell which

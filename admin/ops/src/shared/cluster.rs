@@ -5,6 +5,7 @@
 
 mod file;
 mod roles;
+mod stashing;
 
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub struct Cluster {
     source: Source,
     /// If set, write requests are rejected with this reason.
     frozen: Option<&'static str>,
+    /// See [`Cluster::take_warnings`].
+    warnings: Vec<String>,
 }
 
 enum Source {
@@ -45,12 +48,12 @@ enum Source {
 
 impl Cluster {
     pub fn over(client: Client) -> Cluster {
-        Cluster { source: Source::Daemon(client), frozen: None }
+        Cluster { source: Source::Daemon(client), frozen: None, warnings: Vec::new() }
     }
 
     /// Uses a CIB file. Requests that need a running cluster are rejected.
     pub fn in_file(file: FileCib) -> Cluster {
-        Cluster { source: Source::File(Box::new(file)), frozen: None }
+        Cluster { source: Source::File(Box::new(file)), frozen: None, warnings: Vec::new() }
     }
 
     /// Whether this is a running cluster.
@@ -120,11 +123,19 @@ impl Cluster {
     }
 
     /// Writes to the CIB without any check. Operators' changes use a
-    /// [`Transaction`](crate::writing::transaction::Transaction) instead.
+    /// [`Transaction`](crate::writing::transaction::Transaction) instead. The passwords that it sets go to the
+    /// [secret store](crate::shared::passwords).
     ///
     /// # Errors
     /// As [`Cluster::ask`].
-    pub fn write(&mut self, operation: Operation) -> anyhow::Result<()> {
+    pub fn write(&mut self, mut operation: Operation) -> anyhow::Result<()> {
+        if self.is_live() && super::passwords::are_named_in(&mut operation) {
+            return self.write_stashing(operation);
+        }
+        self.write_as_is(operation)
+    }
+
+    fn write_as_is(&mut self, operation: Operation) -> anyhow::Result<()> {
         if matches!(&operation, Operation::Transaction(steps) if steps.is_empty()) {
             return Ok(());
         }

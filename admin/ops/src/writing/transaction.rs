@@ -241,6 +241,7 @@ impl Transaction {
             }
             Ok(operation)
         })?;
+        prediction.warnings.extend(cluster.take_warnings());
         Ok(prediction)
     }
 

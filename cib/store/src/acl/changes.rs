@@ -130,7 +130,7 @@ impl Comparison<'_> {
     }
 }
 
-fn identity(element: Node<'_>) -> (&str, Option<&str>) {
+pub(super) fn identity(element: Node<'_>) -> (&str, Option<&str>) {
     (element.name(), element.attr("id"))
 }
 

@@ -26,7 +26,7 @@ impl Limits {
     pub(super) fn of(doc: &Doc, cx: &super::Context<'_>) -> Limits {
         let budget = acl::required(cx.who).then(|| Budget::new(VISITS_MAX));
         let is_exempt = acl::scope(doc, cx.who) == acl::Scope::Administrator;
-        let guard = if is_exempt { None } else { acl::guard(doc, cx.who) };
+        let guard = if is_exempt { None } else { acl::guard(doc, cx.who, cx.hides_passwords) };
         Limits { guard, budget }
     }
 

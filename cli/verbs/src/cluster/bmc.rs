@@ -4,19 +4,17 @@ use admin_base::devices::TestFailure;
 use cib_model::fence_obstacle::Obstacle;
 
 use super::fence_devices::Device;
-use crate::apply::prompt_yes_no;
+use crate::pinning;
 
 /// In place of an agent's name.
 pub(super) const AUTO: &str = "auto";
 const IPMI: &str = "fence_systole_ipmi";
 const REDFISH: &str = "fence_systole_redfish";
-const ANY_CERTIFICATE: &str = "ssl_insecure=1";
 
-/// Returns the device with the agent that works. `may_trust` is asked about a certificate that is not trusted.
+/// Returns the device with the agent that works.
 pub(super) fn detect(
     device: &Device,
     test: impl Fn(&Device) -> Result<(), TestFailure>,
-    may_trust: impl FnOnce(&str) -> bool,
 ) -> Result<Device, TestFailure> {
     // A parameter of one protocol would be an error with the other.
     let mut ipmi = device.with_agent(IPMI);
@@ -27,17 +25,8 @@ pub(super) fn detect(
         Err(failure) => failure.reason,
     };
 
-    let mut redfish = device.with_agent(REDFISH);
-    let mut result = test(&redfish);
-    if let Err(TestFailure { reason, obstacle: Some(Obstacle::UntrustedCertificate) }) = &result
-        && may_trust(reason)
-    {
-        redfish.parameters.push(ANY_CERTIFICATE.to_owned());
-        result = test(&redfish);
-    }
-
-    match result {
-        Ok(()) => Ok(redfish),
+    match test_pinning(&device.with_agent(REDFISH), test) {
+        Ok(redfish) => Ok(redfish),
         Err(failure) if failure.obstacle == Some(Obstacle::RejectedLogin) => Err(failure),
         Err(TestFailure { reason, obstacle }) => Err(TestFailure {
             reason: format!("neither protocol works.\n  {of_ipmi}\n  {reason}"),
@@ -46,12 +35,17 @@ pub(super) fn detect(
     }
 }
 
-pub(super) fn ask_for_trust(reason: &str) -> bool {
-    let question = format!(
-        "{reason}\nNew BMCs have self-signed certificates. If any certificate is accepted, whoever can intercept that \
-         network can learn the password. Accept any?"
-    );
-    prompt_yes_no(&question).unwrap_or(false)
+/// Tests a device. If its BMC has a certificate that no CA vouches for, returns it with that certificate pinned.
+pub(super) fn test_pinning(
+    device: &Device,
+    test: impl Fn(&Device) -> Result<(), TestFailure>,
+) -> Result<Device, TestFailure> {
+    let Err(failure) = test(device) else { return Ok(device.clone()) };
+    let Some(pin) = pinning::first_pin(&device.parameters, &failure) else { return Err(failure) };
+
+    let mut pinned = device.clone();
+    pinned.parameters.push(pin);
+    test(&pinned).map(|()| pinned)
 }
 
 #[cfg(test)]
@@ -60,20 +54,25 @@ mod tests {
 
     use super::*;
 
-    /// The agent and parameters that are chosen, and the agents that were tried.
-    fn outcome(ipmi: Option<Option<Obstacle>>, trusts: bool) -> (Option<String>, usize) {
+    fn pin() -> String {
+        format!("ssl_fingerprint={}", ["AB"; 32].join(":"))
+    }
+
+    /// The agent and parameters that are chosen, and the number of tests.
+    fn outcome(device: &str, ipmi: Option<Option<Obstacle>>) -> (Option<String>, usize) {
         let tried = RefCell::new(0);
         let test = |device: &Device| {
             *tried.borrow_mut() += 1;
             let obstacle = match device.agent.as_str() {
                 IPMI => ipmi,
-                _ if device.parameters.iter().any(|word| word == ANY_CERTIFICATE) => None,
+                _ if device.parameters.contains(&pin()) => None,
                 _ => Some(Some(Obstacle::UntrustedCertificate)),
             };
-            obstacle.map_or(Ok(()), |obstacle| Err(TestFailure { reason: String::new(), obstacle }))
+            let reason = format!("run 'systole stonith update fence-a {}'", pin());
+            obstacle.map_or(Ok(()), |obstacle| Err(TestFailure { reason, obstacle }))
         };
 
-        let found = detect(&"a ip=b".parse().unwrap(), test, |_| trusts).ok();
+        let found = detect(&device.parse().unwrap(), test).ok();
         (
             found.map(|device| format!("{} {}", device.agent, device.parameters.join(" "))),
             tried.into_inner(),
@@ -81,13 +80,14 @@ mod tests {
     }
 
     #[test]
-    fn the_protocol_that_works_is_chosen_and_a_certificate_needs_consent() {
-        assert_eq!(outcome(None, false), (Some("fence_systole_ipmi ip=b".into()), 1));
+    fn the_protocol_that_works_is_chosen_and_a_new_certificate_is_pinned() {
+        assert_eq!(outcome("a ip=b", None), (Some("fence_systole_ipmi ip=b".into()), 1));
         assert_eq!(
-            outcome(Some(None), true),
-            (Some("fence_systole_redfish ip=b ssl_insecure=1".into()), 3)
+            outcome("a ip=b", Some(None)),
+            (Some(format!("fence_systole_redfish ip=b {}", pin())), 3)
         );
-        assert_eq!(outcome(Some(None), false), (None, 2));
-        assert_eq!(outcome(Some(Some(Obstacle::RejectedLogin)), true), (None, 1));
+        assert_eq!(outcome("a ip=b ssl_fingerprint=00", Some(None)), (None, 2));
+        assert_eq!(outcome("a ip=b ssl_secure=1", Some(None)), (None, 2));
+        assert_eq!(outcome("a ip=b", Some(Some(Obstacle::RejectedLogin))), (None, 1));
     }
 }

@@ -1,6 +1,6 @@
 //! The quorum device: a witness that votes for one partition of a split cluster.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use admin_base::qdevice;
 use admin_base::rules::hint;
@@ -15,6 +15,10 @@ use super::conf::{change_cluster, change_file};
 use super::witness;
 use crate::print_json;
 use crate::session::Session;
+
+/// Where a node has its certificate for a witness that Corosync's tools have set up.
+const NODE_CERTIFICATES: [&str; 2] =
+    ["/etc/corosync/qdevice/net/nssdb/cert9.db", "/etc/corosync/qdevice/net/cert.pem"];
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
@@ -64,6 +68,8 @@ impl Verb {
 pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
     match verb {
         Verb::Add(Options { words, .. }) => {
+            let has_certificate = NODE_CERTIFICATES.iter().any(|path| Path::new(path).exists());
+            let words = &with_default_tls(words, has_certificate);
             change_cluster(session, |text, old| added(text, old, words))
         }
         Verb::Update(Options { words, .. }) => {
@@ -79,6 +85,16 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
         }
         Verb::Status => status(session),
     }
+}
+
+/// With Corosync's default, `tls=on`, any host that offers no TLS could pose as the witness.
+fn with_default_tls(words: &[String], has_certificate: bool) -> Vec<String> {
+    let mut words = words.to_vec();
+    if has_certificate && !words.iter().any(|word| word.starts_with("tls=")) {
+        let before_heuristics = words.iter().position(|word| word == "heuristics");
+        words.insert(before_heuristics.unwrap_or(words.len()), "tls=required".to_owned());
+    }
+    words
 }
 
 fn added(text: &str, config: &Config, words: &[String]) -> anyhow::Result<String> {
@@ -181,6 +197,20 @@ mod tests {
 
     fn words(text: &str) -> Vec<String> {
         text.split(' ').map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn a_node_with_a_certificate_requires_tls_unless_told_otherwise() {
+        let words = |text: &str, has_certificate| {
+            let given = Vec::from_iter(text.split(' ').map(str::to_owned));
+            with_default_tls(&given, has_certificate).join(" ")
+        };
+        assert_eq!(
+            words("host=w heuristics mode=on", true),
+            "host=w tls=required heuristics mode=on"
+        );
+        assert_eq!(words("host=w tls=off", true), "host=w tls=off");
+        assert_eq!(words("host=w", false), "host=w");
     }
 
     #[test]

@@ -7,37 +7,36 @@
 //! same BMC or plug, and an answer that could identify a node is never the default for the next node.
 
 use std::collections::BTreeMap;
-use std::io::BufRead;
-use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::slice;
 use std::str::FromStr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use admin_base::dates::Date;
 use admin_base::devices::TestFailure;
 use admin_base::input::read_file;
 use admin_base::rules::{Change, Surroundings, Topic, Unasked, Writer};
+use admin_ops::configure::object;
 use admin_ops::configure::resource::find;
 use admin_ops::shared::agents::named;
-use admin_ops::shared::edit;
+use admin_ops::shared::{edit, passwords};
 use admin_ops::writing::preview;
 use anyhow::{Context, anyhow, ensure};
-use cib_model::fence_obstacle::Obstacle;
+use cib_model::fence_obstacle::{Obstacle, PIN, offered_pin};
 use cib_model::{AgentMetadata, SUPPLIED_FENCE_PARAMETERS, is_secret_name};
 use cib_store::Operation;
 use cib_xml::{Doc, Style};
 use crm_api::{Request, Response};
-use crm_fencer::{BmcAddresses, Configuration};
-use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, tcgetattr, tcsetattr};
+use crm_fencer::BmcAddresses;
 
 use super::bmc;
 use super::shared_disks::Method;
 use crate::session::Session;
-use crate::stonith;
+use crate::{pinning, stonith};
 
 /// Timeout for a device test.
 const DEVICE_TEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Members need this long at most to start checking a device that has changed.
+const RECHECK_TIME: Duration = Duration::from_secs(30);
 /// Parameters that most devices need, even if the agent does not mark them as required.
 const COMMON_PARAMETERS: [&str; 3] = ["ip", "username", "password"];
 /// Answers that are often the same for all nodes. Any other answer may identify the node: reusing it would
@@ -60,8 +59,6 @@ const SHARED_PARAMETERS: [&str; 14] = [
     "power_timeout",
     "power_wait",
 ];
-/// Ctrl-C.
-const INTERRUPT: u8 = 3;
 /// The answer that skips a device or any further parameters.
 const NONE: &str = "none";
 
@@ -100,11 +97,11 @@ impl FromStr for Device {
     }
 }
 
-/// Splits a device's definition into words, as a shell would.
+/// Splits a device's definition into words, as a shell would, but keeps backslashes, as in `DOMAIN\user`.
 ///
 /// The errors do not include the text: if its quoting is wrong, the end of a password cannot be found to redact it.
 fn split(text: &str) -> anyhow::Result<Vec<String>> {
-    let mut script = common_text::words::script(text, common_text::words::Dialect::Shell);
+    let mut script = common_text::words::script(text, common_text::words::Dialect::Verbatim);
     ensure!(
         script.is_complete,
         "a quotation mark is missing; put a value that contains one into the other kind"
@@ -143,7 +140,7 @@ impl Source {
 
         let mut devices = Vec::new();
         for (number, line) in (1..).zip(text.lines()) {
-            if !line.trim().is_empty() && !line.starts_with('#') {
+            if !line.trim().is_empty() && !line.trim_start().starts_with('#') {
                 devices.push(line.parse().with_context(|| format!("{}: line {number}", what()))?);
             }
         }
@@ -167,7 +164,8 @@ impl Device {
 
     /// Whether the cluster has the device with these parameters.
     pub(super) fn is_in(&self, cib: &Doc) -> anyhow::Result<bool> {
-        let after = preview::after(cib, &creation(slice::from_ref(self))?)?;
+        let operation = passwords::without_stored(cib, creation(slice::from_ref(self))?);
+        let after = preview::after(cib, &operation)?;
         let text = |cib: &Doc| find(cib, &self.id()).ok().map(|known| known.to_xml(Style::Compact));
         Ok(text(&after) == text(cib))
     }
@@ -178,18 +176,9 @@ impl Device {
 
     /// Tests the device from this host. The configuration is built in memory, so no cluster is needed.
     fn test(&self) -> Result<(), TestFailure> {
-        let configured = || -> anyhow::Result<Configuration> {
-            let empty = Doc::parse("<cib><configuration><resources/></configuration></cib>")?;
-            let cib = preview::after(&empty, &creation(slice::from_ref(self))?)?;
-            Ok(Configuration::from(cib_model::fencing(cib.root(), Date::now().time())))
-        };
-
-        let configuration = configured().map_err(|error| format!("{error:#}"))?;
-        let device = configuration
-            .devices
-            .get(&self.id())
-            .ok_or("the resource is not a fence device".to_owned())?;
-        admin_base::devices::test(device, DEVICE_TEST_TIMEOUT)
+        let element = stonith::device(&self.id(), &self.agent, self.words())
+            .map_err(|error| format!("{error:#}"))?;
+        pinning::test(&element, DEVICE_TEST_TIMEOUT)
     }
 
     /// Tests the device, and finds its agent if none was given.
@@ -197,26 +186,22 @@ impl Device {
     /// A node never fences itself, and often cannot reach its own BMC. So the device of `local_node` may fail the
     /// test, unless it rejects the login. If its agent is unknown, it gets the agent and the protocol settings of a BMC
     /// among `others`, the devices that have been resolved before.
-    fn resolved(
-        &self,
-        local_node: &str,
-        others: &[Device],
-        may_ask: bool,
-    ) -> anyhow::Result<Device> {
+    fn resolved(&self, local_node: &str, others: &[Device]) -> anyhow::Result<Device> {
         let needs_agent = self.agent == bmc::AUTO;
         let result = if needs_agent {
-            // The operator is not asked again after accepting an unverified certificate for another BMC.
-            let has_trusted_another = others
-                .iter()
-                .any(|other| other.parameters.iter().any(|word| word == "ssl_insecure=1"));
-            bmc::detect(self, Device::test, |reason| {
-                may_ask && (has_trusted_another || bmc::ask_for_trust(reason))
-            })
+            bmc::detect(self, Device::test)
         } else {
-            self.test().map(|()| self.clone())
+            bmc::test_pinning(self, Device::test)
         };
         let failure = match result {
-            Ok(device) => return Ok(device),
+            Ok(device) => {
+                let mut added =
+                    device.parameters.iter().filter(|word| !self.parameters.contains(word));
+                if let Some(pin) = added.find(|word| word.starts_with(PIN)) {
+                    pinning::report(&device.id(), pin);
+                }
+                return Ok(device);
+            }
             Err(failure) => failure,
         };
 
@@ -255,11 +240,7 @@ impl Device {
 
 /// Tests the BMCs among the devices, and finds their agents. Unlike other devices, a BMC can be tested before the
 /// cluster exists. Returns all devices, in their original order.
-pub(super) fn resolve_bmcs(
-    devices: &[Device],
-    local_node: &str,
-    may_ask: bool,
-) -> anyhow::Result<Vec<Device>> {
+pub(super) fn resolve_bmcs(devices: &[Device], local_node: &str) -> anyhow::Result<Vec<Device>> {
     // The local node's device comes last, because it may have to be modelled on the others.
     let (local, remote): (Vec<&Device>, Vec<&Device>) =
         devices.iter().partition(|device| device.nodes == [local_node]);
@@ -267,7 +248,7 @@ pub(super) fn resolve_bmcs(
     let mut resolved: Vec<Device> = Vec::new();
     for device in remote.into_iter().chain(local) {
         if device.agent == bmc::AUTO || crm_fencer::is_bmc_agent(&device.agent) {
-            resolved.push(device.resolved(local_node, &resolved, may_ask)?);
+            resolved.push(device.resolved(local_node, &resolved)?);
         } else {
             resolved.push(device.clone());
         }
@@ -275,6 +256,40 @@ pub(super) fn resolve_bmcs(
 
     resolved.sort_by_key(|device| devices.iter().position(|given| given.nodes == device.nodes));
     Ok(resolved)
+}
+
+/// Pins the certificates that only other nodes have seen: a node often cannot reach its own BMC. Returns whether there
+/// were any.
+pub(super) fn pin_from_other_nodes(session: &mut Session) -> anyhow::Result<bool> {
+    let cib = session.cib()?;
+    let mut pins = BTreeMap::new();
+    for problem in session.readiness()?.into_iter().flat_map(|node| node.problems) {
+        let (Some(id), Some(pin)) = (problem.device, offered_pin(&problem.reason)) else {
+            continue;
+        };
+        let parameters = edit::pairs_of(find(&cib, &id)?, "instance_attributes");
+        if !parameters.iter().any(|(name, _)| name.starts_with("ssl_")) {
+            pins.insert(id, pin.to_owned());
+        }
+    }
+
+    for (id, pin) in &pins {
+        pinning::report(id, pin);
+        let cib = session.cib()?;
+        session.change_quietly(object::update(&cib, find(&cib, id)?, slice::from_ref(pin))?)?;
+        // Its start has failed on each node that has tried it.
+        session.ask(Request::ForgetResource { node: None, resource: Some(id.clone()) })?;
+    }
+
+    let until = Instant::now() + RECHECK_TIME;
+    while !pins.is_empty() && Instant::now() < until {
+        let mut problems = session.readiness()?.into_iter().flat_map(|node| node.problems);
+        if !problems.any(|problem| offered_pin(&problem.reason).is_some()) {
+            break;
+        }
+        std::thread::sleep(Duration::from_millis(250));
+    }
+    Ok(!pins.is_empty())
 }
 
 /// Whether a `NAME=VALUE` word is one of the [`SHARED_PARAMETERS`].
@@ -322,7 +337,7 @@ pub(super) fn test_all(session: &mut Session, devices: &[Device]) -> anyhow::Res
     let mut tested = Vec::new();
     for device in devices {
         // No node counts as the local one, so every device has to pass its test.
-        tested.push(device.resolved("", &[], false)?);
+        tested.push(device.resolved("", &[])?);
     }
     ensure_distinct(&before, &tested)?;
     Ok(tested)
@@ -403,7 +418,7 @@ pub(super) fn ask(
             continue;
         }
 
-        let created = device.resolved(local_node, devices, true).and_then(|device| {
+        let created = device.resolved(local_node, devices).and_then(|device| {
             create(session, slice::from_ref(&device))?;
             Ok(device)
         });
@@ -434,8 +449,11 @@ fn ask_for_login(
     answers: &mut BTreeMap<String, String>,
 ) -> anyhow::Result<Vec<String>> {
     // The address may be a URL that was copied from a browser.
-    let address = address.strip_prefix("https://").unwrap_or(address);
-    let address = address.split('/').next().unwrap_or(address);
+    let url =
+        if address.contains("://") { address.to_owned() } else { format!("https://{address}") };
+    let url = url.parse::<http::Uri>().ok();
+    // A bare IPv6 address is no valid URL.
+    let address = url.as_ref().and_then(http::Uri::authority).map_or(address, |host| host.as_str());
 
     let mut parameters = vec![format!("ip={address}")];
     for name in ["username", "password"] {
@@ -558,7 +576,12 @@ fn question(
     };
 
     admin_base::print::eprint(format_args!("  {about}{shown}: "));
-    let line = if secret { read_hidden()? } else { read_line()? };
+    let line = if secret {
+        admin_base::client::read_password()
+            .context("no answer; run the same command again to continue")?
+    } else {
+        read_line()?
+    };
 
     let answer = match line.trim() {
         "" => default.cloned().unwrap_or_default(),
@@ -575,32 +598,6 @@ fn read_line() -> anyhow::Result<String> {
     Ok(line)
 }
 
-/// Reads a line with terminal echo disabled.
-fn read_hidden() -> anyhow::Result<String> {
-    let stdin = std::io::stdin();
-    let before = tcgetattr(stdin.as_fd())?;
-    let mut hidden = before.clone();
-
-    // As a signal, Ctrl-C would end the process and leave the terminal without echo. Make it end the line instead.
-    hidden.local_flags.remove(LocalFlags::ECHO | LocalFlags::ISIG);
-    hidden.control_chars[SpecialCharacterIndices::VEOL as usize] = INTERRUPT;
-    tcsetattr(stdin.as_fd(), SetArg::TCSANOW, &hidden)?;
-
-    // A terminal returns one line for each read.
-    let mut input = stdin.lock();
-    let line = input.fill_buf().map(<[u8]>::to_vec);
-    tcsetattr(stdin.as_fd(), SetArg::TCSANOW, &before)?;
-    errln!("");
-
-    let line = line.context("cannot read the answer")?;
-    input.consume(line.len());
-    ensure!(
-        !line.is_empty() && !line.contains(&INTERRUPT),
-        "no answer; run the same command again to continue"
-    );
-    String::from_utf8(line).context("the answer is not UTF-8")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -615,6 +612,13 @@ mod tests {
         for wrong in ["", "a", "a fence_x ip"] {
             assert!(wrong.parse::<Device>().is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_backslash_is_kept() {
+        let device: Device =
+            r#"a fence_x username=DOMAIN\user "password=a\\b \" x=y\"#.parse().unwrap();
+        assert_eq!(device.parameters, [r"username=DOMAIN\user", r"password=a\\b \", r"x=y\"]);
     }
 
     #[test]
@@ -635,7 +639,8 @@ mod tests {
     #[test]
     fn devices_are_read_from_a_file_as_well() {
         let file = std::env::temp_dir().join(format!("fences-{}", std::process::id()));
-        std::fs::write(&file, "# BMCs\na fence_x password=1\n\nb fence_x password=2\n").unwrap();
+        std::fs::write(&file, "# BMCs\na fence_x password=1\n\n  # rack 2\nb fence_x password=2\n")
+            .unwrap();
         let given: Source = format!("@{}", file.display()).parse().unwrap();
         let devices = given.devices();
         std::fs::remove_file(&file).unwrap();

@@ -20,8 +20,10 @@ use admin_bootstrap::invitation::TokenUses;
 use admin_bootstrap::service::{Action, has_systemd};
 use admin_bootstrap::{files, join, links};
 use admin_ops::configure::property::set_defaults;
+use admin_ops::configure::roles;
 use admin_ops::fence::watchdog::quorum_obstacle;
 use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::shared::edit;
 use admin_ops::state::status;
 use anyhow::{Context, bail, ensure};
 use cib_store::Operation;
@@ -140,7 +142,7 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     }
 
     preflight::check(&config, local_entry, witness.as_deref(), verb.ssh, json)?;
-    let devices = fence_devices::resolve_bmcs(&devices, local_node, can_ask(json))?;
+    let devices = fence_devices::resolve_bmcs(&devices, local_node)?;
 
     write_files(verb, &text, &config, json)?;
     start_daemon(json)?;
@@ -176,6 +178,9 @@ pub(super) fn run(verb: &Setup, json: bool) -> anyhow::Result<()> {
     }
 
     test_devices(&mut session)?;
+    if fence_devices::pin_from_other_nodes(&mut session)? {
+        test_devices(&mut session)?;
+    }
     watchdog::warn_of_power_loss(&mut session);
     pair::state_recovery_time(&mut session);
     service::wait_until_choice_is_noticed(&mut session);
@@ -467,8 +472,8 @@ fn wait_for_dc(session: &mut Session) -> anyhow::Result<()> {
     }
 }
 
-/// Sets a default stickiness for a new cluster: otherwise resources move to balance load, and each move is an
-/// interruption. `None` if the cluster is not new.
+/// Enables ACLs for a new cluster, and sets a default stickiness: otherwise resources move to balance load, and each
+/// move is an interruption. `None` if the cluster is not new.
 fn defaults(cib: &Doc) -> anyhow::Result<Option<Operation>> {
     let configuration = cib.root().child("configuration");
     let has = |name: &str| {
@@ -478,7 +483,10 @@ fn defaults(cib: &Doc) -> anyhow::Result<Option<Operation>> {
     if has("resources") || has("rsc_defaults") {
         return Ok(None);
     }
-    set_defaults(cib, "defaults", &["resource-stickiness=1".to_owned()]).map(Some)
+
+    let mut steps = vec![set_defaults(cib, "defaults", &["resource-stickiness=1".to_owned()])?];
+    steps.extend(roles::enable_with_roles(cib)?);
+    Ok(Some(edit::all(steps)))
 }
 
 /// Creates the given devices, and prompts for nodes that have none.
@@ -526,7 +534,14 @@ fn offer_watchdogs(session: &mut Session, is_requested: bool) -> anyhow::Result<
         let question = "\nA BMC cannot confirm a fence once it has lost power with its host. Watchdogs cover \
             that case: they\nreset a node that hangs, or that cannot stop its resources without quorum. Use \
             them as the fallback?";
-        if is_enabled || !can_ask(session.json) || !prompt_yes_no(question)? {
+        if is_enabled || !can_ask(session.json) {
+            return Ok(());
+        }
+        if let Some(doubt) = watchdog::doubt(session)? {
+            outln!("\n{doubt}");
+            return Ok(());
+        }
+        if !prompt_yes_no(question)? {
             return Ok(());
         }
     }

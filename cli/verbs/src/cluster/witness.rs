@@ -93,6 +93,10 @@ pub(super) fn try_watchdogs(session: &mut Session) -> anyhow::Result<()> {
     if admin_ops::fence::watchdog::are_relied_on(&session.cib()?) {
         return Ok(());
     }
+    if let Some(doubt) = watchdog::doubt(session)? {
+        crate::note(session.json, &doubt);
+        return Ok(());
+    }
     match watchdog::enable(session, watchdog::AUTO) {
         Ok(text) => progress!(session.json, "{}", text.unwrap_or_default()),
         Err(error) => session.warn(&format!(

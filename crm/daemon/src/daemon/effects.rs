@@ -207,9 +207,11 @@ impl Driver for Daemon {
     ) {
         let inputs = self.sender.inputs();
         let secrets = self.agents.secrets.clone();
+        let worker = self.agents.worker.clone();
         let kill = self.fence_kills.register(run);
         tasks::spawn(async move {
-            let result = match secrets.filled_in(device, options.clone()).await {
+            let result = match secrets.filled_in_for_device(device, options.clone(), &worker).await
+            {
                 Ok(filled) => {
                     let hidden = stderr::secrets(&options, &filled);
                     fence::run_within(timeout_ms, &agent, filled, &hidden, kill).await

@@ -215,6 +215,7 @@ impl Daemon {
             attribute_file,
             last_standing,
             archive,
+            secret_expiry: super::secret_expiry::SecretExpiry::new(&options.state_dir),
             reboot_worker: RebootWorker::new(options.run_dir.clone(), options.state_dir.clone()),
             readiness: ReadinessJobs::new(agents.clone(), sender.inputs()),
             starts: starts_file,

@@ -59,7 +59,7 @@ impl IpcContext {
         self.cluster.get().copied().flatten()
     }
 
-    /// Submits a request from a remote node with the permissions of `user`, without any groups.
+    /// Submits a request from a remote node with the permissions of `user`, and of the group of remote nodes.
     ///
     /// # Errors
     /// The response to send if the request is not submitted.
@@ -77,7 +77,8 @@ impl IpcContext {
             may_be_agent: true,
             ..Requester::default()
         };
-        let who = self.resolver.on_behalf_of(&root, user.to_owned(), Some(Vec::new()));
+        let groups = vec![cib_store::acl::REMOTE_NODES.to_owned()];
+        let who = self.resolver.on_behalf_of(&root, user.to_owned(), Some(groups));
         let who = who.await.map_err(refuse)?;
         let sink = if is_trusted(&who.user) { &self.trusted } else { &self.others };
         let (answer, answers) = mpsc::channel(if request.subscribes() { BACKLOG_MAX } else { 1 });

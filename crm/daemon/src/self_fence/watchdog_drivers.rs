@@ -47,6 +47,39 @@ impl Sysfs<'_> {
 
     /// The devices, best first.
     pub(crate) fn candidates(&self) -> Vec<PathBuf> {
+        self.ranked().into_iter().map(|(_, path)| path).collect()
+    }
+
+    /// Why the best device must not be relied on without an order.
+    pub(crate) fn doubt(&self) -> Option<&'static str> {
+        match self.ranked().first()?.0 {
+            Rank::Software if self.is_virtual_machine() => Some(
+                "it is a virtual machine with softdog, which stops while the machine is paused",
+            ),
+            Rank::EmulatedChipset => Some("it has only QEMU's iTCO watchdog, which may never fire"),
+            _ => None,
+        }
+    }
+
+    fn is_virtual_machine(&self) -> bool {
+        // Only x86 has a flag for this. Elsewhere, the firmware or the device tree names the hypervisor.
+        const PATHS: [&str; 3] =
+            ["sys/hypervisor/type", "sys/firmware/qemu_fw_cfg", "proc/device-tree/hypervisor"];
+        const PRODUCTS: [&str; 7] =
+            ["QEMU", "KVM", "VMware", "Virtual", "Amazon EC2", "Google Compute", "Parallels"];
+
+        let processors = self.read("proc/cpuinfo").unwrap_or_default();
+        let firmware = ["sys_vendor", "product_name"]
+            .map(|name| self.read(&format!("sys/class/dmi/id/{name}")));
+        processors.split_whitespace().any(|flag| flag == "hypervisor")
+            || PATHS.iter().any(|path| self.root.join(path).exists())
+            || firmware
+                .iter()
+                .flatten()
+                .any(|name| PRODUCTS.iter().any(|product| name.contains(product)))
+    }
+
+    fn ranked(&self) -> Vec<(Rank, PathBuf)> {
         let first = self.root.join(FIRST_DEVICE);
         let mut found = Vec::new();
         for entry in fs::read_dir(self.root.join(CLASS)).into_iter().flatten().flatten() {
@@ -57,7 +90,7 @@ impl Sysfs<'_> {
         }
 
         found.sort();
-        found.into_iter().map(|(_, path)| path).collect()
+        found
     }
 
     fn rank(&self, watchdog: &Path) -> Rank {
@@ -98,6 +131,22 @@ impl Sysfs<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn softdog_is_doubted_only_in_a_virtual_machine_without_a_better_watchdog() {
+        let directory = tempfile::tempdir().unwrap();
+        let sysfs = Sysfs { root: directory.path() };
+        let create = |path: &str| fs::create_dir_all(directory.path().join(path)).unwrap();
+        create(&format!("{CLASS}/watchdog0"));
+        create("proc");
+        assert_eq!(sysfs.doubt(), None);
+
+        fs::write(directory.path().join("proc/cpuinfo"), "flags : sse2 hypervisor avx\n").unwrap();
+        assert!(sysfs.doubt().is_some_and(|reason| reason.contains("softdog")));
+
+        create(&format!("{CLASS}/watchdog1/device"));
+        assert_eq!(sysfs.doubt(), None);
+    }
 
     #[test]
     fn drivers_are_ranked_and_read_without_opening_them() {

@@ -177,6 +177,25 @@ pub(super) fn shared(dir: &Path) -> io::Result<Vec<(String, String)>> {
     Ok(newest.into_iter().map(|((_, _, id), json)| (id, json)).collect())
 }
 
+/// The ids of the resources that the recorded changes contain, so that undoing one could bring them back.
+pub(crate) fn changed_ids(dir: &Path) -> io::Result<BTreeSet<String>> {
+    let mut ids = BTreeSet::new();
+    for directory in [dir, &dir.join(missed::DIRECTORY)] {
+        visit_newest_first(directory, |entry, _| {
+            let Entry::Change(change) = entry else { return true };
+            for xml in [change.patch, change.reverse].into_iter().flatten() {
+                let Ok(patch) = cib_xml::Doc::parse(&xml) else { continue };
+                let all = patch.root().descendants();
+                let resources =
+                    all.filter(|element| matches!(element.name(), "primitive" | "bundle"));
+                ids.extend(resources.filter_map(|resource| resource.attr("id")).map(str::to_owned));
+            }
+            true
+        })?;
+    }
+    Ok(ids)
+}
+
 /// Passes each entry and its line to `visit`, for as long as that returns true.
 fn visit_newest_first(dir: &Path, mut visit: impl FnMut(Entry, &str) -> bool) -> io::Result<()> {
     for name in files::newest_first() {

@@ -172,6 +172,7 @@ fn all_requests() -> Vec<(Request, &'static str)> {
     let action = "off".to_owned();
     let fence = Request::Fence { target: node(), action, timeout_ms: 1, delay_ms: None, tag: None };
     let secret = Change { place: Place::new("r", "p").expect("the names are valid"), value: None };
+    let set = |place: Place| Request::KeepSecret(Change { place, value: Secret::new("x").ok() });
     let login = crm_api::Login { user: "ann".into(), password: "x".into() };
     vec![
         (cib(cib_store::Operation::query_all()), "++??"),
@@ -226,6 +227,8 @@ fn all_requests() -> Vec<(Request, &'static str)> {
         (begin_drill(), "+++?"),
         (Request::Reload { text: None, new_key: false }, "+---"),
         (Request::KeepSecret(secret), "+---"),
+        (set(Place::new("r", "passwd").expect("the names are valid")), "+++?"),
+        (set(Place::of_witness()), "+---"),
     ]
 }
 

@@ -50,22 +50,15 @@ fn secret_change_does_not_wait_for_rejoining_members() {
 }
 
 #[test]
-fn a_secret_goes_over_an_encrypted_ring_only_and_from_root_only() {
+fn a_secret_goes_over_an_encrypted_ring_only() {
     let mut cluster = Cluster::new(|_, _| plan(vec![]));
     cluster.encrypted = false;
     cluster.boot(1);
     cluster.view(&[1, 2, 3]);
     cluster.run(1000);
-    // Other users may store the password of a database that they are about to create.
-    cluster.load(1, "<primitive id='r' class='ocf' provider='pacemaker' type='Dummy'/>");
-    cluster.run(1500);
-    cluster.replies.clear();
-
     cluster.set_secret("root");
-    cluster.set_secret("hacluster");
     cluster.run(2000);
-    let reasons: Vec<&str> = cluster.replies.iter().map(|(_, r)| failure(r)).collect();
-    assert!(reasons[0].contains("unencrypted") && reasons[1].contains("root is required"));
+    assert!(failure(&cluster.replies[0].1).contains("unencrypted"));
     assert!(!cluster.log.iter().any(|line| line.contains("keeps")));
 }
 

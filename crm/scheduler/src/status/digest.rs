@@ -184,7 +184,11 @@ impl Status {
             // An operation without a result has no restart digest, even if an earlier one had.
             _ => false,
         };
-        found.matches = if restart_differs {
+        // A user from whom ACLs hide a password cannot compare the parameters.
+        let is_hidden = op.digest().is_some_and(|all| all == cib_model::HIDDEN);
+        found.matches = if is_hidden {
+            DigestMatch::Match
+        } else if restart_differs {
             DigestMatch::Restart
         } else {
             match op.digest() {

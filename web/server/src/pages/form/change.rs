@@ -34,7 +34,7 @@ pub(super) fn operation(form: &ResourceForm, before: &Doc) -> anyhow::Result<Ope
         let is_stored = pairs_of(find(&cib, id)?, block)
             .contains(&(field.name.clone(), SECRET_MARK.to_owned()));
         ensure!(
-            !is_stored,
+            !is_stored || cib_model::is_password_name(&field.name),
             "{} is stored outside the CIB: change it with 'systole secret'",
             field.name
         );

@@ -105,8 +105,8 @@ fn the_page_has_no_stored_secret_and_no_foreign_markup() {
 }
 
 #[test]
-fn a_cluster_secret_is_not_moved_into_the_cib() {
+fn a_stored_password_can_be_replaced() {
     let cib = created(&[("param-password", crm_api::secret::MARK)]).unwrap();
-    let error = send(&existing(&cib), &cib, &[("param-password", "new")]).unwrap_err();
-    assert!(error.to_string().contains("'systole secret'"), "{error}");
+    let changed = send(&existing(&cib), &cib, &[("param-password", "clover")]).unwrap();
+    assert!(changed.to_compact_xml().contains("clover"));
 }
