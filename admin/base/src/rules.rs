@@ -43,6 +43,7 @@ pub use crm_service::Finding;
 
 pub use self::agents::{Agents, Installed, Unasked};
 pub use self::change::{Change, Review, Writer};
+pub use self::dangers::{SafeValue, missing_safe_values};
 pub use self::input::{Input, Surroundings};
 pub use self::resources::{is_clone_option, primitives};
 pub use self::settings::{is_meta_attribute, right_place};
@@ -80,6 +81,7 @@ pub const RULES: &[Rule] = &[
     rule("pasted-characters", values::pasted_characters),
     rule("holds", values::unreadable_holds),
     // What loses data, or runs a resource twice
+    rule("agent-defaults", dangers::in_defaults).refusing(),
     rule("agent-dangers", dangers::in_parameters),
     rule("export-order", dangers::exports_after_addresses),
     rule("ticket-order", dangers::tickets_without_order),
@@ -108,6 +110,7 @@ pub struct Rule {
     /// Whether it reads [`Surroundings::other_hosts`].
     pub asks_nodes: bool,
     is_essential: bool,
+    is_refusing: bool,
     is_slow: bool,
 }
 
@@ -124,7 +127,15 @@ pub enum Topic {
 }
 
 const fn rule(name: &'static str, find: fn(&Input<'_>) -> Vec<Finding>) -> Rule {
-    Rule { name, find, topic: Topic::Other, asks_nodes: false, is_essential: false, is_slow: false }
+    Rule {
+        name,
+        find,
+        topic: Topic::Other,
+        asks_nodes: false,
+        is_essential: false,
+        is_refusing: false,
+        is_slow: false,
+    }
 }
 
 impl Rule {
@@ -143,6 +154,11 @@ impl Rule {
     /// Even a restore and `crm_resource` refuse what it finds.
     const fn essential(self) -> Rule {
         Rule { is_essential: true, ..self }
+    }
+
+    /// A native write refuses what it finds, whatever the class.
+    const fn refusing(self) -> Rule {
+        Rule { is_refusing: true, ..self }
     }
 
     /// It judges the CIB as a whole, so a write runs it last, and only if no other rule has refused it.

@@ -10,6 +10,7 @@ pub mod effects;
 pub mod needs;
 pub mod preview;
 pub mod procedure;
+pub mod safe_values;
 pub mod summary;
 pub mod transaction;
 pub mod trial;

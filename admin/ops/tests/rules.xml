@@ -240,7 +240,18 @@ An example for every rule in admin/base/src/rules.rs. src/verdict_tests/rules.rs
   <example rule="holds" write="warns" says="expiry time">
     <nodes><node id="1"><instance_attributes id="a-i"><nvpair id="a-i-hold-web" name="hold-web" value="soon"/></instance_attributes></node></nodes>
   </example>
-  <example rule="agent-dangers" write="warns" says="tgt_bsoflags=direct">
+  <example rule="agent-dangers" write="warns" says="with sync">
+    <resources>
+      <primitive id="share" class="ocf" provider="heartbeat" type="exportfs">
+        <instance_attributes id="share-i">
+          <nvpair id="share-i-unlock_on_stop" name="unlock_on_stop" value="0"/>
+          <nvpair id="share-i-options" name="options" value="rw,async"/>
+        </instance_attributes>
+        <operations><op id="share-monitor" name="monitor" interval="10s"/></operations>
+      </primitive>
+    </resources>
+  </example>
+  <example rule="agent-defaults" write="refuses" says="tgt_bsoflags=direct">
     <resources>
       <primitive id="lun" class="ocf" provider="heartbeat" type="iSCSILogicalUnit">
         <instance_attributes id="lun-i"><nvpair id="lun-i-implementation" name="implementation" value="tgt"/></instance_attributes>

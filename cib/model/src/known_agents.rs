@@ -1,6 +1,8 @@
 //! What Systole knows about particular agents beyond their metadata. This file is only data: the scheduler, the
 //! readiness checks and the rules for a configuration interpret it.
 
+use cib_xml::Node;
+
 use crate::resource::ResourceDef;
 
 /// The facts about one OCF agent.
@@ -76,6 +78,23 @@ pub struct Danger {
     pub conditions: &'static [Circumstance],
     pub effect: &'static str,
     pub fix: Fix,
+}
+
+impl Danger {
+    /// Whether it exists without anybody having asked for it.
+    pub fn is_default(&self) -> bool {
+        !self.conditions.iter().any(|condition| matches!(condition, Circumstance::Has(..)))
+    }
+
+    /// The parameter and the value that replace a dangerous default.
+    pub fn safe_value(&self) -> Option<(&'static str, &'static str)> {
+        match self.fix {
+            Fix::Set(setting) | Fix::SetWhileStopped(setting) if self.is_default() => {
+                setting.split_once('=')
+            }
+            _ => None,
+        }
+    }
 }
 
 /// A condition of a [`Danger`]. The words of a value are separated by commas, colons or spaces.
@@ -306,7 +325,7 @@ const TARGET: &[Danger] = &[Danger {
     ],
     effect: "tgtd keeps the connections of an address that is gone, so a switchover under load can \
              hang until the node is fenced",
-    fix: Fix::Repair("let it probe its initiators, as the manual's iSCSI recipe does"),
+    fix: Fix::Set("additional_parameters=nop_interval=5 nop_count=3"),
 }];
 
 const EXPORTFS: &[Danger] = &[
@@ -382,6 +401,11 @@ pub fn named(provider: &str, name: &str) -> &'static KnownAgent {
 /// The facts about a resource's agent.
 pub fn of(def: &ResourceDef) -> &'static KnownAgent {
     named(def.provider.as_deref().unwrap_or_default(), def.agent.as_deref().unwrap_or_default())
+}
+
+/// The facts about the agent that a `primitive` or `template` element names.
+pub fn of_element(element: Node<'_>) -> &'static KnownAgent {
+    named(element.attr("provider").unwrap_or_default(), element.attr("type").unwrap_or_default())
 }
 
 /// The script that a command line gives to a well-known interpreter, if it has an absolute path.

@@ -20,7 +20,7 @@ use admin_ops::syntax::replace::with_file;
 use admin_ops::syntax::text::{self, completeness};
 use admin_ops::syntax::xml_file::{XmlFile, is_xml};
 use admin_ops::workloads::application::Stored;
-use admin_ops::writing::{disruption, summary};
+use admin_ops::writing::{disruption, safe_values, summary};
 use anyhow::{Context, Error, bail, ensure};
 use application_compose::Source;
 use cib_store::{Version, unconfirmed};
@@ -223,6 +223,7 @@ pub(crate) fn preview_and_change(
             lacking = secrets::lacking(before, &after);
         }
     }
+    let safe_values = safe_values::add(before, &mut after)?;
     let after = &after;
 
     let mut preview = match rolling {
@@ -230,7 +231,8 @@ pub(crate) fn preview_and_change(
         None => Preview::of(session, before, after)?
             .with(&[], &admin_ops::writing::preview::doubtful_starts(session, after)?),
     };
-    preview = preview.with(&notes.changes, &notes.warnings).with(&[], &lacking);
+    preview = preview.with(&notes.changes, &notes.warnings);
+    preview = preview.with(&[], &lacking).with(&[], &safe_values);
     preview.left_alone = notes.left_alone;
     if preview.outcome == Outcome::NothingToDo {
         preview.tell(session.json);

@@ -90,7 +90,8 @@ impl Change<'_> {
                 if !seen.insert(finding.identity()) {
                     continue;
                 }
-                if finding.class.is_refused() && self.heeds(rule, &old) {
+                let is_refused = finding.class.is_refused() || rule.is_refusing;
+                if is_refused && self.heeds(rule, &old) {
                     review.refusals.push(finding);
                 } else {
                     review.warnings.push(finding);

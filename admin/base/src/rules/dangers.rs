@@ -4,17 +4,18 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use cib_model::known_agents::{self, AgentKind, Circumstance, Fix};
+use cib_model::known_agents::{self, AgentKind, Circumstance, Danger, Fix};
 use cib_model::{
     Constraint, INFINITY, Model, NoQuorumPolicy, ResourceDef, ResourceKind, ResourceSet, Role, Str,
     parse_score,
 };
+use cib_xml::Doc;
 use common_text::command;
 use crm_service::{Class, Remedy};
 
 use super::orders::Orders;
 use super::resources::{Resource, Resources, leaves};
-use super::{Finding, Input};
+use super::{Finding, Input, Surroundings, Unasked};
 
 fn kind(def: &ResourceDef) -> AgentKind {
     known_agents::of(def).kind
@@ -24,21 +25,75 @@ fn is_address(def: &ResourceDef) -> bool {
     matches!(kind(def), AgentKind::Address(_))
 }
 
-pub(super) fn in_parameters(input: &Input<'_>) -> Vec<Finding> {
-    let mut found = Vec::new();
+/// A parameter that a resource leaves at a dangerous default.
+pub struct SafeValue {
+    pub resource: String,
+    pub parameter: &'static str,
+    pub value: &'static str,
+    /// What happens without it.
+    pub effect: &'static str,
+}
+
+/// The safe values that the resources lack. Where an agent's default depends on the host, this one counts.
+pub fn missing_safe_values(cib: &Doc) -> Vec<SafeValue> {
+    // Few configurations have such an agent, and the others need no model.
+    let mut agents = super::configuration(cib)
+        .filter(|element| matches!(element.name(), "primitive" | "template"))
+        .map(known_agents::of_element);
+    if !agents.any(|agent| agent.dangers.iter().any(|danger| danger.safe_value().is_some())) {
+        return Vec::new();
+    }
+
+    let surroundings = Surroundings { host: Some("/".into()), ..Surroundings::default() };
+    let input = Input::new(cib, &Unasked, &surroundings);
+    let mut missing = Vec::new();
     for resource in Resources::of(input.model()).primitives() {
-        for danger in known_agents::of(resource.def).dangers {
-            if danger.conditions.iter().all(|condition| holds(condition, resource, input)) {
-                let finding = Finding::new(Class::Unsafe, danger.effect);
-                found.push(
-                    finding
-                        .with_remedy(remedy(&danger.fix, resource))
-                        .in_resource(&resource.def.id),
-                );
+        for danger in dangers_of(resource, &input) {
+            if let Some((parameter, value)) = danger.safe_value()
+                && resource.parameter(parameter).is_none()
+            {
+                let resource = resource.def.id.to_string();
+                missing.push(SafeValue { resource, parameter, value, effect: danger.effect });
             }
         }
     }
+    missing
+}
+
+/// The dangers that nobody has asked for.
+pub(super) fn in_defaults(input: &Input<'_>) -> Vec<Finding> {
+    findings(input, |danger, resource| !is_chosen(danger, resource))
+}
+
+/// The dangers of values that the user has given.
+pub(super) fn in_parameters(input: &Input<'_>) -> Vec<Finding> {
+    findings(input, is_chosen)
+}
+
+fn is_chosen(danger: &Danger, resource: &Resource<'_>) -> bool {
+    match danger.safe_value() {
+        Some((parameter, _)) => resource.parameter(parameter).is_some(),
+        None => !danger.is_default(),
+    }
+}
+
+fn findings(input: &Input<'_>, is_wanted: fn(&Danger, &Resource<'_>) -> bool) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for resource in Resources::of(input.model()).primitives() {
+        for danger in dangers_of(resource, input).filter(|danger| is_wanted(danger, resource)) {
+            let finding = Finding::new(Class::Unsafe, danger.effect);
+            let finding = finding.with_remedy(remedy(&danger.fix, resource));
+            found.push(finding.in_resource(&resource.def.id));
+        }
+    }
     found
+}
+
+fn dangers_of(resource: &Resource<'_>, input: &Input<'_>) -> impl Iterator<Item = &'static Danger> {
+    let possible = known_agents::of(resource.def).dangers.iter();
+    possible.filter(|danger| {
+        danger.conditions.iter().all(|condition| holds(condition, resource, input))
+    })
 }
 
 fn holds(condition: &Circumstance, resource: &Resource<'_>, input: &Input<'_>) -> bool {

@@ -5,6 +5,7 @@
 
 mod arrange;
 pub mod hold;
+mod known;
 pub mod placement;
 mod restart;
 pub mod words;
@@ -183,7 +184,7 @@ pub fn interpreted_for(resource: Node<'_>, given: &[String]) -> Vec<String> {
     words::interpreted(given, agent.attr("class") == Some("stonith"))
 }
 
-/// Builds the operation that creates a resource from [`primitive`].
+/// Builds the operation that creates a resource from [`primitive`], with the monitors and safe values that it lacks.
 ///
 /// # Errors
 /// If the resource already exists.
@@ -192,7 +193,15 @@ pub fn create(cib: &Doc, new: &Doc, place: Place<'_>) -> anyhow::Result<Operatio
     let template = template_of(cib, new.root());
     monitors::add_missing(&mut completed, new.root_id(), template, place.is_promotable(cib, new)?)?;
 
-    let new = &completed;
+    let creation = put(cib, &completed, place)?;
+    known::complete(cib, &completed, place, creation)
+}
+
+/// Builds the operation that adds a primitive as it is.
+///
+/// # Errors
+/// If the resource already exists.
+pub fn put(cib: &Doc, new: &Doc, place: Place<'_>) -> anyhow::Result<Operation> {
     let id = new.root().attr("id").unwrap_or_default();
     match place {
         Place::Alone => Ok(edit::create("resources", new)),

@@ -5,6 +5,7 @@ use admin_ops::configure::resource::{self, Place, find};
 use admin_ops::shared::edit::{self, NOTHING, difference, pairs_of, refused, xml_id};
 use admin_ops::syntax::entry;
 use admin_ops::writing::preview::after;
+use admin_ops::writing::safe_values;
 use anyhow::{bail, ensure};
 use cib_model::{HIDDEN, parse_interval_ms};
 use cib_store::Operation;
@@ -16,7 +17,7 @@ use super::fields::{Field, MODES, Op, ResourceForm, Subject, Target};
 pub(super) fn operation(form: &ResourceForm, before: &Doc) -> anyhow::Result<Operation> {
     let (id, changed) = (form.id(), form.changed());
     let mut cib = match &form.subject {
-        Subject::New(agent) => with_bare_resource(form, agent, before)?,
+        Subject::New(agent) => after(before, &creation(form, agent, before)?).map_err(refused)?,
         Subject::Existing(_) => before.clone(),
     };
     for field in &changed {
@@ -46,19 +47,9 @@ pub(super) fn operation(form: &ResourceForm, before: &Doc) -> anyhow::Result<Ope
             cib = after(&cib, &set_time(&cib, id, op, key, field)?).map_err(refused)?;
         }
     }
+    safe_values::add(before, &mut cib)?;
     cib_store::Version::of(before).write(&mut cib);
     Ok(difference(before, &cib))
-}
-
-/// The CIB with the new resource, but without its default monitors: the form's fields define all operations.
-fn with_bare_resource(form: &ResourceForm, agent: &str, before: &Doc) -> anyhow::Result<Doc> {
-    let mut cib = after(before, &creation(form, agent, before)?).map_err(refused)?;
-
-    let defaults = find(&cib, form.id())?.children_named("operations").next().map(|all| all.id());
-    if let Some(defaults) = defaults {
-        cib.detach(defaults);
-    }
-    Ok(cib)
 }
 
 /// Creates the resource without any parameters.
@@ -81,7 +72,8 @@ fn creation(form: &ResourceForm, agent: &str, cib: &Doc) -> anyhow::Result<Opera
             bail!("a member of a group cannot run on every node by itself: clone the group instead")
         }
     };
-    resource::create(cib, &entry::element("primitive", &[id, agent].map(str::to_owned))?, place)
+    // The form's fields define all operations, so it gets no default monitor.
+    resource::put(cib, &entry::element("primitive", &[id, agent].map(str::to_owned))?, place)
 }
 
 /// Sets an operation's interval or timeout. Removing the interval deletes the monitor.
