@@ -34,8 +34,10 @@ fn read_files(state: &mut ImportState, files: Files<'_>, options: &Options) -> a
         stored_secret,
         payload_name,
     };
-    let Translation { definition, previous, source, line } =
+    let Translation { definition, previous, source, line, is_incomplete } =
         application_compose::translate(files, options, &cluster, &Host::LOCAL, &mut state.notes)?;
+
+    state.is_incomplete |= is_incomplete;
 
     // The translation has waited for container engines and registries, which have time limits of their own.
     state.started = Instant::now();

@@ -1,7 +1,7 @@
 //! Estimates what a skipped statement would have changed, so that the most important warnings come first.
 //!
-//! The statement could not be parsed, so the estimate relies on keywords. It affects only the warnings, never
-//! the result of the import.
+//! The statement could not be parsed, so the estimate relies on keywords. A statement with any impact makes the
+//! import incomplete.
 
 use crate::words::{is_pair, name_of};
 

@@ -62,6 +62,8 @@ pub struct ImportState {
     pub(super) nodes: Vec<String>,
     /// Skipped statements, until [`ImportState::finish`] adds them to the notes.
     skipped: Vec<Skipped>,
+    /// Whether a part of the configuration in the file cannot be imported. The notes name it.
+    pub is_incomplete: bool,
     /// Warnings about skipped or altered input, the most important first.
     pub notes: Vec<String>,
     /// For a Compose file: what belongs to its application beside the CIB.
@@ -105,6 +107,7 @@ impl ImportState {
             properties: Vec::new(),
             nodes: Vec::new(),
             skipped: Vec::new(),
+            is_incomplete: false,
             notes: Vec::new(),
             application: None,
             steps: Vec::new(),

@@ -134,6 +134,12 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let mut found = read(args, target)?;
     let mut after = found.finish(Some(&before))?;
     found.notes.iter().for_each(|note| session.warn(note));
+    if found.is_incomplete && !session.force {
+        return Err(admin_ops::ErrorKind::Invalid.error(
+            "nothing was imported, because a part of the file would be skipped. Correct or remove what the warnings \
+             name, or import the rest with --force",
+        ));
+    }
 
     let mut notes = match found.application.take() {
         Some(source) => notes_on_application(session, source, &before, &mut after)?,

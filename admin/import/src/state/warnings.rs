@@ -62,6 +62,7 @@ impl ImportState {
         let count = skipped.partition_point(|statement| statement.impact.0 != Impact::Nothing);
         let (relevant, unrelated) = skipped.split_at(count);
 
+        self.is_incomplete |= !relevant.is_empty();
         self.notes.splice(0..0, relevant.iter().map(Skipped::warning));
         if unrelated.len() <= UNRELATED_MAX {
             self.notes.extend(unrelated.iter().map(Skipped::warning));

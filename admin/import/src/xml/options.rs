@@ -48,6 +48,7 @@ impl Merge<'_> {
                         "this node is skipped, because it is not in the cluster: {error:#}"
                     );
                     self.found.notes.push(self.file.located(source, &note));
+                    self.found.is_incomplete |= source.children().next().is_some();
                     return Ok(());
                 }
                 self.found.node(name, None)?

@@ -105,7 +105,7 @@ pub fn translate(
     project.replicated =
         plan::relocation::choose(&project, options.replicated.as_ref(), &mut source, notes)?;
 
-    let mut services = read::services::read(&project, listed, notes)?;
+    let (mut services, is_incomplete) = read::services::read(&project, listed, notes)?;
     let relocator = plan::decide(&project, &mut services, options, &mut source, notes)?;
     let mut definition = cib::bundle::define(&project, &services, &mut source, notes)?;
     if let Some(relocator) = relocator {
@@ -135,5 +135,6 @@ pub fn translate(
     let mut known = BTreeSet::new();
     notes.retain(|note| known.insert(note.clone()));
 
-    Ok(Translation { definition, previous: project.previous, source, line: listed.line.number })
+    let line = listed.line.number;
+    Ok(Translation { definition, previous: project.previous, source, line, is_incomplete })
 }

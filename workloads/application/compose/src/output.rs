@@ -16,6 +16,8 @@ pub struct Translation {
     pub source: Source,
     /// The line of the file at which its services begin.
     pub line: usize,
+    /// Whether an import has skipped a service that cannot run in a cluster.
+    pub is_incomplete: bool,
 }
 
 /// What a Compose file means beside its resources and constraints.

@@ -19,14 +19,15 @@ const ID_MAX: usize = 200;
 /// Maximum number of containers in a project.
 const CONTAINERS_MAX: u32 = 1000;
 
-/// The services that can run in a cluster.
+/// The services that can run in a cluster, and whether the file has others that Compose would run.
 pub(crate) fn read(
     project: &Project<'_>,
     listed: &YamlNode,
     notes: &mut Vec<String>,
-) -> anyhow::Result<Vec<Service>> {
+) -> anyhow::Result<(Vec<Service>, bool)> {
     let mut services: Vec<Service> = Vec::new();
     let mut containers = 0_u32;
+    let mut has_others = false;
 
     for (name, part) in listed.entries() {
         let line = &part.line;
@@ -58,6 +59,7 @@ pub(crate) fn read(
             }
             Err(why) => {
                 skip(&format!("{why:#}"));
+                has_others = true;
                 continue;
             }
         };
@@ -81,7 +83,7 @@ pub(crate) fn read(
         "no service can run: {}",
         notes[..notes.len().min(20)].join("; ")
     );
-    Ok(services)
+    Ok((services, has_others))
 }
 
 /// Fails if a service's id is too long, or that of a bundle which it cannot replace.
