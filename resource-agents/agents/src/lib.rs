@@ -28,6 +28,7 @@ pub mod overload;
 mod process;
 mod process_scope;
 pub mod process_tree;
+mod process_user;
 pub mod statefile;
 mod stateful;
 mod vip;

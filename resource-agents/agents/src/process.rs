@@ -14,6 +14,7 @@ use crate::metadata::{Action, Kind, Metadata, Parameter};
 use crate::ocf::{self, Context, ExitCode, Failure};
 use crate::process_scope::{self, Launched, Scope};
 use crate::process_tree::{self, Process, ProcessTree};
+use crate::process_user::Account;
 use crate::statefile::StateFile;
 
 /// A program that exits within this time after its start has failed to start.
@@ -37,6 +38,13 @@ pub(crate) const METADATA: Metadata = Metadata {
              through a shell, so quotes have no effect.",
         )
         .required(),
+        Parameter::new(
+            "user",
+            Kind::Text,
+            None,
+            "User to run as",
+            "The program gets this account's user id, groups and HOME. By default it runs as root.",
+        ),
         Parameter::new(
             "state",
             Kind::Text,
@@ -90,10 +98,23 @@ pub(crate) fn act(context: &Context, action: &str) -> Result<(), Failure> {
             format!("{program} does not exist on this node"),
         )
         .for_lack_of(Lack::Path)),
-        "validate-all" | CHECK => Ok(()),
+        "validate-all" | CHECK => account(context).map(drop),
         "start" => start(context, &state, program, &Vec::from_iter(words)),
         "reload-agent" => monitor(context, &state),
         _ => Err(Failure::answer(ExitCode::Unimplemented)),
+    }
+}
+
+/// `None` if the program runs as the agent's user.
+fn account(context: &Context) -> Result<Option<Account>, Failure> {
+    let Some(name) = context.parameter("user") else { return Ok(None) };
+    match Account::named(name) {
+        Ok(Some(account)) => Ok(Some(account)),
+        Ok(None) => Err(Failure::new(
+            ExitCode::NotInstalled,
+            format!("the user {name} does not exist on this node"),
+        )),
+        Err(error) => Err(Failure::generic(format!("Cannot look up the user {name}: {error}"))),
     }
 }
 
@@ -186,14 +207,19 @@ fn start(
     // Stop any processes left from an earlier run first.
     stop(context, state)?;
 
+    let account = account(context)?;
     let command = || {
         let mut command = Command::new(program);
+        if let Some(account) = &account {
+            account.describe_to(&mut command);
+        }
         command.args(arguments).current_dir("/").env(process_tree::MARK, state.path());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         command
     };
-    let Launched { pid, scope, mut ending } = process_scope::launch(command, state.path())
-        .map_err(|error| Failure::generic(format!("{program} cannot be started: {error}")))?;
+    let Launched { pid, scope, mut ending } =
+        process_scope::launch(command, account.as_ref(), state.path())
+            .map_err(|error| Failure::generic(format!("{program} cannot be started: {error}")))?;
 
     let started = Process::read(pid).map_or(0, |process| process.started);
     let record = format!("{pid} {started} {}\n{}", process_tree::boot_id(), scope.to_record());

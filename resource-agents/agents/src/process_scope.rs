@@ -17,6 +17,7 @@ use nix::sys::signal::SigSet;
 use nix::unistd::{ForkResult, dup2_stderr, dup2_stdin, dup2_stdout, fork, setsid};
 
 use crate::process_tree::{Process, ProcessTree};
+use crate::process_user::Account;
 
 /// The beginning of the names of the control groups. The time of their creation follows.
 const GROUP_PREFIX: &str = "systole-process-";
@@ -40,15 +41,19 @@ pub(crate) struct Launched {
 }
 
 /// Starts a program in a session and a scope of its own. `state` is the resource's state file.
-pub(crate) fn launch(command: impl Fn() -> Command, state: &Path) -> io::Result<Launched> {
+pub(crate) fn launch(
+    command: impl Fn() -> Command,
+    account: Option<&Account>,
+    state: &Path,
+) -> io::Result<Launched> {
     if let Some(group) = create_group() {
-        match launch_in_group(command(), &group) {
+        match launch_in_group(command(), account, &group) {
             Ok(launched) => return Ok(launched),
             // The host may forbid the move. An error of the program itself recurs below.
             Err(_) => _ = fs::remove_dir(&group),
         }
     }
-    launch_with_keeper(command(), token_of(state))
+    launch_with_keeper(command(), account, token_of(state))
 }
 
 impl Scope {
@@ -199,24 +204,31 @@ fn create_group() -> Option<PathBuf> {
 /// `members` is the file `cgroup.procs` of a group to join.
 fn spawn_in_session(
     mut command: Command,
+    account: Option<&Account>,
     members: Option<File>,
 ) -> io::Result<std::process::Child> {
-    // SAFETY: between fork and exec only write and setsid are called, which are async-signal-safe.
+    let account = account.cloned();
+    // SAFETY: between fork and exec only system calls are made, and the agent has only one thread.
     unsafe {
         command.pre_exec(move || {
             if let Some(members) = &members {
                 nix::unistd::write(members, b"0")?;
             }
             setsid()?;
-            Ok(())
+            // This comes last, because only root may join the group.
+            account.as_ref().map_or(Ok(()), Account::enter)
         });
     }
     shortage::spawn(&mut command)
 }
 
-fn launch_in_group(command: Command, group: &Path) -> io::Result<Launched> {
+fn launch_in_group(
+    command: Command,
+    account: Option<&Account>,
+    group: &Path,
+) -> io::Result<Launched> {
     let members = File::options().write(true).open(group.join("cgroup.procs"))?;
-    let mut child = spawn_in_session(command, Some(members))?;
+    let mut child = spawn_in_session(command, account, Some(members))?;
     Ok(Launched {
         pid: child.id().cast_signed(),
         scope: Scope::Group(group.to_owned()),
@@ -224,7 +236,11 @@ fn launch_in_group(command: Command, group: &Path) -> io::Result<Launched> {
     })
 }
 
-fn launch_with_keeper(command: Command, token: PathBuf) -> io::Result<Launched> {
+fn launch_with_keeper(
+    command: Command,
+    account: Option<&Account>,
+    token: PathBuf,
+) -> io::Result<Launched> {
     fs::create_dir_all(token.with_file_name(""))?;
     common_fs::volatile::write(&token, "")?;
     let (reader, mut writer) = io::pipe()?;
@@ -234,7 +250,7 @@ fn launch_with_keeper(command: Command, token: PathBuf) -> io::Result<Launched> 
         ForkResult::Parent { child } => child.as_raw(),
         ForkResult::Child => {
             drop(reader);
-            if let Err(error) = keep(command, &mut writer) {
+            if let Err(error) = keep(command, account, &mut writer) {
                 // The agent may have been killed.
                 let _ = writeln!(writer, "{error}");
             }
@@ -265,7 +281,7 @@ fn launch_with_keeper(command: Command, token: PathBuf) -> io::Result<Launched> 
 }
 
 /// The keeper. Reports the program's process id and then its wait status, and returns once it has no descendants.
-fn keep(command: Command, reports: &mut PipeWriter) -> io::Result<()> {
+fn keep(command: Command, account: Option<&Account>, reports: &mut PipeWriter) -> io::Result<()> {
     // The daemon waits for the end of the agent's output, and may signal its process group.
     let null = File::options().read(true).write(true).open("/dev/null")?;
     dup2_stdin(&null)?;
@@ -275,7 +291,7 @@ fn keep(command: Command, reports: &mut PipeWriter) -> io::Result<()> {
     nix::unistd::chdir("/")?;
     nix::sys::prctl::set_child_subreaper(true)?;
 
-    let program = spawn_in_session(command, None)?.id().cast_signed();
+    let program = spawn_in_session(command, account, None)?.id().cast_signed();
     // From here on, an error must not end the keeper. The agent stops reading soon after the start.
     let _ = SigSet::all().thread_block();
     let _ = writeln!(reports, "{program}");

@@ -156,3 +156,24 @@ fn without_control_groups_a_stop_succeeds_only_while_the_keeper_lives() {
         assert!(!is_alive(&daemon));
     }
 }
+
+#[test]
+fn a_program_runs_as_its_user_and_is_stopped() {
+    // Only root can become another user.
+    let own = nix::unistd::User::from_uid(nix::unistd::geteuid()).unwrap().unwrap();
+    let user = if own.uid.is_root() { "nobody" } else { &own.name };
+    let sandbox = Sandbox::new("echo $(id -un) $USER >user; echo $$ >pid; exec sleep 600");
+    assert!(Command::new("chmod").args(["777", &sandbox.path("")]).status().unwrap().success());
+    let program = sandbox.path("program");
+    let as_user =
+        |action, user| sandbox.act("process", action, &[("command", &program), ("user", user)]);
+
+    assert_eq!(as_user("start", "no-such-user"), 5);
+    assert_eq!(as_user("start", user), 0);
+    sandbox.pid("pid");
+    assert_eq!(fs::read_to_string(sandbox.path("user")).unwrap(), format!("{user} {user}\n"));
+
+    assert_eq!(as_user("monitor", user), 0);
+    assert_eq!(as_user("stop", user), 0);
+    assert_eq!(as_user("monitor", user), 7);
+}
