@@ -84,7 +84,7 @@ cargo run --frozen %{?_smp_mflags} -p tests-xtask -- package stage --profile rel
     # The trees have Debian's layout.
     cd trees/systole
     mv usr/lib/pacemaker usr/libexec/pacemaker
-    rm usr/libexec/systole/refuse-replacement
+    rm usr/libexec/systole/guard-leftovers usr/libexec/systole/refuse-replacement
     rm -rf usr/lib/python3
     rm -rf etc/apt etc/needrestart usr/share/lintian ../systole-web/usr/share/doc
     rm -f usr/share/doc/systole/changelog* usr/share/doc/systole/copyright

@@ -98,8 +98,7 @@ fn daemon(cluster: &Cluster, node: &str) -> String {
 /// Installs the package in place of Corosync's. This keeps dependent packages and starts no service.
 fn install(cluster: &Cluster, node: &str) {
     let packages = format!("{}/systole_1.0-1_*.deb", debs().display());
-    let said = cluster.sh(node, &format!("dpkg -i {packages} 2>&1")).unwrap();
-    assert!(said.contains("Do not purge these removed packages"), "{said}");
+    cluster.sh(node, &format!("dpkg -i {packages}")).unwrap();
     assert_eq!(states(cluster, node, "corosync systole"), ["config-files", "installed"]);
     let others = states(cluster, node, "corosync-qdevice resource-agents");
     assert_eq!(others, ["installed", "installed"]);
@@ -261,6 +260,14 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     cluster.must(&first, "resource update vip arp_count=3");
     cluster.settle();
     assert_eq!(cluster.owner(&watch).as_ref(), Some(&first), "built-in agents still run");
+
+    // A routine purge of the replaced packages deletes nothing of the cluster.
+    let files = "ls -d /etc/corosync/corosync.conf /var/lib/corosync /var/lib/pacemaker/cib \
+                 /etc/systemd/system/multi-user.target.wants/*";
+    let before = cluster.sh(&first, files).unwrap();
+    cluster.sh(&first, "dpkg -P $(dpkg -l | awk '/^rc/ { print $2 }')").unwrap();
+    assert!(cluster.sh(&first, "dpkg -s corosync").is_err());
+    assert_eq!(cluster.sh(&first, files).unwrap(), before);
 
     // The node leaves cleanly before the files are removed.
     cluster.sh(&first, "dpkg -r systole corosync-notifyd corosync-qdevice crmsh").unwrap();

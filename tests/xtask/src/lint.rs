@@ -11,9 +11,10 @@ const ACTIONLINT_VERSION: &str = "1.7";
 const WORKFLOWS: [&str; 2] = [".github/workflows/ci.yml", ".github/workflows/release.yml"];
 
 /// The shell scripts that are linted.
-const SCRIPTS: [&str; 28] = [
+const SCRIPTS: [&str; 29] = [
     ".ci/run",
     "cli/systole/package/follow-daemon",
+    "cli/systole/package/guard-leftovers",
     "cli/systole/package/old-names",
     "cli/systole/package/refuse-replacement",
     "cli/systole/package/selinux.sh",

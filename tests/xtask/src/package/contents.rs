@@ -115,7 +115,8 @@ pub(super) const FILES: [File; 13] = [
     ("usr/share/systole/sos.py", "cli/systole/package/sos.py"),
 ];
 /// The scripts in [`super::SOURCES`] that all packages with the tools have in `usr/libexec/systole`.
-pub(super) const HELPERS: [&str; 3] = ["follow-daemon", "old-names", "refuse-replacement"];
+pub(super) const HELPERS: [&str; 4] =
+    ["follow-daemon", "guard-leftovers", "old-names", "refuse-replacement"];
 /// Where sos looks for plugins, and the link's target.
 pub(super) const SOS_PLUGIN: (&str, &str) = (
     "usr/lib/python3/dist-packages/sos/report/plugins/systole.py",
