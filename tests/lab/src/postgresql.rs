@@ -67,14 +67,15 @@ impl Postgresql {
         let (prepare, create) =
             (block("1. Prepare each node", 0), block("2. Create the database", 0));
         let script = format!(
-            "set -e; chown postgres: {HOME}; cd {HOME}
+            "set -e; chown postgres: {HOME}; cd {HOME}; PASSWORD=ofTheTest
 {prepare}
 {create}
         echo 'wal_retrieve_retry_interval = 500ms' >>{DATA}/postgresql.conf
-        echo 'host all all 10.77.0.0/24 trust' >>{DATA}/pg_hba.conf
+        sed -i -e '1i local all tester trust' -e '1i host all tester 10.77.0.0/24 trust' {DATA}/pg_hba.conf
         install -d -o postgres /run/pgsql
         su postgres -c \"{PROGRAMS}/pg_ctl -D {DATA} -l {HOME}/log -w start\"
-        {PROGRAMS}/psql -h /run/pgsql -U postgres -qc 'create table done (number int)'
+        su postgres -c '{PROGRAMS}/createuser -h /run/pgsql --superuser tester'
+        {PROGRAMS}/psql -h /run/pgsql -U tester -d postgres -qc 'create table done (number int)'
         su postgres -c '{PROGRAMS}/pg_ctl -D {DATA} -w -m fast stop'"
         );
         cluster.sh(node, &script)?;
@@ -121,7 +122,7 @@ impl Postgresql {
         // Each insert has its own connection.
         let client = format!(
             "number=0; while :; do number=$((number + 1))
-            PGCONNECT_TIMEOUT=1 timeout 1 {PROGRAMS}/psql -h {VIP} -U postgres -qc \
+            PGCONNECT_TIMEOUT=1 timeout 1 {PROGRAMS}/psql -h {VIP} -U tester -d postgres -qc \
             \"insert into done values ($number)\" 2>/dev/null && \
             echo $number $(date +%s%3N) >>{}; done",
             database.file.display()
@@ -215,7 +216,7 @@ impl Postgresql {
     /// The numbers stored on the primary.
     fn stored(&self) -> anyhow::Result<Vec<u32>> {
         let script = format!(
-            "PGCONNECT_TIMEOUT=2 {PROGRAMS}/psql -h {VIP} -U postgres -Atqc \
+            "PGCONNECT_TIMEOUT=2 {PROGRAMS}/psql -h {VIP} -U tester -d postgres -Atqc \
              'select number from done'"
         );
         let text = self.cluster.sh(CLIENT, &script)?;

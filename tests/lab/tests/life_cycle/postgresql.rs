@@ -6,7 +6,7 @@ use super::{Service, Site, lab, live};
 
 const PAGE: &str = include_str!("../../../../manual/src/pgsql.md");
 const PSQL: &str =
-    "PGCONNECT_TIMEOUT=5 timeout 30 /usr/lib/postgresql/15/bin/psql -U postgres -Atq";
+    "PGCONNECT_TIMEOUT=5 timeout 30 /usr/lib/postgresql/15/bin/psql -U tester -d postgres -Atq";
 const HOME: &str = "/var/lib/postgresql";
 
 fn block(heading: &str, number: usize) -> String {
@@ -40,7 +40,7 @@ fn service(score_lifetime: &str) -> Service {
 
 fn copy_database() -> String {
     format!(
-        "chown postgres: {HOME}\n{}\n{}",
+        "chown postgres: {HOME}; PASSWORD=ofTheTest\n{}\n{}",
         block("1. Prepare each node", 0),
         block("Add a node", 0)
     )

@@ -188,7 +188,7 @@ fn an_iscsi_initiator_keeps_its_flushed_writes() {
     Client::during(write, |client| {
         client.wait_for_writes(servers);
 
-        servers.run("node1", &block(page, "Restrict access", 0));
+        servers.run("node1", &block(page, "Admit another initiator", 0));
         client.wait_for_writes(servers);
 
         // Reads that are in flight when the address stops keep the logical unit busy.
