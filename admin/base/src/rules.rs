@@ -17,6 +17,7 @@ mod conditions;
 mod constraints;
 mod container_names;
 mod dangers;
+mod domains;
 mod fencing;
 mod host_question;
 mod input;
@@ -83,6 +84,7 @@ pub const RULES: &[Rule] = &[
     // What loses data, or runs a resource twice
     rule("agent-defaults", dangers::in_defaults).refusing(),
     rule("agent-dangers", dangers::in_parameters),
+    rule("transient-tpms", domains::transient_tpms).refusing(),
     rule("export-order", dangers::exports_after_addresses),
     rule("ticket-order", dangers::tickets_without_order),
     rule("site-names", sites::misspelt),

@@ -259,6 +259,14 @@ An example for every rule in admin/base/src/rules.rs. src/verdict_tests/rules.rs
       </primitive>
     </resources>
   </example>
+  <example rule="transient-tpms" write="refuses" says="persistent_state" host="tests/host">
+    <resources>
+      <primitive id="vm" class="ocf" provider="heartbeat" type="VirtualDomain">
+        <instance_attributes id="vm-i"><nvpair id="vm-i-config" name="config" value="/vm.xml"/></instance_attributes>
+        <operations><op id="vm-monitor" name="monitor" interval="10s"/></operations>
+      </primitive>
+    </resources>
+  </example>
   <example rule="export-order" write="warns" says="starts after its address">
     <resources>
       <group id="nfs">

@@ -80,7 +80,7 @@ fn surroundings(example: Node<'_>) -> Surroundings {
             .into(),
         untested_watchdogs: given("untested-watchdog"),
         idle_settings: given("idle-setting"),
-        host: Some(PathBuf::from("/nonexistent")),
+        host: Some(PathBuf::from(example.attr("host").unwrap_or("/nonexistent"))),
         ..Surroundings::default()
     }
 }

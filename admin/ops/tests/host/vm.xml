@@ -1,0 +1,1 @@
+<domain><name>vm</name><devices><tpm><backend type='emulator'/></tpm></devices></domain>
