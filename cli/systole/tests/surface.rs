@@ -1,4 +1,4 @@
-//! Tools, agents and exit codes are compatible with all releases; see `tests/surface/README.md`.
+//! Tools, agents and exit codes match their snapshots; see `tests/surface/README.md`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -22,7 +22,7 @@ fn output(args: &[&str]) -> String {
 }
 
 #[test]
-fn tool_surface_is_compatible() {
+fn tool_surface_matches_its_snapshot() {
     let mut surface = Surface::default();
     output(&["--tool-names"]).lines().for_each(|name| surface.add(name, "program"));
     for tool in TABLE {
@@ -82,7 +82,7 @@ fn add_agent(surface: &mut Surface, agent: &str, metadata: &str) {
 }
 
 #[test]
-fn agent_surface_is_compatible() {
+fn agent_surface_matches_its_snapshot() {
     let mut surface = Surface::default();
     for name in resource_agents_agents::names() {
         let metadata = output(&["agent", name, "meta-data"]);
@@ -122,7 +122,7 @@ const COMMANDS: [&str; 16] = [
 ];
 
 #[test]
-fn outcome_surface_is_compatible() {
+fn outcome_surface_matches_its_snapshot() {
     let mut surface = Surface::default();
     let directory = tempfile::tempdir().unwrap();
     for words in COMMANDS {

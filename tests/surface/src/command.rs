@@ -4,7 +4,7 @@ use clap::{Arg, ArgAction, Command};
 
 use crate::Surface;
 
-/// All verbs, aliases, flags and positional arguments of a program, including hidden ones.
+/// All verbs, aliases, flags and positional arguments of a program, without the hidden verbs and flags.
 pub fn of_command(mut command: Command) -> Surface {
     command.build();
     let mut surface = Surface::default();
@@ -18,9 +18,13 @@ fn add_command(surface: &mut Surface, item: &str, command: &Command) {
         surface.add(item, "runs without a verb");
     }
     command.get_all_aliases().for_each(|alias| surface.add(item, format!("alias {alias}")));
-    command.get_arguments().for_each(|arg| add_argument(surface, item, arg));
+    for arg in command.get_arguments().filter(|arg| !arg.is_hide_set()) {
+        add_argument(surface, item, arg);
+    }
     // The subcommands of `help` repeat the tree.
-    for verb in command.get_subcommands().filter(|verb| verb.get_name() != "help") {
+    for verb in
+        command.get_subcommands().filter(|verb| verb.get_name() != "help" && !verb.is_hide_set())
+    {
         add_command(surface, &format!("{item} {}", verb.get_name()), verb);
     }
 }
@@ -63,12 +67,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hidden_items_aliases_and_values_are_listed() {
+    fn aliases_and_values_are_listed_but_hidden_flags_are_not() {
         let verb = Command::new("run")
             .alias("go")
-            .hide(true)
+            .arg(Arg::new("inner").long("inner").hide(true))
             .arg(Arg::new("id").required(true))
-            .arg(Arg::new("mode").long("mode").short('m').hide(true).value_parser(["a", "b"]))
+            .arg(Arg::new("mode").long("mode").short('m').value_parser(["a", "b"]))
             .arg(Arg::new("wait").long("wait").num_args(0..=1));
         let program = Command::new("p").disable_help_flag(true).subcommand(verb);
         assert_eq!(

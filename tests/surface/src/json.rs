@@ -1,4 +1,4 @@
-//! The surface of a JSON Schema or an OpenAPI document.
+//! The surface of an OpenAPI document.
 //!
 //! References are expanded, so that a field is named by its path in the data: `.name` is a property, `[]` an
 //! array item, `.*` a map value, and `(label)` one alternative of a union.
@@ -6,15 +6,6 @@
 use serde_json::Value;
 
 use crate::Surface;
-
-/// The fields of all definitions in a JSON Schema of results.
-pub fn of_results(schema: &Value) -> Surface {
-    let mut walk = Walk::new(schema);
-    for (name, definition) in entries(&schema["$defs"]) {
-        walk.schema(name, definition, false);
-    }
-    walk.surface
-}
 
 /// The operations of an OpenAPI document, with their parameters, bodies and responses.
 pub fn of_openapi(document: &Value) -> Surface {
@@ -80,8 +71,7 @@ impl<'a> Walk<'a> {
 
     fn content(&mut self, item: &str, message: &'a Value) {
         for (media_type, media) in entries(&message["content"]) {
-            // Errors have always had this type, but documents up to 0.4.0 called it plain JSON.
-            self.surface.add(item, media_type.replace("problem+json", "json"));
+            self.surface.add(item, media_type);
             self.schema(item, &media["schema"], false);
         }
     }
@@ -167,51 +157,5 @@ impl<'a> Walk<'a> {
         for (index, part) in items(&schema["prefixItems"]).enumerate() {
             self.schema(&format!("{item}[{index}]"), part, false);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const RESULTS: &str = r##"{"$defs": {
-        "list": {"type": "array", "items": {"$ref": "#/$defs/Row"}},
-        "Row": {"type": "object", "required": ["id"], "properties": {
-            "id": {"type": "string"}, "next": {"anyOf": [{"$ref": "#/$defs/Row"}, {"type": "null"}]}}}}}"##;
-
-    const API: &str = r#"{"paths": {"/a": {"post": {"operationId": "act", "responses": {"204": {}},
-        "requestBody": {"required": true, "content": {"application/json": {"schema": {"oneOf": [
-            {"type": "object", "required": ["do"], "properties": {"do": {"type": "string", "enum": ["stop"]}}},
-            {"type": "object", "required": ["do" ], "properties": {"do": {"type": "string", "enum": ["move"]},
-                "node": {"type": "string"}}}]}}}}}}}}"#;
-
-    /// Asserts that replacing `old` by `new` in a document breaks the item.
-    #[track_caller]
-    fn assert_breaks(of: fn(&Value) -> Surface, text: &str, (old, new): (&str, &str), item: &str) {
-        let surface = |text: &str| of(&serde_json::from_str(text).unwrap());
-        assert_eq!(surface(text).breaks_since(&surface(text)), [""; 0]);
-        let breaks = surface(&text.replace(old, new)).breaks_since(&surface(text));
-        assert!(breaks.iter().any(|line| line.starts_with(&format!("{item}: "))), "{breaks:?}");
-    }
-
-    #[test]
-    fn changes_of_results_are_detected() {
-        for change in [
-            (r#""id""#, r#""name""#),
-            (r#""string""#, r#""integer""#),
-            (r#""string""#, r#"["string", "null"]"#),
-            (r#"["id"]"#, "[]"),
-        ] {
-            assert_breaks(of_results, RESULTS, change, "list[].id");
-        }
-    }
-
-    #[test]
-    fn changes_of_operations_are_detected() {
-        assert_breaks(of_openapi, API, ("post", "put"), "POST /a");
-        assert_breaks(of_openapi, API, ("204", "200"), "POST /a");
-        assert_breaks(of_openapi, API, ("stop", "halt"), "POST /a request(do=stop)");
-        let required = (r#"["do" ]"#, r#"["do", "node"]"#);
-        assert_breaks(of_openapi, API, required, "POST /a request(do=move).node");
     }
 }

@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn library_surface_is_compatible() {
+    fn library_surface_matches_its_snapshot() {
         let mut surface = tests_surface::Surface::default();
         for library in &LIBRARIES {
             let soname = format!("lib{}.so.{}", library.name, library.number);

@@ -652,7 +652,7 @@ mod tests {
     }
 
     #[test]
-    fn metric_surface_is_compatible() {
+    fn metric_surface_matches_its_snapshot() {
         let (mut surface, mut metric) = (tests_surface::Surface::default(), "");
         let text = recorded_text();
         for line in text.lines() {

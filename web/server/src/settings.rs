@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn verb_surface_is_compatible() {
+    fn verb_surface_matches_its_snapshot() {
         tests_surface::check("web-verbs", &tests_surface::of_command(Cli::command()));
     }
 }

@@ -98,7 +98,7 @@ fn unknown_route_returns_problem_with_remedy() {
 }
 
 #[test]
-fn api_surface_is_compatible() {
+fn api_surface_matches_its_snapshot() {
     let text = Server::start().ask("GET", "/api/v1/openapi.json").body;
     tests_surface::check("api", &tests_surface::of_openapi(&serde_json::from_str(&text).unwrap()));
 }
