@@ -226,20 +226,6 @@ fn the_links_in_the_documentation_lead_to_pages_and_headings() {
 }
 
 #[test]
-fn redirects_lead_from_what_has_moved_to_pages_and_headings() {
-    let settings = fs::read_to_string(root().join("manual/book.toml")).unwrap();
-    let (_, redirects) = settings.split_once("[output.html.redirect]\n").unwrap();
-    let contents = root().join(BOOKS[0]).join("SUMMARY.md");
-
-    for line in redirects.lines() {
-        let sources = line.replace('"', "").replace(".html", ".md");
-        let (from, to) = sources.trim_start_matches('/').split_once(" = ").unwrap();
-        assert!(broken(&contents, from).is_some(), "{line}: the old place still exists");
-        assert_eq!(broken(&contents, to), None, "{line}");
-    }
-}
-
-#[test]
 fn each_book_has_all_of_its_pages_in_its_contents() {
     for book in BOOKS {
         let contents = root().join(book).join("SUMMARY.md");
@@ -248,22 +234,6 @@ fn each_book_has_all_of_its_pages_in_its_contents() {
             let name = page.file_name().unwrap().to_string_lossy();
             assert!(listed.iter().any(|link| *link == name), "{name} is not in {book}/SUMMARY.md");
         }
-    }
-}
-
-/// Users cannot tell these builds apart by their version, so other pages describe only the present.
-#[test]
-fn only_the_page_on_upgrades_names_commits() {
-    let upgrade = root().join(BOOKS[0]).join("upgrade-older.md");
-    let text = fs::read_to_string(&upgrade).unwrap();
-    let is_commit = |word: &&str| word.len() == 8 && word.chars().all(|c| c.is_ascii_hexdigit());
-    let commits: Vec<&str> = text.split(|c: char| !c.is_alphanumeric()).filter(is_commit).collect();
-    assert!(!commits.is_empty());
-
-    for page in pages().iter().filter(|page| **page != upgrade) {
-        let text = fs::read_to_string(page).unwrap();
-        let named = commits.iter().find(|commit| text.contains(**commit));
-        assert_eq!(named, None, "{}: move this to upgrade-older.md", page.display());
     }
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The cluster protocol: ring frames and everything sent over the ring.
 ///
-/// See `CONTRIBUTING.md` for how to change a message and when to raise these numbers.
+/// See `manual/src/developers/extending.md` for how to change a message and when to raise these numbers.
 pub const PROTOCOL: Versions = Versions::new(17, 18);
 
 /// The previous release, which added the lowest version of [`PROTOCOL`].
@@ -33,7 +33,7 @@ macro_rules! features {
 
 // A row is a doc comment with the fallback, followed by `NAME since VERSION;`.
 features! {
-    /// A node that keeps being paused does not say so, and is evicted at each pause.
+    /// Fallback for 0.6.0: a node that keeps being paused does not say so, and is evicted at each pause.
     STARVED_NODES since 18;
     /// A change by a user whom ACLs restrict is made on the real CIB, so one that repeats a hidden password is refused.
     HIDDEN_PASSWORDS since 18;
@@ -104,9 +104,12 @@ mod tests {
         let previous = headings.filter_map(|heading| heading.split(' ').next()).nth(1);
         assert_eq!(previous, Some(PREVIOUS_RELEASE));
 
-        let manual = include_str!("../../../manual/src/upgrade-older.md");
-        let row = format!("| {PREVIOUS_RELEASE} | its version | {}, ", PROTOCOL.lowest);
-        assert!(manual.contains(&row), "the lowest version is not that of {PREVIOUS_RELEASE}");
+        let protocols = format!("nodes use protocol {}", PROTOCOL.lowest);
+        let section = changelog.split("\n## ").nth(2).unwrap();
+        assert!(
+            section.contains(&protocols),
+            "the lowest version is not that of {PREVIOUS_RELEASE}"
+        );
     }
 
     #[test]
