@@ -54,8 +54,7 @@ pub struct Token {
 
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.secret.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
-        write!(f, "@{}", self.member)
+        write!(f, "{}@{}", hex::encode(self.secret), self.member)
     }
 }
 
@@ -66,11 +65,8 @@ impl FromStr for Token {
         let wrong = "invalid token: use the one printed by `systole cluster setup`, `systole cluster \
             node add` or `systole quorum device setup`";
         let (digits, member) = text.trim().split_once('@').context(wrong)?;
-        ensure!(digits.len() == 64 && digits.is_ascii(), wrong);
         let mut secret = [0; 32];
-        for (at, byte) in secret.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(&digits[2 * at..2 * at + 2], 16).context(wrong)?;
-        }
+        hex::decode_to_slice(digits, &mut secret).ok().context(wrong)?;
         Ok(Token { secret, member: member.parse().context(wrong)? })
     }
 }

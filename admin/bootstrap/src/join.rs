@@ -42,16 +42,14 @@ pub fn send_grant(
     links::while_probing(config, own, node, || send_offer(guest, offer))?
 }
 
-/// A grant as it is sent. Release 0.4.0 has only the grant's own fields, and ignores others.
+/// A grant as it is sent.
 #[derive(Serialize, Deserialize)]
 struct Offer {
     #[serde(flatten)]
     grant: Grant,
     /// Whether the member is sending packets to the new node's ports.
-    #[serde(default)]
     sends_probes: bool,
-    /// What the cluster will ask the node's agents once it has joined. Release 0.5.0 neither sends nor runs these.
-    #[serde(default)]
+    /// What the cluster will ask the node's agents once it has joined.
     resource_probes: Vec<Probe>,
 }
 

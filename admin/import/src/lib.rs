@@ -30,12 +30,6 @@ use anyhow::{Context, ensure};
 use crate::agents::Agents;
 pub use crate::state::ImportState;
 
-// The paths of release 0.5.0, for code outside this workspace. Do not use them here, and do not add any.
-#[doc(hidden)]
-pub use application_compose::{
-    Engine, Engines, OneOff, Options as ComposeOptions, Purpose, Replication, compose_files,
-};
-
 /// The size limit for all formats but XML, where a whole CIB with its status can be much larger.
 const SCRIPT_MAX: usize = 4 << 20;
 

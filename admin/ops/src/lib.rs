@@ -37,34 +37,6 @@ mod verdict_tests;
 pub mod workloads;
 pub mod writing;
 
-pub use self::shared::clock::{approximate_duration, epoch_ms, model_of, now_ms, time};
+pub use self::shared::clock::{epoch_ms, model_of, now_ms, time};
 pub use self::shared::cluster::Cluster;
 pub use self::shared::error::ErrorKind;
-
-// The paths of release 0.5.0, for code outside this workspace. Do not use them here, and do not add any.
-#[doc(hidden)]
-pub use self::{
-    configure::{addition, constraint, object, property, relations, resource, ticket},
-    fence::{audit, drill, fence_preview, watchdog},
-    judge::{check, faults, forecast, readiness, verify},
-    operate::{command, intervention, objections, quorum, reboot, update},
-    records::{fence_history as fencing, history, incident, logs, outage},
-    recovery::{abandon, agent_state, expected_data, undo},
-    shared::{agents, edit, error},
-    state::{explain, facts, node, settle, status},
-    syntax::{diff as changes, entry, replace, text},
-    workloads::{application, database, volume},
-    writing::{deletion, disruption, preview as change, procedure, summary, transaction},
-};
-#[doc(hidden)]
-pub mod backup {
-    pub use crate::configure::secrets::{secrets_in, secrets_with_revisions};
-    pub use crate::recovery::backup::*;
-    pub use crate::shared::corosync_conf::running_conf;
-}
-#[doc(hidden)]
-pub mod settings {
-    pub use crate::shared::corosync_conf::CONF;
-    pub use crate::state::ineffective_settings::*;
-}
-// End of the paths of release 0.5.0.

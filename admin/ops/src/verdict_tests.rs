@@ -25,7 +25,7 @@ use membership_base::NodeId;
 use crate::judge::check;
 use crate::judge::readiness::tests::{checked, cluster, with};
 use crate::judge::readiness::{self, Effort};
-use crate::state::status::health::{Health, Problem, Severity, State};
+use crate::state::status::health::{Problem, Severity, State};
 use crate::state::status::{ClusterState, Status, serving};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
@@ -80,7 +80,9 @@ fn a_service_that_failed_everywhere_is_critical() {
     assert_eq!(status.health.state, State::Critical);
     assert_eq!(status.health.summary, "site is not running.");
     assert!(
-        status.attention[0].starts_with("site is not running: start failed on n"),
+        status.health.headlines()[0]
+            .to_string()
+            .starts_with("site is not running: start failed on n"),
         "{status:?}"
     );
 }
@@ -302,22 +304,16 @@ fn the_status_counts_what_it_does_not_list() {
         &format!("{entries}property symmetric-cluster=false\nlocation l bmc node=n1 score=1"),
     )));
     assert_eq!(status.health.summary, "r10, r11, r12 and 9 more are not running.");
-    assert_eq!(status.attention.len(), 11);
-    assert!(status.attention[10].starts_with("In all, 12 problems"));
+    assert_eq!(status.health.headlines().len(), 11);
+    assert!(status.health.headlines()[10].to_string().starts_with("In all, 12 problems"));
 }
 
 #[test]
 fn the_status_of_another_release_is_rated() {
     let mut json = serde_json::to_value(Status::of(&facts(failed_everywhere()))).unwrap();
-    let rate = |json: &serde_json::Value| {
-        Health::of_remote(&serde_json::from_value(json.clone()).unwrap())
-    };
-
     json["health"]["problems"][0]["code"] = "of-a-later-release".into();
-    assert_eq!(rate(&json).problems[0].severity, Severity::Critical);
-
-    json.as_object_mut().unwrap().remove("health");
-    assert_eq!(rate(&json).summary, "site is not running.");
+    let status: Status = serde_json::from_value(json).unwrap();
+    assert_eq!(status.health.problems[0].severity, Severity::Critical);
 }
 
 /// The primary and its address are on `n1`. `entries` are added afterwards.
@@ -890,7 +886,7 @@ fn what_waits_for_a_failed_resource_is_listed_under_it() {
     let facts = facts(settled(with(&failed_everywhere(), entries), &Vec::from_iter(stopped), &[]));
     assert_eq!(found(&facts).len(), 3);
     assert_eq!(causes(&facts), ["service-down site"]);
-    assert_eq!(Status::of(&facts).attention.len(), 1);
+    assert_eq!(Status::of(&facts).health.headlines().len(), 1);
 }
 
 #[test]

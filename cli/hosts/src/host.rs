@@ -5,7 +5,6 @@ use std::fs::{File, OpenOptions};
 use std::io::Read;
 use std::os::fd::{AsFd, FromRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use common_fs::processes::Process;
@@ -280,11 +279,6 @@ fn find_program(program: &OsStr, env: &[(OsString, OsString)]) -> Result<PathBuf
     }
     let directories =
         env.iter().find(|(name, _)| name == "PATH").map(|(_, value)| value.as_os_str());
-    let is_program = |path: &PathBuf| {
-        path.metadata().is_ok_and(|data| data.is_file() && data.permissions().mode() & 0o111 != 0)
-    };
-    std::env::split_paths(directories.unwrap_or_default())
-        .map(|directory| directory.join(path))
-        .find(is_program)
-        .ok_or_else(|| Error::Config(format!("{} not found in PATH", path.display())))
+    which::which_in(program, directories, "/")
+        .map_err(|_| Error::Config(format!("{} not found in PATH", path.display())))
 }

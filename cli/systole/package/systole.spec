@@ -153,15 +153,6 @@ fi
 %triggerin -- container-selinux
 /usr/libexec/systole/selinux relabel || :
 
-%triggerun -- systole < 0.1.1
-# With this ordering, a running daemon of release 0.1.0 deadlocks when systemd restarts it.
-# The new daemon restores it.
-if [ -d /run/systemd/system ]; then
-    find /run/systemd/system \( -name 50-systole.conf -o -name 50-pacemaker.conf \) \
-        -exec sed -i '/^Before=/d' {} +
-    systemctl daemon-reload || :
-fi
-
 %preun
 # An upgrade leaves the daemon and its resources alone. Before a removal the node leaves the cluster.
 if [ "$1" = 0 ]; then
@@ -172,8 +163,6 @@ if [ "$1" = 0 ]; then
     # If the package is installed again, it starts nothing at the next boot.
     systemctl disable systole.service systole-remote.service systole-witness.service >/dev/null 2>&1 || :
     /usr/libexec/systole/selinux remove || :
-else
-    /usr/libexec/systole/old-names release || :
 fi
 
 %postun

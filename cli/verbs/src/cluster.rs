@@ -24,12 +24,9 @@ pub(crate) mod witness;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use admin_base::rules::Installed;
-use admin_ops::judge::verify::Findings;
 use clap::Subcommand;
 use serde::Serialize;
 
-use crate::cib::read_cib;
 use crate::session::Session;
 use crate::{backup, print_json, verify};
 
@@ -54,10 +51,12 @@ pub(crate) enum Verb {
     Rekey,
     /// Print events as they happen, until interrupted
     Watch,
-    /// Check the configuration of the running cluster, or a file
+    /// The same as 'systole verify', in the spelling of pcs
     Verify {
         /// File with a CIB
         file: Option<PathBuf>,
+        #[command(flatten)]
+        args: verify::Args,
     },
     /// Add or remove nodes
     #[command(subcommand)]
@@ -77,10 +76,6 @@ impl Verb {
             Verb::Local(verb) => Ok(local::run(verb, json)),
             Verb::Node(verb) => verb.run_offline(json).map_err(Verb::Node),
             Verb::Link(verb) => verb.run_offline(json).map_err(Verb::Link),
-            Verb::Verify { file: Some(file) } => {
-                let verify = |cib| verify::tell(&Findings::of_file(&cib, &Installed), json);
-                Ok(read_cib(&file).and_then(verify))
-            }
             verb => Err(verb),
         }
     }
@@ -124,7 +119,7 @@ pub(crate) fn run(session: &mut Session, verb: Verb) -> anyhow::Result<()> {
         Verb::Restore(_) => anyhow::bail!("a restore cannot be combined with other commands"),
         Verb::Rekey => conf::reload(session, None, true, ""),
         Verb::Watch => watch::run(session),
-        Verb::Verify { .. } => verify::run(session, &verify::Args::default()).map(|_| ()),
+        Verb::Verify { args, .. } => verify::run(session, &args).map(|_| ()),
         Verb::Node(verb) => node::run(session, verb),
         Verb::Link(verb) => link::run(session, &verb),
         Verb::Local(verb) => local::run(verb, session.json),
@@ -148,9 +143,7 @@ fn read_status(session: &mut Session) -> anyhow::Result<StatusOutput> {
 
     let mut nodes: BTreeMap<_, String> =
         info.nodes.into_iter().map(|(id, name, _)| (id, name)).collect();
-    // Add the vote-only nodes that the ring knows. A daemon of release 0.4.0 on Corosync lists no peers.
-    let is_known = |id| ring.local == id || ring.health.peers.iter().any(|peer| peer.node == id);
-    nodes.extend(ring.votes_only.iter().filter(|(id, _)| is_known(*id)).cloned());
+    nodes.extend(ring.votes_only.iter().cloned());
     let is_member = |id| ring.members.iter().any(|member| member.0 == id);
 
     // A partition with enough votes may still have to wait, and acts as without quorum until then.

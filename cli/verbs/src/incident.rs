@@ -1,9 +1,10 @@
 //! `systole incident`: failures, their causes and the recovery.
 
-use admin_ops::records::incident::{self, Incident, duration};
+use admin_ops::records::incident::{self, Incident};
 use admin_ops::time;
 use clap::Subcommand;
 use common_text::command;
+use common_text::format::duration;
 
 use crate::session::Session;
 use crate::{print_json, print_list};

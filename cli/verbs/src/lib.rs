@@ -510,6 +510,10 @@ fn dispatch(cli: Cli, options: Options, tools: &ToolTables) -> Result<i32, Binar
         }
         Noun::Cluster(cluster::Verb::Restore(args)) => backup::restore(&args, &options),
         Noun::Cluster(cluster::Verb::Status) => open().and_then(|mut s| cluster::status(&mut s)),
+        Noun::Cluster(cluster::Verb::Verify { file, args }) => {
+            Session::open(&Options { file, ..options.clone() })
+                .and_then(|mut s| verify::run(&mut s, &args))
+        }
         Noun::Cluster(verb) => {
             offline_or_connected(verb.run_offline(cli.json).map_err(Noun::Cluster))
         }

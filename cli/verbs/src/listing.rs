@@ -64,8 +64,8 @@ pub(crate) fn state(resource: &Resource) -> String {
 
 /// Prints each line with a second column.
 pub(crate) fn print_columns(rows: &[(String, String)]) {
-    let width = rows.iter().map(|(first, _)| first.chars().count()).max().unwrap_or(0);
-    for (first, second) in rows {
-        outln!("{}", format!("{first:width$}  {second}").trim_end());
+    let rows = Vec::from_iter(rows.iter().map(|(first, second)| [first, second]));
+    for line in common_text::format::table(&rows, 2) {
+        outln!("{line}");
     }
 }

@@ -3,6 +3,7 @@
 use admin_ops::records::outage;
 use admin_ops::state::status::NodeFlag;
 use admin_ops::time;
+use common_text::format::duration;
 use crm_api::{LinkHealth, Membership, PeerHealth};
 
 use crate::print_json;
@@ -72,7 +73,7 @@ fn lines(ring: &Membership) -> Vec<String> {
                 "not a member: only Corosync runs there, and votes".to_owned()
             }
             (true, "heard") => "member".to_owned(),
-            (true, state) => format!("member, {state} for {}", seconds(peer.for_ms)),
+            (true, state) => format!("member, {state} for {}", duration(peer.for_ms)),
             (false, "never heard") => {
                 "not a member, not seen since this node started".to_owned()
             }
@@ -80,7 +81,7 @@ fn lines(ring: &Membership) -> Vec<String> {
                 "NOT a member: its release is incompatible with this node's; see the log for the versions"
                     .to_owned()
             }
-            (false, state) => format!("not a member, {state} for {}", seconds(peer.for_ms)),
+            (false, state) => format!("not a member, {state} for {}", duration(peer.for_ms)),
         };
         let role = role(peer.node);
         lines.push(format!("  {:>3} {:<20} {state}{role}", peer.node.0, peer.name));
@@ -125,10 +126,6 @@ fn link(link: &LinkHealth) -> String {
 
 fn millis(us: u64) -> String {
     format!("{}.{:02} ms", us / 1000, us % 1000 / 10)
-}
-
-fn seconds(ms: u64) -> String {
-    format!("{}.{} s", ms / 1000, ms % 1000 / 100)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::print_json;
 use crate::session::Session;
 
 /// Exit status: 1 for an invalid configuration, 190 if some resources do not run, or do not survive each fault.
-#[derive(Default, clap::Args)]
+#[derive(clap::Args)]
 pub(crate) struct Args {
     /// Simulate failures and show which resources survive; with 2, also simulate losing two nodes at once
     ///
@@ -24,14 +24,14 @@ pub(crate) struct Args {
 }
 
 /// Prints errors and warnings; fails if there are errors.
-pub(crate) fn tell(found: &Findings, json: bool) -> anyhow::Result<()> {
+fn tell(found: &Findings, json: bool) -> anyhow::Result<()> {
     if json {
         print_json(found);
     } else {
         found.errors.iter().for_each(|text| outln!("error: {text}"));
         found.warnings.iter().for_each(|text| outln!("warning: {text}"));
     }
-    ensure!(found.errors.is_empty(), "the configuration is not valid; correct the errors above");
+    ensure!(found.valid, "the configuration is not valid; correct the errors above");
     if !json && !found.has_flawed_settings {
         outln!("The configuration is valid.");
     }
@@ -41,7 +41,7 @@ pub(crate) fn tell(found: &Findings, json: bool) -> anyhow::Result<()> {
 pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
     let mut found = Findings::of(session, &Installed)?;
     let json = session.json;
-    let Some(nodes) = args.faults.filter(|_| found.errors.is_empty()) else {
+    let Some(nodes) = args.faults.filter(|_| found.valid) else {
         return tell(&found, json).map(|()| exit::OK);
     };
     if !json {

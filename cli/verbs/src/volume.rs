@@ -6,6 +6,7 @@ use std::time::Duration;
 use admin_ops::ErrorKind;
 use admin_ops::state::status::health::sentence;
 use admin_ops::workloads::volume::{self, Backing, FileSystem, New, NewCopy, Volume, size};
+use common_text::format;
 use common_text::single_line;
 
 use crate::session::Session;
@@ -291,12 +292,8 @@ fn summary(volume: &Volume) -> [String; 6] {
 }
 
 fn print_table<const COLUMNS: usize>(indent: &str, rows: Vec<[String; COLUMNS]>) {
-    let width =
-        |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    for row in &rows {
-        let cells =
-            row.iter().enumerate().map(|(column, cell)| format!("{cell:0$}", width(column)));
-        outln!("{indent}{}", single_line(Vec::from_iter(cells).join("  ").trim_end()));
+    for line in format::table(&rows, 2) {
+        outln!("{indent}{}", single_line(&line));
     }
 }
 

@@ -9,6 +9,7 @@ mod decode;
 pub mod environment;
 mod error;
 mod escape;
+pub mod format;
 mod lookalike;
 pub mod words;
 mod xml;

@@ -1,36 +1,14 @@
-//! Self-signed certificates for a server that has no certificate configured.
-//!
-//! An X.509 certificate (RFC 5280) consists of nested tag-length-value items in DER (ITU-T X.690). This module
-//! encodes only the one self-signed form that is needed.
+//! Reads certificates, and makes a self-signed one for a server that has none configured.
 
-use std::net::IpAddr;
+use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine};
-use jiff::Timestamp;
-use ring::error::Unspecified;
-use ring::rand::{SecureRandom, SystemRandom};
-use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
+use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
+use x509_cert::certificate::{CertificateInner, Raw};
+use x509_cert::der::Decode;
+use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
 
-/// Validity period; long, so that users need not accept a new fingerprint.
-const YEARS: i64 = 10;
-
-const INTEGER: u8 = 0x02;
-const BIT_STRING: u8 = 0x03;
-const OCTET_STRING: u8 = 0x04;
-const OBJECT_ID: u8 = 0x06;
-const UTF8_STRING: u8 = 0x0c;
-const UTC_TIME: u8 = 0x17;
-const GENERALIZED_TIME: u8 = 0x18;
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
-
-const ECDSA_WITH_SHA256: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, 0x02];
-const EC_PUBLIC_KEY: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
-const PRIME256V1: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07];
-const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
-const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 0x11];
-const EXT_KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x25];
-const SERVER_AUTH: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01];
+/// Ten years; long, so that users need not accept a new fingerprint.
+const VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 /// A certificate and its key, both in DER.
 pub struct GeneratedCertificate {
@@ -43,92 +21,39 @@ pub struct GeneratedCertificate {
 /// seconds since the epoch.
 ///
 /// # Errors
-/// If the system's random number generator fails.
-pub fn make(names: &[String], now: i64) -> Result<GeneratedCertificate, Unspecified> {
-    let random = SystemRandom::new();
-    let algorithm = &ECDSA_P256_SHA256_ASN1_SIGNING;
-    let key = EcdsaKeyPair::generate_pkcs8(algorithm, &random)?.as_ref().to_vec();
-    let pair = EcdsaKeyPair::from_pkcs8(algorithm, &key, &random).map_err(|_| Unspecified)?;
+/// If a name is not ASCII, or the system's random number generator fails.
+pub fn make(names: &[String], now: i64) -> Result<GeneratedCertificate, rcgen::Error> {
+    let mut params = CertificateParams::new(names)?;
+    params
+        .distinguished_name
+        .push(DnType::CommonName, names.first().map_or("systole", String::as_str));
+    params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+    params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(now.unsigned_abs());
+    params.not_after = params.not_before + VALIDITY;
 
-    let mut serial = [0; 16];
-    random.fill(&mut serial)?;
-    // Keep the serial positive and free of a leading zero byte.
-    serial[0] = serial[0] & 0x7f | 0x40;
-    let signed_by = value(SEQUENCE, &[value(OBJECT_ID, &[ECDSA_WITH_SHA256])]);
-    let host = names.first().map_or("systole", String::as_str);
-    let name = [value(OBJECT_ID, &[COMMON_NAME]), value(UTF8_STRING, &[host])].concat();
-    let name = value(SEQUENCE, &[value(SET, &[value(SEQUENCE, &[name])])]);
-    let until = now + YEARS * 365 * 86_400;
-    let kind = [value(OBJECT_ID, &[EC_PUBLIC_KEY]), value(OBJECT_ID, &[PRIME256V1])].concat();
-    let public = [value(SEQUENCE, &[kind]), bits(pair.public_key().as_ref())].concat();
-    let extensions = [
-        extension(SUBJECT_ALT_NAME, names.iter().flat_map(|name| alternative(name)).collect()),
-        extension(EXT_KEY_USAGE, value(OBJECT_ID, &[SERVER_AUTH])),
-    ];
-    let body = [
-        // Version 3.
-        value(0xa0, &[value(INTEGER, &[[2]])]),
-        value(INTEGER, &[serial]),
-        signed_by.clone(),
-        name.clone(),
-        value(SEQUENCE, &[[time(now), time(until)].concat()]),
-        name,
-        value(SEQUENCE, &[public]),
-        value(0xa3, &[value(SEQUENCE, &[extensions.concat()])]),
-    ];
-    let body = value(SEQUENCE, &[body.concat()]);
-    let signature = pair.sign(&random, &body)?;
-    let certificate = value(SEQUENCE, &[[body, signed_by, bits(signature.as_ref())].concat()]);
-    Ok(GeneratedCertificate { certificate, key })
-}
-
-fn value(tag: u8, content: &[impl AsRef<[u8]>]) -> Vec<u8> {
-    let length: usize = content.iter().map(|part| part.as_ref().len()).sum();
-    let mut out = vec![tag];
-    let bytes = length.to_be_bytes();
-    let bytes = &bytes[length.leading_zeros() as usize / 8..];
-    match length {
-        0..=127 => out.push(length as u8),
-        _ => {
-            out.push(0x80 | bytes.len() as u8);
-            out.extend(bytes);
-        }
-    }
-    content.iter().for_each(|part| out.extend(part.as_ref()));
-    out
-}
-
-/// A bit string of whole bytes.
-fn bits(content: &[u8]) -> Vec<u8> {
-    value(BIT_STRING, &[&[0], content])
-}
-
-fn extension(id: &[u8], content: Vec<u8>) -> Vec<u8> {
-    let content = value(OCTET_STRING, &[value(SEQUENCE, &[content])]);
-    value(SEQUENCE, &[value(OBJECT_ID, &[id]), content])
-}
-
-fn alternative(name: &str) -> Vec<u8> {
-    match name.parse() {
-        Ok(IpAddr::V4(address)) => value(0x87, &[address.octets()]),
-        Ok(IpAddr::V6(address)) => value(0x87, &[address.octets()]),
-        Err(_) => value(0x82, &[name]),
-    }
-}
-
-fn time(seconds: i64) -> Vec<u8> {
-    let time = Timestamp::from_second(seconds).unwrap_or_default();
-    let digits = time.strftime("%Y%m%d%H%M%S").to_string();
-    match digits.strip_prefix("20") {
-        Some(short) if short < "50" => value(UTC_TIME, &[format!("{short}Z")]),
-        _ => value(GENERALIZED_TIME, &[format!("{digits}Z")]),
-    }
+    let key = KeyPair::generate()?;
+    let certificate = params.self_signed(&key)?.der().to_vec();
+    Ok(GeneratedCertificate { certificate, key: key.serialize_der() })
 }
 
 /// The PEM format (RFC 7468).
 pub fn pem(label: &str, bytes: &[u8]) -> String {
-    let lines: String = bytes.chunks(48).map(|line| BASE64_STANDARD.encode(line) + "\n").collect();
-    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
+    let style = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+    pem::encode_config(&pem::Pem::new(label, bytes), style)
+}
+
+/// Without the checks of RFC 5280, which many certificates of private authorities fail.
+pub(crate) fn parse(der: &[u8]) -> Option<CertificateInner<Raw>> {
+    CertificateInner::from_der(der).ok()
+}
+
+/// The common name of a certificate's subject. `None` unless it has exactly one.
+pub fn common_name(der: &[u8]) -> Option<String> {
+    let certificate = parse(der)?;
+    let subject = certificate.tbs_certificate().subject();
+    let mut names = subject.iter().filter(|attribute| attribute.oid == COMMON_NAME);
+    let (Some(name), None) = (names.next(), names.next()) else { return None };
+    String::from_utf8(name.value.value().to_vec()).ok()
 }
 
 #[cfg(test)]
@@ -164,8 +89,20 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_written_in_base_64() {
-        let of = |text: &str| pem("X", text.as_bytes()).lines().nth(1).unwrap().to_owned();
-        assert_eq!([of("a"), of("ab"), of("abc")], ["YQ==", "YWI=", "YWJj"]);
+    fn a_subject_has_one_common_name() {
+        let named = |types: &[DnType]| {
+            let mut params = CertificateParams::default();
+            params.distinguished_name = rcgen::DistinguishedName::new();
+            for kind in types {
+                params.distinguished_name.push(kind.clone(), "alpha");
+            }
+            common_name(params.self_signed(&KeyPair::generate().unwrap()).unwrap().der())
+        };
+        assert_eq!(
+            named(&[DnType::OrganizationName, DnType::CommonName]).as_deref(),
+            Some("alpha")
+        );
+        assert_eq!(named(&[DnType::OrganizationName]), None);
+        assert_eq!(named(&[DnType::CommonName, DnType::CustomDnType(vec![2, 5, 4, 3])]), None);
     }
 }

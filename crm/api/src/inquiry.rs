@@ -19,9 +19,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{LogSelection, NodeLog, watchdog};
 
-/// The first version of the protocol that has [`crate::Request::Inquire`].
-pub const SINCE: u8 = 9;
-
 /// The action with which a built-in agent examines its host for a service that does not exist yet.
 pub const SURVEY: &str = "survey";
 

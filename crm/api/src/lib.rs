@@ -25,17 +25,11 @@ use crm_history::Absence;
 use membership_base::{NodeId, Versions};
 use serde::{Deserialize, Serialize};
 
-/// Supported protocol versions. See `CONTRIBUTING.md` for how to change a message and when to raise them.
-pub const PROTOCOL: Versions = Versions::new(3, 10);
+/// Supported protocol versions. See `manual/src/developers/extending.md` for how to change a message and when to raise them.
+pub const PROTOCOL: Versions = Versions::new(9, 10);
 
 /// Error returned when a remote node of a Pacemaker cluster rejects a transaction. Tools match on this text.
 pub const ONLY_ON_CLUSTER_NODES: &str = "this change of the CIB can only be made on a cluster node";
-
-/// The first version of the protocol that has [`Request::FailoverChecks`].
-pub const FAILOVER_CHECKS_SINCE: u8 = 4;
-
-/// The first version of the protocol that has [`Request::SubscribeToAlerts`].
-pub const ALERTS_SINCE: u8 = 9;
 
 /// A tool's request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, strum::IntoStaticStr)]
@@ -151,7 +145,7 @@ pub enum Request {
         /// Maximum number of entries.
         limit: u32,
     },
-    /// Log messages of all members in a time range, as far as they are still in memory.
+    /// Fallback for 0.6.0: its tools send this instead of [`inquiry::Question::Log`].
     Log {
         /// Start of the range, in milliseconds since the epoch.
         from_ms: u64,
@@ -159,66 +153,55 @@ pub enum Request {
         to_ms: u64,
     },
     /// Wait until the DC is idle, having seen every change that any node acknowledged before this request.
-    /// Requires protocol version [`Idle::SINCE`].
     AwaitIdle {
         /// Capped at [`Idle::WAIT_MAX_MS`] by the daemon.
         timeout_ms: u64,
     },
     /// Ask a member for the state of its controller. Fails with [`exit::TIMEOUT`] if the node is not a
-    /// member, does not answer in time, or the membership changes. Requires protocol version [`Pong::SINCE`].
+    /// member, does not answer in time, or the membership changes.
     Ping {
         node: String,
         /// Capped at [`Pong::WAIT_MAX_MS`] by the daemon.
         timeout_ms: u64,
     },
-    /// The results of all members' failover readiness checks. Requires protocol version
-    /// [`FAILOVER_CHECKS_SINCE`].
+    /// The results of all members' failover readiness checks.
     FailoverChecks,
     /// Make all members repeat these checks. The reply does not wait for the results.
     RepeatFailoverChecks,
-    /// The events of the incident log. Requires protocol version 4.
+    /// The events of the incident log.
     Incidents,
-    /// The logs of resources on all members; answered with [`Response::Log`]. Requires protocol version 4.
+    /// Fallback for 0.6.0: its tools send this instead of [`inquiry::Question::ResourceLog`].
     ResourceLog(LogSelection),
-    /// Whether acknowledged changes of the CIB are at risk or lost. This request and the next two require
-    /// protocol version [`CibProblems::SINCE`].
+    /// Whether acknowledged changes of the CIB are at risk or lost.
     CibProblems,
     /// Continue without the absent nodes, although they may have a newer CIB. Root only.
     StopWaitingForCib,
     /// Stop reporting the lost changes in [`CibProblems::losses`]. Root only.
     DismissCibLosses,
-    /// The procedures in progress, and the latest results. This request and the next require protocol version
-    /// [`ProcedureOrder::SINCE`].
+    /// The procedures in progress, and the latest results.
     Procedures,
     /// Begin, cancel or complete a procedure. Answered with its progress once the order is stored.
     /// Fails with [`exit::UNSAFE`] if another procedure claims the same nodes or resources.
     OrderProcedure(ProcedureOrder),
-    /// The watchdog of each node. Requires protocol version [`watchdog::SINCE`].
+    /// Fallback for 0.6.0: its tools send this instead of [`inquiry::Question::Watchdog`].
     Watchdogs {
         /// Nodes without an armed watchdog test this value of `fencing-watchdog-device`. Root only.
         test: Option<String>,
     },
     /// Check whether a change of the CIB would disrupt services, including those that ACLs hide from
-    /// the user. The user must be allowed to make the change, but it is not made. Requires protocol
-    /// version [`ChangeVerdict::SINCE`].
+    /// the user. The user must be allowed to make the change, but it is not made.
     CheckChange(Operation),
-    /// The SBD disks and reservation keys that each member has announced. Requires protocol version
-    /// [`watchdog::DRILLS_SINCE`].
+    /// The SBD disks and reservation keys that each member has announced.
     SharedDisks,
-    /// For a fence drill, ask a member without resources to let its watchdog expire. Requires
-    /// protocol version [`watchdog::DRILLS_SINCE`].
+    /// For a fence drill, ask a member without resources to let its watchdog expire.
     ExpireWatchdog { target: String },
-    /// The data that a failover forecast needs in addition to the cluster's state. Requires protocol
-    /// version [`prospects::SINCE`].
-    Prospects,
+    /// No supported release sends this. It keeps the numbers of the later variants.
+    Retired,
     /// The reasons why local clients of Corosync's libraries would veto this node's leaving now.
-    /// Requires protocol version [`prospects::SINCE`].
     Objections,
-    /// As [`Request::Prospects`], with the details that its answer lacks. Requires protocol version
-    /// [`prospects::DETAILS_SINCE`].
+    /// The data that a failover forecast needs in addition to the cluster's state.
     DetailedProspects,
-    /// Put an [`inquiry::Question`] to the members. This request and the next two require protocol version
-    /// [`inquiry::SINCE`].
+    /// Put an [`inquiry::Question`] to the members.
     Inquire(inquiry::Encoded),
     /// The members' records of starts, which complete [`Request::FailoverChecks`].
     Starts,
@@ -229,7 +212,7 @@ pub enum Request {
         /// The resource's name in the executor; `None` for all.
         resource: Option<String>,
     },
-    /// Send [`EventKind::Alert`] from now on, and no other events. Requires protocol version [`ALERTS_SINCE`].
+    /// Send [`EventKind::Alert`] from now on, and no other events.
     SubscribeToAlerts,
     /// A step of a failover drill. Only the DC makes this request, and no tool may.
     Drill(drill::Order),
@@ -246,13 +229,6 @@ pub enum ProcedureOrder {
     Cancel(String),
     /// Release the claim with this id: the client has done the work that the claim protected.
     Complete(String),
-    /// Changes nothing. Tools of 0.2.0 send it before they import a Compose file.
-    Check,
-}
-
-impl ProcedureOrder {
-    /// The first version of the protocol that has [`Request::OrderProcedure`].
-    pub const SINCE: u8 = 5;
 }
 
 /// Omits the intent, which may contain passwords.
@@ -260,7 +236,6 @@ impl fmt::Debug for ProcedureOrder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ProcedureOrder::Begin(_) => f.write_str("Begin(..)"),
-            ProcedureOrder::Check => write!(f, "Check"),
             ProcedureOrder::Cancel(id) => write!(f, "Cancel({id:?})"),
             ProcedureOrder::Complete(id) => write!(f, "Complete({id:?})"),
         }
@@ -268,6 +243,11 @@ impl fmt::Debug for ProcedureOrder {
 }
 
 impl Request {
+    /// Puts a question to the members.
+    pub fn inquiry(question: &inquiry::Question) -> Request {
+        Request::Inquire(inquiry::Encoded::of(question))
+    }
+
     /// Whether the request is answered by a stream of events until the tool disconnects.
     pub fn subscribes(&self) -> bool {
         matches!(
@@ -330,7 +310,7 @@ pub enum Response {
     User(String),
     /// History entries as JSON, oldest first.
     History(Vec<String>),
-    /// Log messages per node.
+    /// Answer to the questions about logs.
     Log(Vec<NodeLog>),
     /// Answer to [`Request::AwaitIdle`].
     Idle(Idle),
@@ -344,14 +324,14 @@ pub enum Response {
     CibProblems(CibProblems),
     /// The progress of each procedure: a `crm_procedures::Progress` as JSON.
     Procedures(Vec<String>),
-    /// Answer to [`Request::Watchdogs`], by node name.
+    /// Answer to [`inquiry::Question::Watchdog`], by node name.
     Watchdogs(Vec<(String, watchdog::State)>),
     /// Answer to [`Request::CheckChange`].
     ChangeVerdict(ChangeVerdict),
     /// Answer to [`Request::SharedDisks`], by node name; `None` for a node that is not a member.
     SharedDisks(Vec<(String, Option<common_disks::SharedDisks>)>),
-    /// Answer to [`Request::Prospects`].
-    Prospects(Option<Box<prospects::Voting>>, Box<prospects::Prospects>),
+    /// No supported release sends this. It keeps the numbers of the later variants.
+    Retired,
     /// Answer to [`Request::Objections`]. Each text is a clause that a tool can put in a sentence.
     Objections(Vec<String>),
     /// Answer to [`Request::DetailedProspects`].
@@ -377,11 +357,6 @@ pub struct ChangeVerdict {
     pub only_at: Option<cib_store::Version>,
 }
 
-impl ChangeVerdict {
-    /// The first version of the protocol that has [`Request::CheckChange`].
-    pub const SINCE: u8 = 6;
-}
-
 /// The consequences of nodes having lost their stored CIB. Each text includes the remedy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CibProblems {
@@ -391,22 +366,15 @@ pub struct CibProblems {
     pub losses: Vec<String>,
 }
 
-impl CibProblems {
-    /// The first version of the protocol that has [`Request::CibProblems`].
-    pub const SINCE: u8 = 5;
-}
-
 /// A node's reply to a ping, sent after the request was made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pong {
     pub node: String,
-    /// The controller's state, such as `S_IDLE`; `None` if an older release does not report it.
+    /// The controller's state, such as `S_IDLE`. A daemon always reports it.
     pub state: Option<String>,
 }
 
 impl Pong {
-    /// The first version of the protocol that has [`Request::Ping`].
-    pub const SINCE: u8 = 4;
     /// Maximum timeout of one request. To wait longer, a tool repeats the request.
     pub const WAIT_MAX_MS: u64 = 20_000;
 }
@@ -419,13 +387,11 @@ pub enum Idle {
     Reached,
     /// The timeout has expired. The text describes what the cluster is waiting for.
     Busy(String),
-    /// Unavailable on a remote node of a Pacemaker cluster, and with a daemon of an older release.
+    /// Unavailable on a remote node of a Pacemaker cluster.
     Unsupported,
 }
 
 impl Idle {
-    /// The first version of the protocol that has [`Request::AwaitIdle`].
-    pub const SINCE: u8 = 4;
     /// Maximum timeout of one request. To wait longer, a tool repeats the request. This bounds how long the
     /// daemon keeps state for a disconnected tool.
     pub const WAIT_MAX_MS: u64 = 5000;

@@ -12,12 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::Membership;
 
-/// The first version of the protocol that has [`crate::Request::Prospects`].
-pub const SINCE: u8 = 8;
-
-/// The first version of the protocol whose answer can have the [`Details`].
-pub const DETAILS_SINCE: u8 = 9;
-
 /// The settings of ring and quorum that are in effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Voting {

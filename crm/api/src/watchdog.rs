@@ -2,11 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The first version of the protocol that has [`crate::Request::Watchdogs`].
-pub const SINCE: u8 = 6;
-/// The first one with [`crate::Request::ExpireWatchdog`] and [`crate::Request::SharedDisks`].
-pub const DRILLS_SINCE: u8 = 7;
-
 /// In place of a device to test: asks whether the watchdog that `auto` selects may be relied on without an order. A node
 /// that doubts its watchdog answers [`State::Unusable`], with a reason that begins with [`DOUBTFUL`]. Opens no device.
 pub const UNORDERED: &str = "unordered";

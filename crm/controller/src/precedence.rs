@@ -60,7 +60,7 @@ impl Precedence {
         self.turn = Some(match self.latest {
             Some((node, Yielding::Unable)) if node == local => Turn::Last,
             Some((_, Yielding::Unable)) => Turn::First,
-            Some((_, Yielding::LowerPriority)) | None => Turn::Usual,
+            None => Turn::Usual,
         });
     }
 

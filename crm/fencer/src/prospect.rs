@@ -54,7 +54,7 @@ struct DeviceProspect {
     details: DeviceDetails,
 }
 
-/// What a daemon of release 0.5.0 does not tell about a device.
+/// The fields of a [`DeviceProspect`] that its own encoding lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceDetails {
     kind: DeviceKind,
@@ -87,7 +87,7 @@ impl Attempts {
     }
 }
 
-/// The [`DeviceKind`] as far as release 0.5.0 knows it.
+/// What the [`DeviceKind`] means for a loss of power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Kind {
     /// It fails together with its host, as a BMC does.
@@ -176,9 +176,6 @@ enum Effect {
     MayWork(Doubt),
     Fails,
 }
-
-#[doc(hidden)]
-pub use FailureCause as Hindrance;
 
 impl DeviceProspect {
     fn of(device: &Device, node: &str) -> DeviceProspect {

@@ -19,8 +19,6 @@ use serde::{Deserialize, Serialize};
 pub use dependencies::{Dependencies, Order, Relations, Task};
 pub use fate::{FenceAction, Ground, PlannedFence, Proof};
 pub use precedence::{Turn, Yielding};
-#[doc(hidden)]
-pub use stakes::YieldReason as Inferiority;
 pub use stakes::{NodeSet, Stake, Stakes, YieldReason};
 
 /// A string shared between the actions of a plan.

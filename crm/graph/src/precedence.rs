@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 pub enum Yielding {
     /// This one may run no service, as in standby, or lacks data that the other has.
     Unable,
-    /// Its resources have the lower priority. Only a DC of release 0.5.0 proposes this, and it changes no turn, because
-    /// `priority-fencing-delay` decides such a race.
-    LowerPriority,
 }
 
 /// When a node fences its rival. Any two turns that the nodes can have at the same time are a margin apart.

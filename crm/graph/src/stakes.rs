@@ -126,17 +126,6 @@ impl Stakes {
         None
     }
 
-    /// The former name of [`Stakes::reason_to_yield`].
-    #[doc(hidden)]
-    pub fn inferiority(
-        &self,
-        side: &[&str],
-        rival: &[&str],
-        has_data: impl Fn(&str, &[&str], &[&str]) -> bool,
-    ) -> Option<YieldReason> {
-        self.reason_to_yield(side, rival, has_data)
-    }
-
     /// Scores a side by each criterion, the most important first. Each score is paired with the
     /// reason to yield that applies to the side with the lower score.
     fn scores(

@@ -183,7 +183,7 @@ impl<'a> Forecast<'a> {
         &self.durations
     }
 
-    /// Whether the timers are known. They are not for a file, or with a daemon of an earlier release.
+    /// Whether the timers are known. They are not for a file, or on a remote node.
     pub fn has_timers(&self) -> bool {
         self.cluster.prospects.is_some()
     }

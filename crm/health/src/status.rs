@@ -54,11 +54,7 @@ pub struct Status {
     pub failures: Vec<Failure>,
     /// The latest fencing attempt per node.
     pub fencing: Vec<Fencing>,
-    /// The problems that the other lists do not make evident, and their remedies, as text.
-    pub attention: Vec<String>,
     /// All problems, and the overall result.
-    #[serde(default)]
-    #[schema(required = true)]
     pub health: Health,
     /// The procedures in progress; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -188,14 +184,12 @@ impl Status {
             fencing: fencing(cluster, &nodes),
             nodes,
             witness: Witness::of(cluster),
-            attention: Vec::new(),
             health: Health::default(),
             procedures: procedure::in_progress(cluster),
             at_s: cluster.now.seconds,
         };
 
         status.health = Health::of(cluster, &status);
-        status.attention = status.health.attention();
         status
     }
 }
@@ -521,11 +515,9 @@ fn agent(rsc: &RscView) -> String {
 fn voters(ring: &Membership) -> Vec<Node> {
     let voters = ring.votes_only.iter().map(|(id, name)| {
         let is_member = ring.members.iter().any(|member| member.0 == *id);
-        // A daemon of release 0.4.0 on Corosync lists no peers.
-        let is_missing = !is_member && ring.health.peers.iter().any(|peer| peer.node == *id);
-        let state = match is_missing {
-            true => NodeState(vec![NodeFlag::Offline, NodeFlag::VotesOnly]),
-            false => NodeState(vec![NodeFlag::VotesOnly]),
+        let state = match is_member {
+            true => NodeState(vec![NodeFlag::VotesOnly]),
+            false => NodeState(vec![NodeFlag::Offline, NodeFlag::VotesOnly]),
         };
         Node { name: name.clone(), state, dc: false, absence: None, fence_ready: None, site: None }
     });
@@ -596,6 +588,10 @@ mod tests {
             "<clone id=\"c\"><meta_attributes id=\"m\"><nvpair id=\"p\" name=\"promotable\" value=\"true\"/>\
              {meta}</meta_attributes>{DB}</clone>"
         )
+    }
+
+    fn headlines(health: &Health) -> String {
+        Vec::from_iter(health.headlines().iter().map(ToString::to_string)).join("\n")
     }
 
     #[test]
@@ -702,7 +698,7 @@ mod tests {
             let info = Info { nodes, dc, quorate, waits_for, ..Info::default() };
             let cluster = state_of(info, cib.clone());
             let status = Status { fencing: fencing.to_vec(), ..Status::of(&cluster) };
-            Health::of(&cluster, &status).attention().join("\n")
+            headlines(&Health::of(&cluster, &status))
         };
         assert!(told(true, Some("b to join"), &[]).contains("it waits for b to join"));
         let alone = told(false, Some("b to join"), &[]);
@@ -757,7 +753,7 @@ mod tests {
         let info = Info { nodes, ..Info::default() };
         let mut cluster = state_of(info, Doc::parse(&cib(DB, &[])).unwrap());
         cluster.facts.membership = Some(ring_with_voters());
-        let told = Status::of(&cluster).attention.join("\n");
+        let told = headlines(&Status::of(&cluster).health);
         assert!(told.contains("only 2 of 4 nodes are online"), "{told}");
         assert!(told.contains("Restore nodes, including n3 (votes only), or"), "{told}");
     }

@@ -20,9 +20,6 @@ impl Client {
     /// If the connection breaks, or the daemon does not answer.
     pub fn await_idle(&mut self, timeout: Duration) -> Result<Idle, Error> {
         let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-        if !self.supports(Idle::SINCE)? {
-            return Ok(Idle::Unsupported);
-        }
         match self.ask(&Request::AwaitIdle { timeout_ms }) {
             Ok(Response::Idle(idle)) => Ok(idle),
             Ok(other) => Err(Error::Protocol(format!("unexpected response: {other:?}"))),
@@ -30,7 +27,7 @@ impl Client {
             Err(Error::Failed { code: exit::BUSY | exit::DISCONNECT | exit::TIMEOUT, reason }) => {
                 Ok(Idle::Busy(reason))
             }
-            // This is a remote node, and its cluster runs an older release or Pacemaker.
+            // This is a remote node, and its cluster runs Pacemaker.
             Err(Error::Failed { .. }) => Ok(Idle::Unsupported),
             Err(error) => Err(error),
         }
@@ -78,11 +75,7 @@ pub fn wait<E>(
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read, Write};
-    use std::os::unix::net::UnixStream;
-
     use super::*;
-    use crate::{Stream, encode};
 
     /// Runs a wait whose checks return exactly these results.
     fn play(timeout: Duration, checks: &[(Idle, bool)]) -> Waited {
@@ -104,19 +97,5 @@ mod tests {
     fn polls_without_a_barrier() {
         let checks = [true, false, true, true, true].map(|holds| (Idle::Unsupported, holds));
         assert_eq!(play(Duration::MAX, &checks), Waited::Done);
-    }
-
-    #[test]
-    fn an_older_daemon_does_not_get_the_request() {
-        let (ours, mut daemon) = UnixStream::pair().unwrap();
-        let mut answer = encode(&Response::Info(Box::default())).unwrap();
-        answer[5] = Idle::SINCE - 1;
-        daemon.write_all(&answer).unwrap();
-        let mut client = Client::over(Stream::Local(ours)).unwrap();
-        assert_eq!(client.await_idle(Duration::ZERO).unwrap(), Idle::Unsupported);
-        drop(client);
-        let mut asked = Vec::new();
-        daemon.read_to_end(&mut asked).unwrap();
-        assert_eq!(asked, encode(&Request::Info).unwrap());
     }
 }

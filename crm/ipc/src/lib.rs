@@ -8,7 +8,6 @@
 
 pub mod idle;
 mod ping;
-mod readiness;
 pub mod remote;
 
 use std::io::{self, Read, Write};
@@ -131,10 +130,6 @@ pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     let [lowest, highest, message @ ..] = body else {
         return Err(Error::Protocol(format!("a frame of {} bytes is too short", body.len())));
     };
-    // Earlier releases sent one version, 2, and then the message.
-    if *lowest <= 2 {
-        return Err(Error::Release(Versions::new(2, 2)));
-    }
     let theirs = Versions::new(*lowest, *highest);
     PROTOCOL.common(theirs).ok_or(Error::Release(theirs))?;
     postcard::from_bytes(message).map_err(|error| match theirs == PROTOCOL {
@@ -340,15 +335,6 @@ mod tests {
         for (lowest, message) in [(highest + 1, info), (highest, &[255, 1])] {
             let error = from(lowest, highest + 1, message).unwrap_err();
             assert!(error.contains("restart the daemon"), "{error}");
-        }
-    }
-
-    #[test]
-    fn request_of_an_earlier_release_is_rejected_not_misparsed() {
-        // In the old format the second byte is the request, which must not be read as a version.
-        for body in [&[2, PROTOCOL.highest][..], &[2, PROTOCOL.highest, 0], &[2, 255, 0, 0]] {
-            let refused = decode::<Request>(body).unwrap_err();
-            assert!(matches!(refused, Error::Release(v) if v == Versions::new(2, 2)), "{refused}");
         }
     }
 

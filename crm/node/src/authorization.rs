@@ -61,6 +61,7 @@ pub(crate) fn authorize(
         | Request::Procedures
         | Request::AwaitIdle { .. }
         | Request::Ping { .. }
+        | Request::Retired
         | Request::SubscribeToAlerts
         | Request::Subscribe => Allowed,
         Request::Membership | Request::Cmap { .. } | Request::Absences => unfiltered("membership"),
@@ -82,7 +83,7 @@ pub(crate) fn authorize(
         Request::ResourceLog(_) => unfiltered("log of a resource"),
         Request::CibProblems => unfiltered("state of the CIB's copies"),
         Request::SharedDisks => unfiltered("shared disks"),
-        Request::Prospects | Request::DetailedProspects => unfiltered("forecast"),
+        Request::DetailedProspects => unfiltered("forecast"),
         Request::Watchdogs { test: None } => unfiltered("watchdogs"),
         Request::Watchdogs { test: Some(_) } => {
             require(is_root, "test watchdogs: root is required")

@@ -113,7 +113,7 @@ pub struct Setup {
 }
 
 /// The messages between the machines of different nodes, in the total order of the ring. See
-/// `CONTRIBUTING.md` for how to change them.
+/// `manual/src/developers/extending.md` for how to change them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Message {
     Cib(cib_store::Message),

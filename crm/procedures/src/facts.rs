@@ -32,7 +32,7 @@ pub struct Facts {
     pub ring: u64,
     /// Votes and links; `None` if they are not known.
     pub membership: Option<Membership>,
-    /// `None` for a daemon of an earlier release, and where no forecast is needed.
+    /// `None` for a file or a remote node, and where no forecast is needed.
     pub voting: Option<Voting>,
     /// Collected only for a forecast. Without them it has no times, and goes by `fence_readiness`.
     pub prospects: Option<Prospects>,

@@ -80,7 +80,6 @@ pub fn rights(
             .kind()
             .rights(cib)
             .map_err(|_| denied("begin this procedure")),
-        ProcedureOrder::Check => Ok(Vec::new()),
         ProcedureOrder::Cancel(id) | ProcedureOrder::Complete(id) => {
             match find(workloads, cib, id)? {
                 Some(record) if record.user == user => Ok(Vec::new()),
@@ -110,7 +109,6 @@ pub fn execute(
                 Some(record.progress()),
             ));
         }
-        ProcedureOrder::Check => return Ok((edit::NOTHING, None)),
         ProcedureOrder::Cancel(id) => {
             let Some(mut record) = find(workloads, cib, id)? else {
                 return Ok((record::delete(id), None));

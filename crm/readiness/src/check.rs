@@ -1,9 +1,11 @@
 //! Checks and their verdicts.
 
+use std::hash::Hasher;
 use std::net::IpAddr;
 
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Agent, Outcome, Status, code};
+use fnv::FnvHasher;
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of checks per node. Further checks are not run.
@@ -69,13 +71,16 @@ impl Default for Fingerprint {
 
 impl Fingerprint {
     pub fn new() -> Fingerprint {
-        Fingerprint(0xcbf2_9ce4_8422_2325)
+        Fingerprint(FnvHasher::default().finish())
     }
 
     pub fn add(&mut self, fields: &[&str]) {
-        for byte in fields.iter().flat_map(|field| field.bytes().chain([0])) {
-            self.0 = (self.0 ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        let mut hasher = FnvHasher::with_key(self.0);
+        for field in fields {
+            hasher.write(field.as_bytes());
+            hasher.write(&[0]);
         }
+        self.0 = hasher.finish();
     }
 
     pub fn finish(self) -> u64 {
@@ -124,7 +129,7 @@ impl Check {
 }
 
 impl Requirement {
-    /// These are cheap, and break by themselves, so they are checked more often. A node of 0.4.0 does not check them.
+    /// These are cheap, and break by themselves, so they are checked more often.
     pub fn is_of_engine(&self) -> bool {
         matches!(self, Requirement::Engine(_) | Requirement::EngineStore(_))
     }

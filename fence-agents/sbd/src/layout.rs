@@ -94,8 +94,7 @@ fn byte(sector: &[u8], at: usize) -> u8 {
 impl Header {
     /// The disk's UUID. The first version of the header has none.
     pub fn id(&self) -> Option<String> {
-        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        let parts = [0..4, 4..6, 6..8, 8..10, 10..16].map(|range| hex(&self.uuid[range]));
+        let parts = [0..4, 4..6, 6..8, 8..10, 10..16].map(|range| hex::encode(&self.uuid[range]));
         (self.minor > 0).then(|| parts.join("-"))
     }
 

@@ -3,7 +3,7 @@
 //! Little-endian, fixed fields first, lists with a 16-bit length. Every read checks its bounds and
 //! every list its limit, so that no input can panic or make the reader allocate more than a small
 //! multiple of the datagram's size. The format is private to this project. Members may run different
-//! releases, so a kind of frame never changes: see `CONTRIBUTING.md`. Challenges and answers are
+//! releases, so a kind of frame never changes: see `manual/src/developers/extending.md`. Challenges and answers are
 //! understood by nodes of all releases.
 
 use bytes::{Buf, BufMut, Bytes};

@@ -43,7 +43,7 @@ impl Key {
     /// Identifies the key without revealing it.
     pub(crate) fn fingerprint(&self) -> String {
         let digest = ring::digest::digest(&ring::digest::SHA256, &self.0);
-        digest.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&digest.as_ref()[..8])
     }
 }
 

@@ -18,7 +18,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, anyhow, ensure};
 use common_fs::durable::{self, Access};
-use common_tls::validity::{self, Validity, element};
+use common_tls::certificate::common_name;
+use common_tls::validity::{self, Validity};
 use common_tls::{Certificates, provider};
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
@@ -270,53 +271,5 @@ impl ServerCertVerifier for WitnessVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
-    }
-}
-
-/// The common name of a certificate's subject.
-pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
-    common_name_in(parsed.subject())
-}
-
-/// Finds the common name in an X.501 name: a sequence of sets of (object identifier, string) attributes.
-/// Returns `None` unless there is exactly one.
-fn common_name_in(mut subject: &[u8]) -> Option<String> {
-    const COMMON_NAME: [u8; 3] = [0x55, 4, 3];
-    let mut names = Vec::new();
-    while !subject.is_empty() {
-        let (mut attributes, rest) = element(subject)?;
-        while !attributes.is_empty() {
-            let (attribute, others) = element(attributes)?;
-            let (kind, value) = element(attribute)?;
-            if kind == COMMON_NAME {
-                names.push(String::from_utf8(element(value)?.0.to_vec()).ok()?);
-            }
-            attributes = others;
-        }
-        subject = rest;
-    }
-    (names.len() == 1).then(|| names.pop())?
-}
-
-#[cfg(test)]
-mod tests {
-    use super::common_name_in;
-
-    #[test]
-    fn common_name_is_read_only_from_its_attribute() {
-        let attribute = |kind: u8, text: &[u8]| {
-            let length = u8::try_from(text.len()).expect("a short text");
-            let inner = [&[6, 3, 0x55, 4, kind, 12, length][..], text].concat();
-            [&[0x31, length + 9, 0x30, length + 7][..], &inner].concat()
-        };
-        let name = attribute(3, b"alpha");
-        assert_eq!(common_name_in(&name).as_deref(), Some("alpha"));
-        let organization = attribute(10, &name);
-        assert_eq!(common_name_in(&organization), None, "it is part of another text");
-        let both = [organization, name.clone()].concat();
-        assert_eq!(common_name_in(&both).as_deref(), Some("alpha"));
-        assert_eq!(common_name_in(&[name.clone(), name.clone()].concat()), None);
-        (0..name.len()).for_each(|end| assert_eq!(common_name_in(&name[..end]), None));
     }
 }

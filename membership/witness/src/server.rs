@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use common_tls::certificate::common_name;
 use membership_qdevice::server::{ConnectionId, Effect, Input, Notice, Server};
 use membership_qdevice::wire::{self, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::Options;
-use crate::certificates::{self, common_name};
+use crate::certificates;
 use crate::clock::Clock;
 use crate::show;
 use crate::stream::{Stream, prioritize};
@@ -226,7 +227,7 @@ async fn connection(
                     let begun = tokio::time::timeout(PEER_TIMEOUT, acceptor.accept(plain)).await?;
                     let secured = begun.inspect_err(|error| refused(from, error))?;
                     let shown = secured.get_ref().1.peer_certificates();
-                    let name = shown.and_then(|chain| chain.first()).and_then(common_name);
+                    let name = shown.and_then(|chain| chain.first()).and_then(|certificate| common_name(certificate));
                     stream = Stream::Secured(Box::new(secured.into()));
                     paused = false;
                     // Fails only during process exit.

@@ -56,7 +56,7 @@ fn ineffective_settings_are_reported_and_logs_use_the_usual_paths() {
     let said = run("systole property set cluster-ipc-limit=9 2>&1");
     assert!(said.contains("cluster-ipc-limit in the cluster options has no effect"), "{said}");
     let status = cluster.must("node1", "status");
-    assert!(status.contains("3 settings have no effect: see 'systole cluster verify'"), "{status}");
+    assert!(status.contains("3 settings have no effect: see 'systole verify'"), "{status}");
     let found = cluster.must("node1", "cluster verify");
     assert!(found.contains("warning: record-pending in"), "{found}");
     let threads = "totem.threads: has no effect: the ring is single-threaded";

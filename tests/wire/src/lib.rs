@@ -1,7 +1,7 @@
 //! Golden files for the wire formats used between releases.
 //!
 //! [`messages`] generates an example of each variant of any type; [`check`] compares examples with a file in
-//! the tree. See "Change a message" in `CONTRIBUTING.md`.
+//! the tree. See "Change a message" in `manual/src/developers/extending.md`.
 
 #![forbid(unsafe_code)]
 
@@ -49,7 +49,7 @@ pub fn check(
         broken.is_empty(),
         "{place}: earlier releases have these messages, and a cluster that is being upgraded sends \
          them. They must stay as they are: {}. Undo the change, and add a new variant at the end of \
-         the enum instead; see \"Change a message\" in CONTRIBUTING.md",
+         the enum instead; see \"Change a message\" in manual/src/developers/extending.md",
         broken.join(", ")
     );
     if changed.is_empty() {
@@ -59,7 +59,7 @@ pub fn check(
         "{place}: these messages are new, have changed or are gone: {}. Has any release been made \
          that has version {version} of this protocol? If so, undo the change, raise the highest \
          version, and add a new variant at the end of the enum instead; see \"Change a message\" in \
-         CONTRIBUTING.md. If not, run this test again with UPDATE_EXPECT=1",
+         manual/src/developers/extending.md. If not, run this test again with UPDATE_EXPECT=1",
         changed.join(", ")
     );
     expect_test::expect_file![file].assert_eq(&lines);

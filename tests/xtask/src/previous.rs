@@ -26,7 +26,7 @@ pub(crate) fn upgrade_from(
         format!(
             "a cluster of {name} was not upgraded to this version. If nodes or tools of the two did \
              not understand each other, a message has changed that {name} sends: see 'Change a \
-             message' in CONTRIBUTING.md"
+             message' in manual/src/developers/extending.md"
         )
     })
 }

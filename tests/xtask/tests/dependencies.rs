@@ -46,11 +46,12 @@ const PURE: [&str; 35] = [
 ];
 
 /// External crates that pure crates may use: data and computation only.
-const DATA: [&str; 20] = [
+const DATA: [&str; 21] = [
     "aes-gcm-siv",
     "bitflags",
     "bytes",
     "fixedbitset",
+    "fnv",
     "md-5",
     "memchr",
     "postcard",

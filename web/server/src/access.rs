@@ -15,6 +15,7 @@ use std::time::Instant;
 use anyhow::bail;
 use axum::extract::{FromRef, FromRequestParts};
 use axum::http::request::Parts;
+use axum::http::uri::{Authority, Uri};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use crm_api::{Login, Request, Response};
 use tokio::sync::Semaphore;
@@ -245,7 +246,9 @@ fn origin(headers: &HeaderMap) -> Origin {
         return if site == "same-origin" { Origin::Own } else { Origin::Foreign };
     }
     let Some(origin) = text("origin") else { return Origin::Unknown };
-    let host = origin.split_once("://").map(|(_, host)| host);
+    let origin: Option<Uri> = origin.parse().ok();
+    let with_scheme = origin.as_ref().filter(|origin| origin.scheme().is_some());
+    let host = with_scheme.and_then(Uri::authority).map(Authority::as_str);
     if host.is_some() && host == text("host") { Origin::Own } else { Origin::Foreign }
 }
 

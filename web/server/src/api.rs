@@ -96,8 +96,7 @@ pub(crate) fn routes() -> Router<App> {
         .route("/applications/{name}/rollback", post(applications::roll_back))
         .route("/procedures", get(procedures::list))
         .route("/procedures/{id}/actions", post(procedures::act))
-        .route("/reboot", get(reboot::show).post(reboot::begin).delete(reboot::cancel))
-        .route("/reboot/resume", post(reboot::resume))
+        .route("/reboot", get(reboot::show).post(reboot::begin))
         .route("/secrets", get(secrets::list))
         .route("/tickets", get(tickets::list))
         .route("/tickets/{id}", delete(tickets::delete))
@@ -109,7 +108,6 @@ pub(crate) fn routes() -> Router<App> {
         .route("/transitions/{id}", get(transitions::show))
         .route("/updates", post(updates::begin))
         .route("/updates/latest", get(updates::latest))
-        .route("/updates/{id}/actions", post(updates::act))
         .route("/settings", get(settings::list))
         .route("/properties", get(configuration::properties).patch(configuration::set_properties))
         .route("/configuration", get(configuration::show).put(configuration::replace))
@@ -194,8 +192,6 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         procedures::act,
         reboot::show,
         reboot::begin,
-        reboot::resume,
-        reboot::cancel,
         secrets::list,
         tickets::list,
         tickets::act,
@@ -207,7 +203,6 @@ pub(crate) fn login<T: 'static>(handler: impl Handler<T, App>) -> MethodRouter<A
         transitions::show,
         updates::latest,
         updates::begin,
-        updates::act,
         settings::list,
         configuration::properties,
         configuration::set_properties,

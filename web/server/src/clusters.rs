@@ -165,7 +165,7 @@ mod tests {
             "state": "offline", "dc": false, "fence_ready": "yes", "absence": {{"node": "n2",
             "since_ms": 1, "announced": false, "given_up": {{"at_ms": 2, "by": "n1", "reason":
             "power-off"}}, "fenced_ms": null, "back_ms": null}}}}], "resources": [], "failures": [],
-            "fencing": [], "attention": [], "something": "of a later release"}}"#
+            "fencing": [], "health": {{"state": "ok", "summary": "", "problems": []}}, "something": "of a later release"}}"#
         );
         serde_json::from_str(&text).unwrap()
     }

@@ -1,6 +1,7 @@
 //! This node's history of changes, transitions and outages, and the logs of all members.
 
 use admin_ops::Cluster;
+use crm_api::inquiry::Question;
 use crm_api::{NodeLog, Request, Response};
 use crm_history::{Action, Change, Entry, Transition};
 
@@ -46,7 +47,7 @@ pub(crate) fn logs(
     from_ms: u64,
     to_ms: u64,
 ) -> anyhow::Result<Vec<NodeLog>> {
-    let answer = cluster.ask(Request::Log { from_ms, to_ms })?;
+    let answer = cluster.ask(Request::inquiry(&Question::Log { span: (from_ms, to_ms) }))?;
     let Response::Log(logs) = answer else { anyhow::bail!("unexpected response from the daemon") };
     Ok(logs)
 }

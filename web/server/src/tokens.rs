@@ -71,20 +71,16 @@ pub(crate) struct Tokens {
 /// Identifies a version of the file; every write creates a new file.
 type Version = (u64, i64, i64);
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn random(length: usize) -> anyhow::Result<String> {
     let mut bytes = vec![0; length];
     let filled = SystemRandom::new().fill(&mut bytes);
     filled.map_err(|_| anyhow!("the system random number generator is unavailable"))?;
-    Ok(hex(&bytes))
+    Ok(hex::encode(&bytes))
 }
 
 fn hash(secret: &str, reach: Reach) -> String {
     let mark = if reach == Reach::Monitoring { READ_ONLY } else { "" };
-    format!("{mark}{}", hex(digest(&SHA256, secret.as_bytes()).as_ref()))
+    format!("{mark}{}", hex::encode(digest(&SHA256, secret.as_bytes()).as_ref()))
 }
 
 /// Removes the token that expired first, if the file is full. Expired tokens otherwise stay until they are revoked,

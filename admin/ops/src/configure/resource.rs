@@ -560,7 +560,7 @@ pub fn declare_repaired(
     ids: &[String],
     node: Option<String>,
 ) -> anyhow::Result<()> {
-    cluster.require_protocol(crm_api::inquiry::SINCE)?;
+    cluster.ensure_live()?;
     if ids.is_empty() {
         return cluster.ask(Request::ForgetFailedStarts { node, resource: None }).map(drop);
     }

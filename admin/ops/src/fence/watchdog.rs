@@ -10,7 +10,8 @@ use anyhow::bail;
 use cib_model::{NoQuorumPolicy, Options};
 use cib_store::Operation;
 use cib_xml::Doc;
-use crm_api::watchdog::{self, State};
+use crm_api::inquiry::Question;
+use crm_api::watchdog::State;
 use crm_api::{Request, Response};
 use membership_conf::Config;
 
@@ -33,10 +34,10 @@ pub type Survey = Vec<(String, State)>;
 /// Asks all nodes for their watchdogs. With `test`, those without an armed one try that device.
 ///
 /// # Errors
-/// If the daemon is too old; others as [`Cluster::ask`].
+/// As [`Cluster::ask`].
 pub fn survey(cluster: &mut Cluster, test: Option<&str>) -> anyhow::Result<Survey> {
-    cluster.require_protocol(watchdog::SINCE)?;
-    match cluster.ask(Request::Watchdogs { test: test.map(str::to_owned) })? {
+    let question = Question::Watchdog { test: test.map(str::to_owned) };
+    match cluster.ask(Request::inquiry(&question))? {
         Response::Watchdogs(survey) => Ok(survey),
         other => bail!("unexpected response from the daemon: {other:?}"),
     }
@@ -49,7 +50,6 @@ pub fn survey(cluster: &mut Cluster, test: Option<&str>) -> anyhow::Result<Surve
 pub fn shared_disks(
     cluster: &mut Cluster,
 ) -> anyhow::Result<Vec<(String, Option<common_disks::SharedDisks>)>> {
-    cluster.require_protocol(watchdog::DRILLS_SINCE)?;
     match cluster.ask(Request::SharedDisks)? {
         Response::SharedDisks(all) => Ok(all),
         other => bail!("unexpected response from the daemon: {other:?}"),

@@ -19,11 +19,15 @@ use crate::state::{ineffective_settings, inquiry};
 /// Problems in the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, utoipa::ToSchema)]
 pub struct Findings {
+    /// Whether Systole accepts the configuration. It can still have problems.
+    pub valid: bool,
     /// Errors that make the configuration invalid.
+    #[serde(skip)]
     pub errors: Vec<String>,
     /// Settings that cannot work, are unsafe, have no effect or may be surprising.
+    #[serde(skip)]
     pub warnings: Vec<String>,
-    /// The errors and warnings as data, with the codes of `systole check`. The most severe first.
+    /// The errors and warnings, with the codes of `systole check`. The most severe first.
     pub problems: Vec<Problem>,
     /// Failures that the configuration does not survive, if they were simulated.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,6 +51,7 @@ impl From<Vec<Finding>> for Findings {
         problems.sort_by_key(|problem| Reverse(problem.severity));
 
         Findings {
+            valid: !found.iter().any(|finding| finding.class.is_error()),
             errors: texts(true),
             warnings: texts(false),
             problems,

@@ -1,6 +1,6 @@
 //! Follows, resumes and cancels a procedure of any kind by its id.
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, ensure};
 use common_text::command;
 use crm_api::ProcedureOrder;
 use crm_procedures::registry::{REBOOT, TAKEOVER, UPDATE};
@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use crate::operate::{reboot, update};
 use crate::writing::disruption::DisruptionPolicy;
-use crate::writing::procedure::{self, Procedure, ProcedureState};
+use crate::writing::procedure::{self, Procedure};
 use crate::writing::transaction::Transaction;
 use crate::{Cluster, ErrorKind};
 
@@ -56,7 +56,7 @@ pub fn act(
                 .error(format!("procedure {id} cannot be resumed. {}", shown.text)));
         }
         (_, Action::Cancel) => {
-            cluster.require_protocol(ProcedureOrder::SINCE)?;
+            cluster.ensure_live()?;
             if procedure::order(cluster, &ProcedureOrder::Cancel(id.to_owned()))?.is_none() {
                 return Ok(
                     "Removed the record. Nothing was undone: see 'systole status'.".to_owned()
@@ -89,18 +89,12 @@ pub fn follow(
         return procedure::follow_by_id(cluster, id, on_step);
     }
 
-    // A node with release 0.4.0 ends a reboot without a result.
+    // All reboots have the same id, so the stored result may be that of an earlier one.
     let shown = procedure::show(cluster, id)?;
-    let reboot = reboot::progress(&cluster.cib()?)?;
-    let result = procedure::follow_by_id(cluster, id, on_step);
-    if result.as_ref().is_ok_and(|ended| ended.started_s == shown.started_s) {
-        return result;
-    }
-    if reboot.is_some_and(|reboot| reboot::has_succeeded(cluster, reboot.id).unwrap_or(false)) {
-        let text = "The reboot is complete, and redundancy is back.".to_owned();
-        return Ok(Procedure { state: ProcedureState::Succeeded, text, ..shown });
-    }
-    result.and_then(|_| {
-        Err(anyhow!("the reboot has ended without a result; see 'systole history list'"))
-    })
+    let ended = procedure::follow_by_id(cluster, id, on_step)?;
+    ensure!(
+        ended.started_s == shown.started_s,
+        "the reboot has ended without a result; see 'systole history list'"
+    );
+    Ok(ended)
 }

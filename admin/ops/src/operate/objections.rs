@@ -12,7 +12,7 @@ use crate::state::facts;
 /// # Errors
 /// If this node is in maintenance, and a program objects.
 pub fn ensure_none_outlast_the_stop(cluster: &mut Cluster) -> anyhow::Result<()> {
-    if !cluster.is_live() || !cluster.supports(crm_api::prospects::SINCE).unwrap_or(false) {
+    if !cluster.is_live() {
         return Ok(());
     }
     let Ok(Response::Objections(objections)) = cluster.ask(Request::Objections) else {

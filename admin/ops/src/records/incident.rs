@@ -17,6 +17,7 @@ mod two_copies;
 
 use std::collections::BTreeMap;
 
+use common_text::format::duration;
 use crm_api::{Request, Response};
 use crm_health::status::health::crash_loops;
 use crm_history::incident::Event;
@@ -45,9 +46,6 @@ pub struct Incident {
     pub is_drill: bool,
     /// The cause and the recovery in one line.
     pub summary: String,
-    /// The time in which any service was down, from `at_ms`; `null` if none was interrupted, or
-    /// one is not back.
-    pub downtime_ms: Option<u64>,
     /// The shortest downtime that clients can have seen.
     pub downtime_min_ms: Option<u64>,
     /// The longest downtime that clients can have seen.
@@ -277,7 +275,7 @@ pub fn find(cluster: &mut Cluster, id: &str) -> anyhow::Result<Incident> {
 }
 
 pub(crate) fn events(cluster: &mut Cluster) -> anyhow::Result<Vec<Event>> {
-    cluster.require_protocol(4)?;
+    cluster.ensure_live()?;
     match cluster.ask(Request::Incidents)? {
         Response::Incidents(events) => Ok(events),
         _ => anyhow::bail!("unexpected response from the daemon"),
@@ -329,13 +327,4 @@ fn range(min_ms: u64, max_ms: u64) -> String {
     let shortest = duration(min_ms);
     let longest = duration(max_ms);
     if shortest == longest { shortest } else { format!("{shortest} to {longest}") }
-}
-
-/// Formats a duration in milliseconds.
-pub fn duration(ms: u64) -> String {
-    match ms {
-        ..100 => format!("{ms} ms"),
-        100..120_000 => format!("{}.{} s", (ms + 50) / 1000, (ms + 50) % 1000 / 100),
-        _ => crate::approximate_duration(i64::try_from(ms / 1000).unwrap_or(i64::MAX)),
-    }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cib_model::base_name;
+use crm_api::inquiry::Question;
 use crm_api::{LogLine, LogSelection, Request, Response};
 use crm_history::incident::{Event, Kind};
 use serde::Serialize;
@@ -104,7 +105,8 @@ fn collect(
     let ids: BTreeSet<&str> = parts.iter().map(|rsc| base_name(&rsc.id)).collect();
     let selection =
         LogSelection { resources: ids.iter().map(|id| (*id).to_owned()).collect(), lines: count };
-    let Response::Log(logs) = cluster.ask(Request::ResourceLog(selection))? else {
+    let Response::Log(logs) = cluster.ask(Request::inquiry(&Question::ResourceLog(selection)))?
+    else {
         anyhow::bail!("unexpected response from the daemon")
     };
     let answered: BTreeSet<String> = logs.iter().map(|log| log.node.clone()).collect();

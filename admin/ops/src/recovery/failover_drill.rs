@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use common_text::format::duration;
 use common_text::{command, single_line};
 use crm_api::inquiry::{HostQuestion, Silence};
 use crm_health::ClusterState;
@@ -25,7 +26,6 @@ use workloads_list::FailoverDrill;
 
 pub use self::report::{Client, Entry, Report, Step, Verdict, last, summary_of};
 use crate::judge::readiness;
-use crate::records::incident::duration;
 use crate::shared::edit::no_such;
 use crate::state::{inquiry, procedure_list};
 use crate::writing::disruption::{self, DisruptionPolicy};
@@ -94,7 +94,7 @@ pub fn preview(
     policy: DisruptionPolicy,
 ) -> anyhow::Result<Preview> {
     cluster.ensure_live()?;
-    cluster.require_protocol(crm_api::inquiry::SINCE)?;
+    cluster.ensure_live()?;
     let mut state = readiness::read(cluster)?;
     ensure_healthy(&state, policy)?;
 
@@ -359,14 +359,16 @@ fn clients(plan: &Plan) -> Vec<String> {
 
 impl fmt::Display for Preview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width = self.steps.iter().map(|step| step.title.chars().count()).max().unwrap_or(0);
-        writeln!(f, "{:width$}    forecast", "step")?;
+        let mut rows = vec![["step".to_owned(), "forecast".to_owned()]];
         for step in &self.steps {
             let forecast = match (step.forecast_ms, &step.reason) {
                 (Some(ms), _) => report::forecast_text(ms, step.is_minimum),
                 (None, reason) => format!("NOT CAUSED: {}", reason.as_deref().unwrap_or_default()),
             };
-            writeln!(f, "{}", single_line(&format!("{:width$}    {forecast}", step.title)))?;
+            rows.push([step.title.clone(), forecast]);
+        }
+        for line in common_text::format::table(&rows, 4) {
+            writeln!(f, "{}", single_line(&line))?;
         }
 
         writeln!(f)?;

@@ -34,26 +34,3 @@ pub fn model_of(cib: Doc) -> (Arc<Model>, Time) {
 pub fn time(at_ms: u64) -> String {
     Date::local(i64::try_from(at_ms / 1000).unwrap_or(i64::MAX)).text(true)
 }
-
-/// Formats an elapsed time approximately, in a single unit.
-pub fn approximate_duration(seconds: i64) -> String {
-    match seconds {
-        ..60 => "< 1 min".to_owned(),
-        60..7200 => format!("{} min", seconds / 60),
-        7200..172_800 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86_400),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::approximate_duration;
-
-    #[test]
-    fn rough_times_have_one_unit() {
-        assert_eq!(
-            [59, 61, 7200, 172_800].map(approximate_duration),
-            ["< 1 min", "1 min", "2 h", "2 days"]
-        );
-    }
-}

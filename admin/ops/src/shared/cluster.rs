@@ -1,6 +1,6 @@
 //! [`Cluster`]: the connection that all queries and actions use, with a typed method for each common request.
 //!
-//! A CIB file can stand in for the cluster, and the daemon may be of an older release. Methods for optional information
+//! A CIB file can stand in for the cluster, and a remote node serves only some requests. Methods for optional information
 //! therefore return `None` or an empty result in those cases, instead of an error.
 
 mod file;
@@ -70,23 +70,6 @@ impl Cluster {
             return Err(file::no_cluster().into());
         }
         Ok(())
-    }
-
-    /// Requires a daemon with this version of the protocol.
-    pub(crate) fn require_protocol(&mut self, version: u8) -> anyhow::Result<()> {
-        let Source::Daemon(client) = &mut self.source else { return self.ensure_live() };
-        let reason =
-            "the running daemon is from an older release that lacks this feature; restart it";
-        if !client.supports(version)? {
-            return Err(crate::ErrorKind::Incompatible.error(reason));
-        }
-        Ok(())
-    }
-
-    /// Whether the daemon has this version of the protocol. A file has none.
-    pub(crate) fn supports(&mut self, version: u8) -> anyhow::Result<bool> {
-        let Source::Daemon(client) = &mut self.source else { return Ok(false) };
-        Ok(client.supports(version)?)
     }
 
     /// Rejects all further write requests with this reason.
@@ -193,28 +176,20 @@ impl Cluster {
         }
     }
 
-    /// Whether this is a daemon that runs failover readiness checks.
-    pub(crate) fn has_failover_checks(&mut self) -> Result<bool, Error> {
-        match &mut self.source {
-            Source::Daemon(client) => client.has_failover_checks(),
-            Source::File(_) => Ok(false),
-        }
-    }
-
-    /// The latest results of the nodes' checks: empty for a file or an older release, and `None` for a user who
+    /// The latest results of the nodes' checks: empty for a file, and `None` for a user who
     /// is restricted by ACLs.
     ///
     /// # Errors
     /// If the connection breaks.
     pub fn failover_checks(&mut self) -> anyhow::Result<Option<Results>> {
-        if !self.has_failover_checks()? {
+        if !self.is_live() {
             return Ok(Some(Results::new()));
         }
         match self.request_if_allowed(Request::FailoverChecks) {
             Ok(Some(Response::FailoverChecks(results))) => self.with_starts(results).map(Some),
             Ok(Some(other)) => bail!("unexpected response from the daemon: {other:?}"),
             Ok(None) => Ok(None),
-            // This is a remote node, and its cluster runs an older release or Pacemaker.
+            // This is a remote node, and its cluster runs Pacemaker.
             Err(error) if matches!(error.downcast_ref(), Some(crm_ipc::Error::Failed { .. })) => {
                 Ok(Some(Results::new()))
             }
@@ -230,9 +205,9 @@ impl Cluster {
         Ok(cib_store::acl::may_be_filtered(view) && self.failover_checks()?.is_none())
     }
 
-    /// Adds the members' records of starts. An earlier release has none, also behind a remote node.
+    /// Adds the members' records of starts. A remote node does not serve them.
     fn with_starts(&mut self, mut results: Results) -> anyhow::Result<Results> {
-        if results.is_empty() || !self.supports(crm_api::inquiry::SINCE)? {
+        if results.is_empty() {
             return Ok(results);
         }
 
@@ -246,11 +221,9 @@ impl Cluster {
         Ok(results)
     }
 
-    /// The progress of all procedures, as JSON. `None` for a file, and if the daemon or the cluster behind a
-    /// remote node has no procedures.
+    /// The progress of all procedures, as JSON. `None` for a file and a remote node.
     pub(crate) fn procedures(&mut self) -> anyhow::Result<Option<Vec<String>>> {
-        let Source::Daemon(client) = &mut self.source else { return Ok(None) };
-        if !client.supports(crm_api::ProcedureOrder::SINCE)? {
+        if !self.is_live() {
             return Ok(None);
         }
 
@@ -260,14 +233,13 @@ impl Cluster {
         }
     }
 
-    /// Whether acknowledged changes are at risk or lost. `None` for a file, a remote node, a daemon of an
-    /// earlier release, or a user whom ACLs restrict.
+    /// Whether acknowledged changes are at risk or lost. `None` for a file, a remote node,
+    /// or a user whom ACLs restrict.
     ///
     /// # Errors
     /// If the connection breaks.
     pub fn cib_problems(&mut self) -> anyhow::Result<Option<CibProblems>> {
-        let Source::Daemon(client) = &mut self.source else { return Ok(None) };
-        if !client.supports(CibProblems::SINCE)? {
+        if !self.is_live() {
             return Ok(None);
         }
 
@@ -277,13 +249,12 @@ impl Cluster {
         }
     }
 
-    /// The daemon's verdict on a change. `None` if its release has none, or if it would refuse the write anyway.
+    /// The daemon's verdict on a change. `None` for a file, or if it would refuse the write anyway.
     pub(crate) fn check_change(
         &mut self,
         operation: &Operation,
     ) -> anyhow::Result<Option<ChangeVerdict>> {
-        let Source::Daemon(client) = &mut self.source else { return Ok(None) };
-        if !client.supports(ChangeVerdict::SINCE)? {
+        if !self.is_live() {
             return Ok(None);
         }
 
@@ -418,15 +389,11 @@ fn is_read_only(request: &Request) -> bool {
         | Request::CheckChange(_)
         | Request::Procedures
         | Request::Incidents
-        | Request::Watchdogs { .. }
         | Request::SharedDisks
-        | Request::Prospects
         | Request::DetailedProspects
         | Request::Objections
         | Request::Inquire(_)
-        | Request::Starts
-        | Request::ResourceLog(_)
-        | Request::Log { .. } => true,
+        | Request::Starts => true,
         _ => false,
     }
 }

@@ -33,24 +33,15 @@ pub fn for_forecast(cluster: &mut Cluster) -> anyhow::Result<ClusterState> {
     interpret(cluster, facts)
 }
 
-/// A daemon of an earlier release has none.
+/// A file and a remote node have none.
 pub(crate) fn add_prospects(cluster: &mut Cluster, facts: &mut Facts) -> anyhow::Result<()> {
-    if !cluster.is_live() || !cluster.supports(crm_api::prospects::SINCE)? {
+    let response = if_available(cluster.request_if_allowed(Request::DetailedProspects))?;
+    let Some(Response::DetailedProspects(voting, parts)) = response.flatten() else {
         return Ok(());
-    }
-
-    let has_details = cluster.supports(crm_api::prospects::DETAILS_SINCE)?;
-    let request = if has_details { Request::DetailedProspects } else { Request::Prospects };
-    let (voting, prospects) = match if_available(cluster.request_if_allowed(request))?.flatten() {
-        Some(Response::Prospects(voting, prospects)) => (voting, *prospects),
-        Some(Response::DetailedProspects(voting, parts)) => {
-            let (mut prospects, details) = *parts;
-            prospects.set_details(details);
-            (voting, prospects)
-        }
-        _ => return Ok(()),
     };
 
+    let (mut prospects, details) = *parts;
+    prospects.set_details(details);
     facts.voting = voting.map(|voting| *voting);
     facts.prospects = Some(prospects);
     Ok(())

@@ -39,13 +39,13 @@ impl Hosts {
 /// A node's name, and what it has answered.
 type NodeAnswer = (String, Result<Answer, Silence>);
 
-/// Each node's answer. `None` if no question can be put: to a file, through a daemon of an earlier release, or by a
+/// Each node's answer. `None` if no question can be put: to a file, on a remote node, or by a
 /// user who lacks the right.
 fn ask(cluster: &mut Cluster, question: &Question) -> anyhow::Result<Option<Vec<NodeAnswer>>> {
-    if !cluster.supports(inquiry::SINCE)? {
+    if !cluster.is_live() {
         return Ok(None);
     }
-    let answers = match cluster.ask(Request::Inquire(Encoded::of(question))) {
+    let answers = match cluster.ask(Request::inquiry(question)) {
         Ok(Response::Answers(answers)) => answers,
         Ok(other) => bail!("unexpected response from the daemon: {other:?}"),
         Err(error) if is_unavailable(&error) => return Ok(None),

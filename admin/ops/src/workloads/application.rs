@@ -114,11 +114,10 @@ pub fn nodes_running(cib: &Doc, id: &str) -> Vec<String> {
 }
 
 /// # Errors
-/// If the cluster's agent would ignore a service's environment, files and networks.
+/// On a remote node, whose cluster may run Pacemaker.
 pub fn ensure_supported(cluster: &mut Cluster) -> anyhow::Result<()> {
     if cluster.is_live() && cluster.procedures()?.is_none() {
-        let reason = "this cluster cannot run the services of a Compose file: it needs Systole 0.2.0 or later on \
-            all nodes";
+        let reason = "a Compose file can be deployed or imported only on a cluster node";
         return Err(ErrorKind::Incompatible.error(reason));
     }
     Ok(())

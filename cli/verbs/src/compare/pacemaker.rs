@@ -16,9 +16,8 @@ const TOO_LONG: i32 = 124;
 
 /// Pacemaker's `crm_simulate`.
 pub(crate) fn program() -> anyhow::Result<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let directories = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
-    let found = directories.map(|directory| directory.join(NAME)).find(|file| is_pacemakers(file));
+    let in_path = which::which_all(NAME).into_iter().flatten();
+    let found = in_path.chain([Path::new("/usr/sbin").join(NAME)]).find(|file| is_pacemakers(file));
     found.context(
         "Pacemaker's crm_simulate, which runs its scheduler, is not installed: run this command on a \
          Pacemaker node with pacemaker-cli-utils (Debian) or pacemaker-cli installed",

@@ -154,9 +154,5 @@ fn archiver(archiver: &Archiver) -> String {
 }
 
 fn bytes(count: u64) -> String {
-    match count {
-        ..10_240 => format!("{count} B"),
-        10_240..10_485_760 => format!("{} KiB", count >> 10),
-        _ => format!("{} MiB", count >> 20),
-    }
+    bytesize::ByteSize(count).to_string()
 }

@@ -196,9 +196,7 @@ pub(super) fn ending(transition: &Transition) -> String {
     };
     format!(
         "{how} {}",
-        admin_ops::records::incident::duration(
-            transition.ended_ms.saturating_sub(transition.at_ms)
-        )
+        common_text::format::duration(transition.ended_ms.saturating_sub(transition.at_ms))
     )
 }
 

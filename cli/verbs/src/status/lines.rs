@@ -1,8 +1,8 @@
 //! The status as lines of text, each tagged with its subject.
 
-use admin_ops::approximate_duration;
 use admin_ops::state::status::health::Headline;
 use admin_ops::state::status::{FenceState, Node, NodeFlag, Note, Resource, Status, Witness};
+use common_text::format::approximate_duration;
 use crm_fencer::Ready;
 
 /// Two rows of a narrow terminal.
@@ -202,7 +202,7 @@ mod tests {
         });
         let status = json!({
             "cluster": "c", "dc": null, "quorate": true, "nodes": [], "resources": [resource],
-            "failures": [failure], "fencing": [fence], "attention": [], "at_s": 10_000
+            "failures": [failure], "fencing": [fence], "health": {"state": "ok", "summary": "", "problems": []}, "at_s": 10_000
         });
         let status: Status = serde_json::from_value(status).unwrap();
         let texts: Vec<String> = lines(&status).into_iter().map(|line| line.text).collect();
@@ -233,7 +233,7 @@ mod tests {
     fn the_witness_follows_the_nodes() {
         let status = json!({
             "cluster": "c", "dc": null, "quorate": true, "nodes": [], "resources": [], "failures": [],
-            "fencing": [], "attention": [], "witness": {"address": "gamma:5403", "votes": 1, "voting": true}
+            "fencing": [], "health": {"state": "ok", "summary": "", "problems": []}, "witness": {"address": "gamma:5403", "votes": 1, "voting": true}
         });
         let lines = lines(&serde_json::from_value(status).unwrap());
         assert_eq!(

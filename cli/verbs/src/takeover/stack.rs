@@ -124,10 +124,10 @@ fn runs(unit: &str) -> anyhow::Result<bool> {
     Ok(!has("ActiveState=inactive") && !has("ActiveState=failed") && !is_old_name(unit))
 }
 
-/// Whether Systole's package provides this name: as a unit that follows the daemon's or, up to 0.5.0, as an alias.
+/// Whether Systole's package provides this name as a unit that follows the daemon's.
 fn is_old_name(unit: &str) -> bool {
     let daemon = Stack::Systole.manager();
-    let shown = || run("systemctl", &["show", "--value", "--property=Id,BindsTo", unit]);
+    let shown = || run("systemctl", &["show", "--value", "--property=BindsTo", unit]);
     OLD_NAMES.contains(&unit)
         && shown().is_ok_and(|shown| shown.split_whitespace().any(|name| name == daemon))
 }

@@ -8,7 +8,7 @@ use cib_model::{Attrs, is_true};
 use crm_executor::Agent;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_readiness::Requirement;
-use crm_scheduler::overview::{NodeSort, Overview, RscView};
+use crm_scheduler::overview::{Overview, RscView};
 
 use crate::services::{lineage, parameters};
 
@@ -76,10 +76,7 @@ pub(crate) fn of(view: &Overview, ix: usize, node: usize) -> (Vec<Requirement>, 
 
     let mut all = vec![Requirement::Agent(agent.clone())];
     for requirement in named {
-        // A remote node of 0.4.0 would not understand the question.
-        if let Requirement::Image { runtime, .. } = &requirement
-            && view.nodes[node].sort == NodeSort::Cluster
-        {
+        if let Requirement::Image { runtime, .. } = &requirement {
             all.push(Requirement::Engine(runtime.clone()));
         }
         all.push(requirement);

@@ -227,11 +227,10 @@ impl<'a> Survey<'a> {
             self.results.get(name(*node)).is_some_and(|own| {
                 self.checks(*node).into_iter().any(|check| {
                     let id = check.id();
+                    // Fallback for 0.6.0: it does not check the engine of a remote node.
                     let is_missing =
                         !own.verdicts.contains_key(&id) && !check.requirement.is_of_engine();
-                    // An earlier release keeps no records of starts, and never runs the checks that are newer.
-                    let may_be_earlier = own.starts.is_none() && !own.verdicts.is_empty();
-                    (is_missing && !may_be_earlier) || own.stale.contains(&id)
+                    is_missing || own.stale.contains(&id)
                 })
             })
         };

@@ -79,14 +79,7 @@ pub(super) fn unverified(node: &str) -> Cause {
     Cause::new(Need::Fence, format!("the fence devices of {node} are not verified"), remedy)
 }
 
-/// `agent` is `None` if the daemon is of an earlier release, which does not name it.
-pub(super) fn unknown_agent(agent: Option<&str>) -> Cause {
-    let Some(agent) = agent else {
-        let reason =
-            "the daemon does not say whether the fence device works without the node's power";
-        return Cause::new(Need::Power, reason, Remedy::repair("Upgrade and restart the daemon"));
-    };
-
+pub(super) fn unknown_agent(agent: &str) -> Cause {
     let reason =
         format!("it is not known whether the device of {agent} works without the node's power");
     let remedy =

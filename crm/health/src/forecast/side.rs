@@ -318,7 +318,7 @@ impl Side {
     fn doubt_about_fence(&self, forecast: &Forecast<'_>, node: &str) -> Cause {
         match self.fences.get(node) {
             Some((Ok(Confirmation { doubt: Some(Doubt::UnknownAgent), .. }), _)) => {
-                causes::unknown_agent(forecast.fences.unknown_agent(node))
+                causes::unknown_agent(forecast.fences.unknown_agent(node).unwrap_or_default())
             }
             _ => causes::unverified(node),
         }

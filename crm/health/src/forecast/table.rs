@@ -352,12 +352,8 @@ impl Table {
             lines.push(std::iter::once(title.as_str()).chain(cells).collect());
         }
 
-        let width_of =
-            |nth: usize| lines.iter().map(|line| line[nth].chars().count()).max().unwrap_or(0);
-        for line in &lines {
-            let padded =
-                line.iter().enumerate().map(|(nth, text)| format!("{text:0$}", width_of(nth)));
-            writeln!(f, "{}", Vec::from_iter(padded).join("    ").trim_end())?;
+        for line in common_text::format::table(&lines, 4) {
+            writeln!(f, "{line}")?;
         }
         Ok(())
     }

@@ -124,29 +124,6 @@ impl Health {
         }
     }
 
-    /// The health of another cluster. An earlier release reports none, so it is derived from the status.
-    pub fn of_remote(status: &Status) -> Health {
-        if status.health != Health::default() {
-            return status.health.clone();
-        }
-
-        let problem = |code, cause: &str| {
-            Problem::new(code, cause, Remedy::repair("See that cluster's console"))
-        };
-        let mut problems = Vec::new();
-        if !status.quorate {
-            problems.push(problem(Code::NoQuorum, "No quorum"));
-        } else if status.dc.is_none() {
-            problems.push(problem(Code::ClusterForming, "No DC has been elected yet"));
-        } else {
-            problems.extend(services::conditions(status, &BTreeMap::new()));
-        }
-        problems.extend(status.attention.iter().map(|text| problem(Code::Other, text)));
-        problems.extend(status.nodes.iter().filter_map(nodes::out_of_service));
-        failures::add(status, &failures::Waits::default(), &mut problems);
-        Health::rate(problems, status, &BTreeSet::new())
-    }
-
     /// `parts` are the primitives that do not count as services of their own.
     fn rate(mut problems: Vec<Problem>, status: &Status, parts: &BTreeSet<&String>) -> Health {
         problems.sort_by_key(|problem| Reverse(problem.severity));
@@ -157,11 +134,6 @@ impl Health {
             Some(Severity::Critical) => State::Critical,
         };
         Health { state, summary: summary(&problems, status, parts), problems }
-    }
-
-    /// The [`Health::headlines`], each as one paragraph.
-    pub(super) fn attention(&self) -> Vec<String> {
-        self.headlines().iter().map(Headline::to_string).collect()
     }
 
     /// The problems at the top of the status.

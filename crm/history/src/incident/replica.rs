@@ -5,8 +5,10 @@
 //! holder of an item that any member lacks then sends it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::Hasher;
 use std::mem;
 
+use fnv::FnvHasher;
 use serde::{Deserialize, Serialize};
 
 use super::filter::Filter;
@@ -373,6 +375,7 @@ fn hash_of_event(event: &Event) -> u64 {
 
 /// FNV-1a, which is the same in every release.
 fn hash(text: &str) -> u64 {
-    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, step)
+    let mut hasher = FnvHasher::default();
+    hasher.write(text.as_bytes());
+    hasher.finish()
 }

@@ -179,7 +179,6 @@ impl Node {
             }
 
             Request::Cib { .. }
-            | Request::OrderProcedure(ProcedureOrder::Check)
             | Request::QueryAttributes { .. }
             | Request::FencingHistory
             | Request::FencingDevices { .. }
@@ -211,7 +210,7 @@ impl Node {
             | Request::Starts
             | Request::Drill(_)
             | Request::DetailedProspects
-            | Request::Prospects => return None,
+            | Request::Retired => return None,
         })
     }
 

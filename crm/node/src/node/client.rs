@@ -203,10 +203,7 @@ impl Node {
                 let details = prospects.details();
                 self.reply(id, Response::DetailedProspects(voting, Box::new((prospects, details))));
             }
-            Request::Prospects => {
-                let voting = self.voting.clone().map(Box::new);
-                self.reply(id, Response::Prospects(voting, Box::new(self.prospects(now))));
-            }
+            Request::Retired => self.fail(id, exit::PROTOCOL, "this request no longer exists"),
             Request::FailoverChecks => {
                 self.reply(id, Response::FailoverChecks(self.readiness_results()))
             }
@@ -564,7 +561,6 @@ fn is_subject_to_backpressure(request: &Request) -> bool {
             | Request::Readiness
             | Request::FailoverChecks
             | Request::Starts
-            | Request::Prospects
             | Request::DetailedProspects
             | Request::Info
             | Request::Absences

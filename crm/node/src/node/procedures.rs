@@ -247,9 +247,6 @@ impl Node {
                 "this partition has no quorum; see 'systole quorum status'",
             );
         }
-        if *order == ProcedureOrder::Check {
-            return self.reply(client, Response::Procedures(Vec::new()));
-        }
         if let Some(feature) = orders::feature(self.setup.workloads, order)
             && !self.view.supports(feature)
         {

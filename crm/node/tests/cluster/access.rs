@@ -200,7 +200,7 @@ fn all_requests() -> Vec<(Request, &'static str)> {
         (Request::Log { from_ms: 0, to_ms: 1 }, "+++-"),
         (Request::Incidents, "+++-"),
         (Request::SharedDisks, "+++-"),
-        (Request::Prospects, "+++-"),
+        (Request::Retired, "++++"),
         (Request::DetailedProspects, "+++-"),
         (Request::ExpireWatchdog { target: node() }, "+++?"),
         (Request::Watchdogs { test: None }, "+++-"),

@@ -28,11 +28,7 @@ impl Program {
         let names =
             Engine::programs(runtime).ok_or_else(|| format!("runtime={runtime} is not valid"))?;
 
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut programs = names
-            .iter()
-            .flat_map(|name| std::env::split_paths(&path).map(move |dir| dir.join(name)));
-        let program = programs.find(|program| program.is_file());
+        let program = names.iter().find_map(|name| which::which(name).ok());
         program.map(Program).ok_or_else(|| format!("{} is not installed", names.join(" or ")))
     }
 

@@ -119,12 +119,10 @@ fn hexadecimal(text: &str) -> Result<Secret, String> {
     const KEY_BYTES_MAX: usize = 20;
     let digits = text.strip_prefix("0x").unwrap_or(text);
     // The message does not contain the key.
-    let wrong = || "hexadecimal_kg is not a hexadecimal key of at most 20 bytes".to_owned();
-    if !digits.len().is_multiple_of(2) || !digits.is_ascii() || digits.len() > 2 * KEY_BYTES_MAX {
-        return Err(wrong());
+    match hex::decode(digits) {
+        Ok(key) if key.len() <= KEY_BYTES_MAX => Ok(Secret::new(key)),
+        _ => Err("hexadecimal_kg is not a hexadecimal key of at most 20 bytes".to_owned()),
     }
-    let bytes = (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16));
-    Ok(Secret::new(bytes.collect::<Result<Vec<u8>, _>>().map_err(|_| wrong())?))
 }
 
 #[cfg(test)]

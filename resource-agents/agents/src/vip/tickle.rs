@@ -5,10 +5,10 @@
 //! client answers with the right ones (RFC 9293 §3.10.7.4), and the kernel answers that with a reset.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 
+use common_fs::sockets::{self, State, TcpSocket};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::frame;
@@ -24,11 +24,9 @@ pub(super) type Connection = (u16, SocketAddr);
 /// The connections of this host at each of these addresses, up to [`CONNECTIONS_MAX`].
 pub(super) fn connections(ips: &[IpAddr]) -> Vec<BTreeSet<Connection>> {
     let mut found = vec![BTreeSet::new(); ips.len()];
-    // A kernel without IPv6 has no such table.
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(File::open);
-    let lines = tables.flat_map(|table| BufReader::new(table).lines().map_while(Result::ok));
-    for (local, client) in lines.filter_map(|line| open_connection(&line)) {
-        if let Some(at) = ips.iter().position(|ip| *ip == local.ip())
+    for TcpSocket { local, peer: client, state, .. } in sockets::tcp() {
+        if state == State::Open
+            && let Some(at) = ips.iter().position(|ip| *ip == local.ip())
             && client.ip() != local.ip()
             && found[at].len() < CONNECTIONS_MAX
         {
@@ -36,27 +34,6 @@ pub(super) fn connections(ips: &[IpAddr]) -> Vec<BTreeSet<Connection>> {
         }
     }
     found
-}
-
-/// Both ends of a line of `/proc/net/tcp`, if the client may be waiting: ESTABLISHED or CLOSE_WAIT.
-fn open_connection(line: &str) -> Option<(SocketAddr, SocketAddr)> {
-    let mut fields = line.split_whitespace().skip(1);
-    let (local, client, state) = (fields.next()?, fields.next()?, fields.next()?);
-    matches!(state, "01" | "08").then(|| Some((endpoint(local)?, endpoint(client)?)))?
-}
-
-/// The address is printed as 32-bit words in the host's byte order.
-fn endpoint(text: &str) -> Option<SocketAddr> {
-    let (address, port) = text.split_once(':')?;
-    let mut bytes = Vec::new();
-    for at in (0..address.len()).step_by(8) {
-        bytes.extend(u32::from_str_radix(address.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
-    }
-    let ip = match <[u8; 4]>::try_from(bytes.as_slice()) {
-        Ok(v4) => IpAddr::from(v4),
-        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical(),
-    };
-    Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
 }
 
 /// `PORT/CLIENT`, separated by spaces.
@@ -121,15 +98,5 @@ mod tests {
         assert_eq!(decode(&encode(&found.unwrap())), [expected]);
         assert_eq!(decode(&encode(&BTreeSet::new())), []);
         assert_eq!(decode("80/[fd00::1]:5 x 1/2"), [(80, "[fd00::1]:5".parse().unwrap())]);
-    }
-
-    #[test]
-    fn an_ipv4_client_of_an_ipv6_socket_is_an_ipv4_client() {
-        let words = [[0; 4], [0; 4], [0, 0, 255, 255], [10, 0, 0, 9]];
-        let mapped = words.map(|word| format!("{:08X}", u32::from_ne_bytes(word))).concat();
-        let line = |state| format!(" 0: {mapped}:0050 {mapped}:1000 {state} 0:0");
-        let (local, _) = open_connection(&line("01")).unwrap();
-        assert_eq!(local.to_string(), "10.0.0.9:80");
-        assert_eq!(open_connection(&line("06")), None, "TIME_WAIT");
     }
 }

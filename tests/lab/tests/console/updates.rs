@@ -60,11 +60,16 @@ fn a_rolling_update_is_begun_resumed_and_aborted() {
     browser.wait_text("awaits approval");
     let latest = api(&browser, "GET", "updates/latest", None)[1].take();
     assert_eq!(latest, cluster.json("node2", "update show").unwrap());
-    let abort = |id: &str| {
-        api(&browser, "POST", &format!("updates/{id}/actions"), Some(json!({ "action": "abort" })))
+    let cancel = |id: &str| {
+        api(
+            &browser,
+            "POST",
+            &format!("procedures/{id}/actions"),
+            Some(json!({ "action": "cancel" })),
+        )
     };
-    assert_eq!(abort("0.0")[0], 404);
-    assert_eq!(abort(latest["id"].as_str().unwrap())[0], 200);
+    assert_eq!(cancel("0.0")[0], 404);
+    assert_eq!(cancel("update")[0], 200);
     browser.wait_text("rolled back because an operator aborted");
     assert_eq!(cluster.must("node1", "config show"), configuration);
 

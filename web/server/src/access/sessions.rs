@@ -36,7 +36,7 @@ fn key(secret: &str) -> [u8; 32] {
 pub(super) fn random_text() -> Result<String, Unspecified> {
     let mut bytes = [0; 32];
     SystemRandom::new().fill(&mut bytes)?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(hex::encode(bytes))
 }
 
 impl Sessions {

@@ -8,9 +8,13 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::input::{Body, Params};
-use super::reboot::NoOptions;
 use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
+
+/// Refuses `dry_run`, which would otherwise be ignored.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NoOptions {}
 
 /// A decision about a procedure.
 #[derive(Debug, Deserialize, ToSchema)]

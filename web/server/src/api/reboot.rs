@@ -1,17 +1,10 @@
 //! Rolling reboots. A command for the nodes needs root, so only the command line offers one.
 
 use admin_ops::operate::reboot::{self, New, Plan, Progress};
-use serde::Deserialize;
 
 use super::input::{Body, Params, WriteOptions};
-use super::strict::NoBody;
 use crate::caller::{Caller, Reply};
 use crate::problem::Problem;
-
-/// Refuses `dry_run`, which would otherwise be ignored.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct NoOptions {}
 
 /// The reboot that is in progress or has failed.
 #[utoipa::path(get, path = "/api/v1/reboot", operation_id = "show_reboot", tag = "nodes", responses(
@@ -42,31 +35,4 @@ pub(crate) async fn begin(
         Ok(plan)
     });
     planned.await
-}
-
-/// Continue a reboot that has failed.
-#[utoipa::path(post, path = "/api/v1/reboot/resume", operation_id = "resume_reboot", tag = "nodes", responses(
-    (status = 200, description = "Its progress", body = Option<Progress>),
-    (status = 404, description = "There is no reboot", body = Problem),
-))]
-pub(crate) async fn resume(
-    caller: Caller,
-    _: Params<NoOptions>,
-    _: NoBody,
-) -> Reply<Option<Progress>> {
-    caller
-        .reply(|cluster| {
-            reboot::resume(cluster, false).and_then(|_| reboot::progress(&cluster.cib()?))
-        })
-        .await
-}
-
-/// Reboot no further node.
-#[utoipa::path(delete, path = "/api/v1/reboot", operation_id = "cancel_reboot", tag = "nodes", responses(
-    (status = 200, description = "A message that names a node left in standby", body = String,
-     content_type = "application/json"),
-    (status = 404, description = "There is no reboot", body = Problem),
-))]
-pub(crate) async fn cancel(caller: Caller, _: Params<NoOptions>, _: NoBody) -> Reply<String> {
-    caller.reply(reboot::cancel).await
 }

@@ -1,11 +1,10 @@
 //! Rolling updates.
 
 use admin_ops::ErrorKind;
-use admin_ops::operate::update::{self, Action, Progress, Settings};
+use admin_ops::operate::update::{self, Progress, Settings};
 use admin_ops::recovery::agent_state;
 use admin_ops::shared::edit::no_such;
 use admin_ops::syntax::{replace, text};
-use axum::extract::Path;
 use cib_xml::Doc;
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -85,27 +84,4 @@ pub(crate) async fn begin(writer: Writer, Body(new): Body<New>) -> ChangeRespons
         update::apply(cluster, transaction, &policy, &|cib| new.wanted(cib))
     });
     begun.await
-}
-
-/// An action on a rolling update.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = RollingDecision)]
-pub(crate) struct Decision {
-    action: Action,
-}
-
-/// Resume or abort a rolling update.
-#[utoipa::path(post, path = "/api/v1/updates/{id}/actions", operation_id = "act_on_rolling_update", tag = "updates",
-    request_body = Decision,
-    params(("id" = String, Path, description = "The update's id"), WriteOptions, IfMatch), responses(Outcome))]
-pub(crate) async fn act(
-    writer: Writer,
-    Path(id): Path<String>,
-    Body(decision): Body<Decision>,
-) -> ChangeResponse {
-    writer.caller.ensure_full_access().await?;
-    writer
-        .run(move |cluster, transaction| update::act(cluster, transaction, &id, decision.action))
-        .await
 }

@@ -55,7 +55,7 @@ pub(crate) async fn verify(
         // Hold the permit until the work ends, even if the request times out.
         let _turn = turn;
         let mut found = Findings::of(cluster, &Unprivileged)?;
-        if faults > 0 && found.errors.is_empty() {
+        if faults > 0 && found.valid {
             found.faults = Some(faults::explore(cluster, faults > 1, |_| ())?);
         }
         Ok(found)

@@ -1,7 +1,7 @@
 //! Overview of all known clusters, one per row.
 
 use admin_base::dates::Date;
-use admin_ops::state::status::health::{Health, list};
+use admin_ops::state::status::health::list;
 use admin_ops::state::status::{self, NodeFlag, Status};
 use askama::Template;
 use axum::extract::State as Shared;
@@ -64,7 +64,7 @@ pub(super) async fn show(Shared(app): Shared<App>, ConsoleUser(user): ConsoleUse
 
 impl Row {
     fn of(name: String, url: &str, status: &Status, heard_s: i64) -> Row {
-        let health = Health::of_remote(status);
+        let health = status.health.clone();
         let nodes = status.nodes.iter().filter(|node| !node.state.has(NodeFlag::VotesOnly));
         let online = nodes.clone().filter(|node| node.is_online()).count();
         let running: usize = status.resources.iter().map(|resource| active(resource).0).sum();

@@ -191,12 +191,7 @@ fn server(instance: Instance, problems: &[&Problem], is_database_stopped: bool) 
 }
 
 fn size(bytes: u64) -> String {
-    let unit =
-        [(30, "GiB"), (20, "MiB"), (10, "KiB")].into_iter().find(|(bits, _)| bytes >> bits > 0);
-    match unit {
-        Some((bits, name)) => format!("{:.1}\u{a0}{name}", bytes as f64 / f64::from(1_u32 << bits)),
-        None => format!("{bytes}\u{a0}B"),
-    }
+    bytesize::ByteSize(bytes).to_string().replace(' ', "\u{a0}")
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! The page of an incident.
 
 use admin_ops::records::history::{effects, headline};
-use admin_ops::records::incident::{self, Incident, duration};
+use admin_ops::records::incident::{self, Incident};
 use askama::Template;
 use axum::extract::{Path, State as Shared};
+use common_text::format::duration;
 use crm_history::Entry;
 
 use super::frame::{ConsoleUser, Frame, PageResult, render};
@@ -53,7 +54,8 @@ pub(super) async fn show(
         _ => None,
     };
     let transitions = entries.into_iter().filter_map(own).collect();
-    let (whole, mut at) = (incident.downtime_ms.unwrap_or(0).max(1), 0);
+    let whole = incident.phases.iter().map(|phase| phase.duration_ms).sum::<u64>().max(1);
+    let mut at = 0;
     let bar = |phase: &incident::Phase| {
         let (begin, width) = (at * 1000 / whole, phase.duration_ms * 1000 / whole);
         at += phase.duration_ms;

@@ -1,7 +1,7 @@
 //! Human-readable times and durations. Numbers are joined to their units with non-breaking spaces.
 
 use admin_base::dates::Date;
-use admin_ops::approximate_duration;
+use common_text::format::approximate_duration;
 
 /// A moment in the past.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,11 +28,7 @@ impl Timestamp {
 
 /// Formats a duration with appropriate precision.
 pub(super) fn duration(ms: u64) -> String {
-    match ms {
-        ..10_000 => format!("{}.{:02}\u{a0}s", ms / 1000, ms % 1000 / 10),
-        10_000..600_000 => format!("{}\u{a0}s", ms / 1000),
-        _ => format!("{}\u{a0}min", ms / 60_000),
-    }
+    common_text::format::duration(ms).replace(' ', "\u{a0}")
 }
 
 #[cfg(test)]
@@ -44,7 +40,7 @@ mod tests {
         assert_eq!(Timestamp::of(Date::now().epoch() - 9000).ago, "2\u{a0}h");
         assert_eq!(
             [42, 9_990, 20_000, 600_000].map(|ms| duration(ms).replace('\u{a0}', " ")),
-            ["0.04 s", "9.99 s", "20 s", "10 min"]
+            ["42 ms", "10.0 s", "20.0 s", "10 min"]
         );
     }
 }

@@ -1,6 +1,6 @@
 //! The pages that begin, resume and abort a rolling update.
 
-use admin_ops::operate::update::{self, Settings};
+use admin_ops::operate::update::{self, Action, Settings};
 use admin_ops::writing::preview::Changed;
 use askama::Template;
 use axum::extract::{Form, Path, State as Shared};
@@ -10,18 +10,26 @@ use serde::Deserialize;
 
 use super::frame::{ConsoleUser, Frame, PageError, PageResult, render};
 use crate::api::input::{Body, Params};
-use crate::api::updates::{self, Decision, New};
+use crate::api::updates::{self, New};
 use crate::app::App;
 use crate::caller::{Caller, Writer, Written};
+
+#[derive(Deserialize)]
+pub(super) struct Decision {
+    action: Action,
+}
 
 pub(super) async fn act(
     Shared(app): Shared<App>,
     ConsoleUser(user): ConsoleUser,
-    id: Path<String>,
+    Path(id): Path<String>,
     Form(decision): Form<Decision>,
 ) -> Result<Redirect, PageError> {
     let writer = Writer { caller: Caller::new(&app, user), dry_run: false, version: None };
-    updates::act(writer, id, Body(decision)).await?;
+    writer.caller.ensure_full_access().await?;
+    writer
+        .run(move |cluster, transaction| update::act(cluster, transaction, &id, decision.action))
+        .await?;
     Ok(Redirect::to("/procedures#update"))
 }
 

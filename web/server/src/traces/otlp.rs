@@ -192,7 +192,7 @@ fn span_id(trace: &str, part: &str) -> String {
 
 fn id(text: &str, bytes: usize) -> String {
     let hash = digest(&SHA256, text.as_bytes());
-    hash.as_ref().iter().take(bytes).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&hash.as_ref()[..bytes])
 }
 
 fn text(key: &str, value: &str) -> Value {

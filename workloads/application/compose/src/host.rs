@@ -22,6 +22,5 @@ impl Host {
 }
 
 fn is_installed(engine: Engine) -> bool {
-    let directories = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&directories).any(|directory| directory.join(engine.name()).is_file())
+    which::which(engine.name()).is_ok()
 }

@@ -60,14 +60,8 @@ impl Command {
             return Ok(Self { path, timeout: None });
         }
 
-        let directories = std::env::var_os("PATH").unwrap_or_default();
-        for name in &wanted {
-            let found = std::env::split_paths(&directories)
-                .map(|directory| directory.join(name))
-                .find(|path| path.is_file());
-            if let Some(path) = found {
-                return Ok(Self { path, timeout: None });
-            }
+        if let Some(path) = wanted.iter().find_map(|name| which::which(name).ok()) {
+            return Ok(Self { path, timeout: None });
         }
         Err(not_installed(&wanted.join(" nor ")))
     }

@@ -1,32 +1,23 @@
 //! What the jobs see of this host.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
-use std::io::{ErrorKind, Read, Seek, SeekFrom};
+use std::io::{ErrorKind, Seek, SeekFrom};
 use std::net::{IpAddr, UdpSocket};
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::Path;
 
+use common_fs::sockets;
 use volume_workload::job::{Act, Device, Directory, Group, Host, Survey};
 use volume_workload::report::{State, read_events};
 
 use crate::programs::{self, run};
 use crate::{acts, listings, lvm, module, superblock};
 
-const TABLE_MAX: u64 = 16 << 20;
-
 pub(crate) struct ThisHost;
 
 pub(crate) fn name() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-/// The kernel lists the listening sockets first, so the connections of a busy host may be cut off.
-fn listening_ports(table: impl Read) -> BTreeSet<u16> {
-    let mut bytes = Vec::new();
-    // What has been read before an error still counts.
-    let _ = table.take(TABLE_MAX).read_to_end(&mut bytes);
-    listings::listening_ports(&String::from_utf8_lossy(&bytes))
 }
 
 pub(crate) fn drbd_states() -> Result<BTreeMap<String, State>, String> {
@@ -80,12 +71,8 @@ impl Host for ThisHost {
             }
         }
 
-        for path in ["/proc/net/tcp", "/proc/net/tcp6"] {
-            // A host without IPv6 lacks the second table.
-            if let Ok(table) = fs::File::open(path) {
-                survey.ports.extend(listening_ports(table));
-            }
-        }
+        let listening = sockets::tcp().filter(|socket| socket.state == sockets::State::Listening);
+        survey.ports.extend(listening.map(|socket| socket.local.port()));
         Ok(survey)
     }
 
@@ -168,16 +155,5 @@ impl Host for ThisHost {
 
     fn act(&mut self, act: Act<'_>) -> Result<(), String> {
         acts::perform(act)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn many_connections_do_not_hide_a_listening_port() {
-        let listener = b"0: 00000000:1E6C 00000000:0000 0A 00000000:00000000\n";
-        assert_eq!(listening_ports(listener.chain(std::io::repeat(b'1'))), [7788].into());
     }
 }

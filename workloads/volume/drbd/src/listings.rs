@@ -1,7 +1,5 @@
 //! Reads the listings of DRBD, LVM, `wipefs` and the kernel.
 
-use std::collections::BTreeSet;
-
 use volume_workload::drbd_config;
 use volume_workload::job::{Configured, Group, LogicalVolume, Signature};
 
@@ -37,16 +35,6 @@ pub(crate) fn drbd_resources(text: &str) -> Vec<Configured> {
         }
     }
     found
-}
-
-/// The ports that listen, in the text of `/proc/net/tcp`.
-pub(crate) fn listening_ports(text: &str) -> BTreeSet<u16> {
-    const LISTEN: &str = "0A";
-    let port = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
-        [_, local, _, LISTEN, ..] => u16::from_str_radix(local.rsplit_once(':')?.1, 16).ok(),
-        _ => None,
-    };
-    text.lines().filter_map(port).collect()
 }
 
 /// The fields that [`groups`] reads: for `vgs` and for `lvs`, in bytes and separated by `|`.

@@ -3,15 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-const DIRECTORIES: [&str; 6] =
-    ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+const DIRECTORIES: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// The end of a program's error output that is quoted, in characters.
 const QUOTED_MAX: usize = 400;
 
 pub(crate) fn find(program: &str) -> Option<PathBuf> {
-    let of_environment = std::env::var_os("PATH").unwrap_or_default();
-    let directories = std::env::split_paths(&of_environment).chain(DIRECTORIES.map(PathBuf::from));
-    directories.map(|directory| directory.join(program)).find(|path| path.is_file())
+    which::which(program).or_else(|_| which::which_in(program, Some(DIRECTORIES), "/")).ok()
 }
 
 /// Returns the standard output.

@@ -96,18 +96,6 @@ impl Copies {
                 copies.unknown.insert(node.clone());
             }
         }
-
-        // A node that runs an earlier release does not report. The peer's report is no substitute for one that is
-        // withheld, because it may be from before a restart.
-        if let ([state], [silent]) =
-            (&Vec::from_iter(copies.states.values())[..], &Vec::from_iter(&copies.unknown)[..])
-            && state.link == Link::Connected
-            && !service.reports.contains_key(*silent)
-        {
-            let mirrored = ((*silent).clone(), as_seen_by_peer(state));
-            copies.states.extend([mirrored]);
-            copies.unknown.clear();
-        }
         copies
     }
 
@@ -179,17 +167,6 @@ impl Copies {
         let is_denied = self.states.len() == 2 && primary.peer_disk != DiskState::UpToDate;
         let is_connected = own.follows_primary || own.link == Link::Connected;
         self.is_fenced(node) || is_denied || !is_connected
-    }
-}
-
-fn as_seen_by_peer(peer: &State) -> State {
-    State {
-        is_primary: peer.follows_primary,
-        follows_primary: peer.is_primary,
-        disk: peer.peer_disk,
-        peer_disk: peer.disk,
-        is_suspended: false,
-        ..peer.clone()
     }
 }
 

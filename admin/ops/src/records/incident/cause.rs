@@ -1,11 +1,12 @@
 //! Names the cause of a failure, as far as the evidence goes.
 
+use common_text::format::duration;
 use common_text::single_line;
 use crm_history::Reason;
 use crm_history::incident::{CRASH_LOOP, Operation, SECOND_COPY, SERVE, UncleanExit};
 
+use super::Cause;
 use super::cases::{Case, NodeFault};
-use super::{Cause, duration};
 
 /// A case begins with a node fault or a failed operation.
 pub(super) fn of(case: &Case<'_>) -> Cause {

@@ -1,6 +1,7 @@
 //! Describes an incident: its summary, its timeline, and where the time went.
 
 use admin_base::dates::Date;
+use common_text::format::duration;
 use common_text::single_line;
 use crm_fencer::{Proof, proof_by};
 use crm_health::fates::Down;
@@ -9,7 +10,7 @@ use crm_history::incident::SERVE;
 use crm_scheduler::overview::Overview;
 
 use super::cases::{Case, Loop, NodeFault, TwoCopies};
-use super::{Incident, Interruption, Phase, Role, State, Step, cause, duration, range};
+use super::{Incident, Interruption, Phase, Role, State, Step, cause, range};
 
 /// Number of resources that the summary names.
 const NAMED_MAX: usize = 3;
@@ -42,7 +43,6 @@ pub(super) fn of(
         cause,
         is_drill: case.is_in_drill
             || (!case.is_of_resource && case.nodes.first().is_some_and(NodeFault::is_drill)),
-        downtime_ms: total_ms(&noticed),
         downtime_min_ms,
         downtime_max_ms,
         resources,

@@ -96,9 +96,13 @@ fn incidents(script: &str) -> Vec<Incident> {
 #[track_caller]
 fn one(script: &str) -> Incident {
     let [incident] = incidents(script).try_into().unwrap();
-    let total: u64 = incident.phases.iter().map(|phase| phase.duration_ms).sum();
-    assert_eq!(total, incident.downtime_ms.unwrap_or(0));
     incident
+}
+
+/// The sum of the phases; `None` if no service was interrupted, or one is not back.
+fn downtime_ms(incident: &Incident) -> Option<u64> {
+    incident.downtime_max_ms?;
+    Some(incident.phases.iter().map(|phase| phase.duration_ms).sum())
 }
 
 #[test]
@@ -169,7 +173,7 @@ fn a_relapse_continues_the_incident_without_counting_the_time_between() {
             "{s}100 a monitor vip a !; {s}101 a plan; {s}200 a stop vip a; {s}300 a start vip a; {s}301 a done"
         )
     };
-    assert_eq!(one(&[1, 30].map(failure).join(";")).downtime_ms, Some(600));
+    assert_eq!(downtime_ms(&one(&[1, 30].map(failure).join(";"))), Some(600));
     assert_eq!(incidents(&[1, 100].map(failure).join(";")).len(), 2);
 }
 
@@ -253,7 +257,7 @@ fn the_resources_of_a_fenced_member_are_down_before_its_loss_is_noticed() {
     let incident = one(
         "1000 b fence a; 1400 b quorate bc a; 1500 b fenced a; 1600 b promote db b; 1700 b start vip b",
     );
-    assert_eq!(incident.downtime_ms, Some(700));
+    assert_eq!(downtime_ms(&incident), Some(700));
 }
 
 #[test]
@@ -268,14 +272,14 @@ fn a_failed_move_names_the_node_where_the_resource_ran() {
 fn a_bundle_is_down_only_while_all_replicas_are() {
     let lost = "1000 b quorate bc d; 1001 b off d; 1200 b fence d; 1300 b plan; 1800 b fenced d; 1900 b done";
     let incident = one(lost);
-    assert_eq!((incident.state, incident.downtime_ms), (State::Degraded, None));
+    assert_eq!((incident.state, downtime_ms(&incident)), (State::Degraded, None));
     let back = "90000 b start web-podman-0 c";
-    assert_eq!(one(&format!("{lost}; {back}")).downtime_ms, None);
+    assert_eq!(downtime_ms(&one(&format!("{lost}; {back}"))), None);
 
     let second = "80100 b monitor web-podman-1 b !";
     assert_eq!(incidents(&format!("{lost}; {second}"))[1].state, State::Ongoing);
     let both = incidents(&format!("{lost}; {second}; {back}; 95000 b start web-podman-1 b"));
-    assert_eq!([both[0].downtime_ms, both[1].downtime_ms], [None, Some(10_000)]);
+    assert_eq!([downtime_ms(&both[0]), downtime_ms(&both[1])], [None, Some(10_000)]);
 }
 
 #[test]
@@ -297,7 +301,7 @@ fn a_silent_node_may_have_served_until_it_was_fenced() {
 fn the_services_of_a_remote_node_are_down_from_the_failure_of_its_connection() {
     let incident =
         one("5100 a monitor r a !; 9000 a fence r; 9500 a fenced r; 10000 a start app a");
-    assert_eq!(incident.downtime_ms, Some(5000));
+    assert_eq!(downtime_ms(&incident), Some(5000));
     assert_eq!(incident.downtime().unwrap(), "0.5 s to 6.0 s");
 }
 
@@ -314,7 +318,7 @@ fn a_primary_whose_commits_waited_for_a_fence_was_not_recovered() {
 #[test]
 fn an_outage_without_a_failed_operation_ends_by_itself() {
     let incident = one("5100 a serve db a !; 7000 a serve db a; 9000 a stop vip a");
-    assert_eq!((&*incident.cause.kind, incident.downtime_ms), ("unavailable", Some(2000)));
+    assert_eq!((&*incident.cause.kind, downtime_ms(&incident)), ("unavailable", Some(2000)));
     assert_eq!(incident.resources.len(), 1);
 }
 
@@ -330,7 +334,7 @@ fn a_node_that_leaves_because_of_its_disk_is_an_incident() {
     let incident =
         one("1000 b host - c !; 1001 b plan; 1002 b done; 1200 b stop app c; 2000 b start app b; \
          3000 b quorate ab c; 3001 b shutdown c");
-    assert_eq!((&*incident.cause.kind, incident.downtime_ms), ("partial-fault", Some(900)));
+    assert_eq!((&*incident.cause.kind, downtime_ms(&incident)), ("partial-fault", Some(900)));
 }
 
 #[test]
@@ -347,7 +351,7 @@ fn a_crash_loop_is_one_incident_with_its_count_and_its_whole_time() {
         incident.summary,
         "vip failed on a (not running); vip failed 245 times in a row on a; vip recovered on a; 60 min down"
     );
-    assert_eq!((incident.resources.len(), incident.downtime_ms), (1, Some(3_600_000)));
+    assert_eq!((incident.resources.len(), downtime_ms(&incident)), (1, Some(3_600_000)));
 }
 
 #[test]

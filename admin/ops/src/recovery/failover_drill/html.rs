@@ -1,9 +1,9 @@
 //! The report of a drill as one page that needs no other file, to be mailed or archived.
 
 use cib_xml::escaped_text;
+use common_text::format::duration;
 
 use super::report::{Report, Step, Verdict};
-use crate::records::incident::duration;
 
 const STYLE: &str = "\
 :root { color-scheme: light dark; font: 16px/1.5 system-ui, sans-serif }

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use cib_xml::Doc;
+use common_text::format::duration;
 use common_text::single_line;
 use crm_procedures::kinds::failover_drill::Event;
 use crm_procedures::kinds::failover_drill::report::{self as stored, ClientResult, StepResult};
@@ -10,7 +11,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Cluster;
-use crate::records::incident::{self, Incident, duration};
+use crate::records::incident::{self, Incident};
 
 /// A forecast may be off by this much: see the simulator's comparison.
 const TOLERANCE_MS: u64 = 2000;
@@ -371,15 +372,8 @@ impl fmt::Display for Report {
             }
         }
 
-        let width =
-            |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        let widths = [0, 1, 2].map(width);
-        for [title, forecast, measured, result] in &rows {
-            let line = format!(
-                "{title:0$}    {forecast:1$}    {measured:2$}    {result}",
-                widths[0], widths[1], widths[2]
-            );
-            writeln!(f, "{}", single_line(line.trim_end()))?;
+        for line in common_text::format::table(&rows, 4) {
+            writeln!(f, "{}", single_line(&line))?;
         }
 
         write!(f, "\n{} {}", single_line(&self.summary), single_line(&self.origin()))?;

@@ -8,6 +8,7 @@ use application_workload::application::Service;
 use application_workload::command::{self, EXIT_STATUS, Order, TIMEOUT_MAX_S};
 use cib_model::container::{COMMAND_ID, SECRET_PREFIX, bundle_of};
 use common_text::command;
+use crm_api::inquiry::Question;
 use crm_api::{LogLine, LogSelection, Request, Response};
 use crm_procedures::kinds::Work;
 use crm_scheduler::overview::{NodeSort, Overview};
@@ -293,7 +294,9 @@ impl Reader {
     ) -> anyhow::Result<bool> {
         let selection =
             LogSelection { resources: vec![self.order.log()], lines: LogSelection::LINES_MAX };
-        let Response::Log(logs) = cluster.ask(Request::ResourceLog(selection))? else {
+        let Response::Log(logs) =
+            cluster.ask(Request::inquiry(&Question::ResourceLog(selection)))?
+        else {
             anyhow::bail!("unexpected response from the daemon")
         };
         let Some(log) = logs.iter().find(|log| log.node == self.order.node) else {

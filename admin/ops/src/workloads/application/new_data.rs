@@ -1,6 +1,6 @@
 //! Gives the orders to create an application's new directories and volumes.
 //!
-//! The command does that, and not the procedure, so that they are also given while the DC runs release 0.4.0.
+//! The command does that, and not the procedure.
 
 use admin_base::dates::Date;
 use application_workload::application::history::History;

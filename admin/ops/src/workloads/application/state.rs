@@ -6,6 +6,7 @@ use cib_model::container::Mount;
 use cib_model::redaction;
 use cib_xml::Doc;
 use common_text::command;
+use crm_api::inquiry::Question;
 use crm_api::{LogLine, LogSelection, Request, Response};
 use crm_procedures::restarts::{self, Tally};
 use crm_procedures::update::image::without_digest;
@@ -324,7 +325,10 @@ pub fn add_usage(cluster: &mut Cluster, services: &mut [ServiceState]) {
     }
 
     let selection = LogSelection::usage(running.iter().map(|replica| replica.id.clone()).collect());
-    let Ok(Response::Log(logs)) = cluster.ask(Request::ResourceLog(selection)) else { return };
+    let Ok(Response::Log(logs)) = cluster.ask(Request::inquiry(&Question::ResourceLog(selection)))
+    else {
+        return;
+    };
     for log in &logs {
         for line in log.lines.iter().filter(|line| line.level == LogLine::USAGE) {
             let words: Vec<&str> = line.text.split_whitespace().collect();

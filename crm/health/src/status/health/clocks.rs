@@ -2,6 +2,7 @@
 
 use cib_model::clock_offset;
 use common_text::command;
+use common_text::format::approximate_duration;
 use crm_scheduler::overview::Overview;
 
 use super::{Code, Problem, Remedy};
@@ -35,8 +36,6 @@ pub(super) fn problems(view: &Overview) -> Vec<Problem> {
 fn in_one_unit(seconds: u64) -> String {
     match seconds {
         ..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        7200..172_800 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86_400),
+        _ => approximate_duration(seconds.cast_signed()),
     }
 }

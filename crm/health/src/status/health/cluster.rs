@@ -5,7 +5,7 @@ use common_text::command;
 use super::abandon::or_abandon_all;
 use super::{Code, Command, Problem, Remedy, links, partial};
 use crate::state::ClusterState;
-use crate::status::{Node, NodeFlag, Status, Witness, hidden};
+use crate::status::{NodeFlag, Status, Witness, hidden};
 
 /// Why nothing can be said about nodes and resources, if so.
 pub(super) fn unknown_state(cluster: &ClusterState) -> Option<Problem> {
@@ -210,11 +210,8 @@ fn waiting_for_all(cluster: &ClusterState) -> Option<Problem> {
 }
 
 fn no_quorum(cluster: &ClusterState, status: &Status) -> Problem {
-    // A daemon of release 0.4.0 on Corosync lists no peers, and does not know which vote-only nodes are online.
-    let mut voters: Vec<&Node> = Vec::new();
-    if cluster.membership.as_ref().is_some_and(|ring| !ring.health.peers.is_empty()) {
-        voters.extend(status.nodes.iter().filter(|node| node.state.has(NodeFlag::VotesOnly)));
-    }
+    let voters =
+        Vec::from_iter(status.nodes.iter().filter(|node| node.state.has(NodeFlag::VotesOnly)));
     let missing = voters.iter().filter(|voter| voter.state.has(NodeFlag::Offline));
     let missing: Vec<&str> = missing.map(|voter| voter.name.as_str()).collect();
 

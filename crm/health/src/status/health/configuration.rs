@@ -62,7 +62,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
     let idle = (in_cib + cluster.idle_settings).saturating_sub(unsupported.len());
     if idle > 0 {
         let what = if idle == 1 { "1 setting has" } else { &format!("{idle} settings have") };
-        let verify = command!("systole cluster verify");
+        let verify = command!("systole verify");
         let cause = format!("{what} no effect: see {verify}");
         let remedy = Remedy::repair("Remove what it lists").naming(&verify);
         found.push(Problem::new(Code::SettingIgnored, cause, remedy));

@@ -11,7 +11,7 @@ use super::Open;
 use crate::Node;
 
 impl Node {
-    /// Watchdogs and logs have responses of their own, which the tools of earlier releases read too.
+    /// Watchdogs and logs have responses of their own.
     pub(super) fn response_to(&self, open: &Open) -> Response {
         match open.question {
             Question::Watchdog { .. } => Response::Watchdogs(self.watchdog_states(open)),

@@ -37,7 +37,7 @@ impl fmt::Display for Kind {
 
 /// The upper left corner of a box.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Box {
+pub(super) struct Corner {
     pub(super) x: i32,
     pub(super) y: i32,
 }
@@ -53,7 +53,7 @@ pub(super) struct Line {
 pub(super) struct Diagram {
     pub(super) width: i32,
     pub(super) height: i32,
-    pub(super) boxes: Vec<Box>,
+    pub(super) boxes: Vec<Corner>,
     pub(super) lines: Vec<Line>,
 }
 
@@ -62,12 +62,12 @@ pub(super) fn place(count: usize, edges: &[(usize, usize, Kind)]) -> Diagram {
     let rows = rows(count, edges);
     let widest = rows.iter().map(Vec::len).max().unwrap_or(0) as i32;
     let width = widest * (WIDTH + BESIDE) - BESIDE + 2 * MARGIN;
-    let mut boxes = vec![Box::default(); count];
+    let mut boxes = vec![Corner::default(); count];
     for (number, row) in (0..).zip(&rows) {
         let own = row.len() as i32 * (WIDTH + BESIDE) - BESIDE;
         for (at, member) in (0..).zip(row) {
             let x = (width - own) / 2 + at * (WIDTH + BESIDE);
-            boxes[*member] = Box { x, y: MARGIN + number * (HEIGHT + BELOW) };
+            boxes[*member] = Corner { x, y: MARGIN + number * (HEIGHT + BELOW) };
         }
     }
     let lines =
@@ -107,14 +107,14 @@ fn rows(count: usize, edges: &[(usize, usize, Kind)]) -> Vec<Vec<usize>> {
     rows
 }
 
-fn line(from: Box, to: Box, kind: Kind) -> Line {
+fn line(from: Corner, to: Corner, kind: Kind) -> Line {
     // Offset edges of different kinds so that they do not overlap.
     let shift = match kind {
         Kind::After => -14,
         Kind::With => 14,
         Kind::Apart => 0,
     };
-    let middle = |at: Box| at.x + WIDTH / 2 + shift;
+    let middle = |at: Corner| at.x + WIDTH / 2 + shift;
     let (x1, x2) = (middle(from), middle(to));
     let path = if to.y > from.y {
         let (y1, y2) = (from.y + HEIGHT, to.y - 2);
