@@ -6,8 +6,10 @@ use std::time::Duration;
 use admin_ops::fence::audit::{self, read_conf};
 use admin_ops::fence::watchdog::{self, Survey};
 use admin_ops::shared::corosync_conf::CONF;
+use admin_ops::state::inquiry;
 use clap::Subcommand;
-use crm_api::watchdog::{DOUBTFUL, State, UNORDERED};
+use crm_api::inquiry::HostQuestion;
+use crm_api::watchdog::State;
 use serde::Serialize;
 
 use crate::print_json;
@@ -80,12 +82,10 @@ pub(crate) fn run(session: &mut Session, verb: &Verb) -> anyhow::Result<()> {
 
 /// Why the watchdogs are not enabled without an order, with the command that gives it.
 pub(crate) fn doubt(session: &mut Session) -> anyhow::Result<Option<String>> {
+    let question = HostQuestion { wants_watchdog_doubt: true, ..HostQuestion::default() };
     let mut doubts = Vec::new();
-    for (node, state) in watchdog::survey(session, Some(UNORDERED))? {
-        // Fallback for 0.6.0: its nodes give another reason, and are not doubted.
-        if let State::Unusable(reason) = state
-            && let Some(reason) = reason.strip_prefix(DOUBTFUL)
-        {
+    for (node, answer) in inquiry::hosts(session, question)?.answers {
+        if let Some(reason) = answer.watchdog_doubt {
             doubts.push(format!("{node} could run resources after it counts as fenced: {reason}"));
         }
     }

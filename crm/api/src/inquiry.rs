@@ -154,6 +154,8 @@ pub struct HostQuestion {
     pub published: Vec<IpAddr>,
     /// On which TCP ports does it listen?
     pub wants_listeners: bool,
+    /// May the watchdog that `auto` selects be relied on without an order?
+    pub wants_watchdog_doubt: bool,
 }
 
 impl HostQuestion {
@@ -172,6 +174,8 @@ pub struct HostAnswer {
     pub lacking: Vec<IpAddr>,
     /// Without those on the loopback interface.
     pub listeners: Vec<Listener>,
+    /// Why that watchdog may not fire in time.
+    pub watchdog_doubt: Option<String>,
 }
 
 /// A listening TCP socket, and what is known about its first process.

@@ -2,11 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// In place of a device to test: asks whether the watchdog that `auto` selects may be relied on without an order. A node
-/// that doubts its watchdog answers [`State::Unusable`], with a reason that begins with [`DOUBTFUL`]. Opens no device.
-pub const UNORDERED: &str = "unordered";
-pub const DOUBTFUL: &str = "doubtful: ";
-
 /// A watchdog that has accepted its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Device {

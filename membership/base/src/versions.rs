@@ -35,7 +35,7 @@ macro_rules! features {
 features! {
     /// Fallback for 0.6.0: a node that keeps being paused does not say so, and is evicted at each pause.
     STARVED_NODES since 18;
-    /// A change by a user whom ACLs restrict is made on the real CIB, so one that repeats a hidden password is refused.
+    /// Fallback for 0.6.0: a change by a user whom ACLs restrict is made on the real CIB, so one that repeats a hidden password is refused.
     HIDDEN_PASSWORDS since 18;
 }
 

@@ -11,7 +11,7 @@ impl Input<'_> {
             footprints: boot::wanted(self),
             claimed: addresses::new_claims(self),
             published: Vec::new(),
-            wants_listeners: false,
+            ..HostQuestion::default()
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cib_model::Time;
 use cib_xml::Doc;
 use crm_api::LogSelection;
-use crm_api::inquiry::{Answer, CALLS_TIME, Call, HostQuestion, Question};
+use crm_api::inquiry::{Answer, CALLS_TIME, Call, HostAnswer, HostQuestion, Question};
 use crm_executor::Outcome;
 use crm_health::failover::restarts;
 use crm_logging::panics;
@@ -22,6 +22,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::Daemon;
 use crate::host_query::read_logs;
 use crate::remote_nodes::RemoteNodes;
+use crate::self_fence::host;
+use crate::self_fence::watchdog_drivers::Sysfs;
 
 /// Maximum number of agents that run for inquiries at once, so that the cluster's own operations keep their share.
 const CALLS_AT_ONCE: usize = 4;
@@ -93,11 +95,20 @@ async fn resource_logs(
     Answer::Logs(logs)
 }
 
+fn answer_for_host(question: &HostQuestion) -> HostAnswer {
+    let mut answer = crm_host::answer(question);
+    // A container uses no watchdog.
+    if question.wants_watchdog_doubt && !host::is_container() {
+        answer.watchdog_doubt = Sysfs::of_host().doubt().map(str::to_owned);
+    }
+    answer
+}
+
 impl Examinations {
     async fn read_host(&self, question: HostQuestion) -> Option<Answer> {
         let slot = Arc::clone(&self.readers).try_acquire_owned().ok()?;
         let read = spawn_blocking(move || {
-            let answer = panics::contain(|| crm_host::answer(&question));
+            let answer = panics::contain(|| answer_for_host(&question));
             drop(slot);
             answer
         });

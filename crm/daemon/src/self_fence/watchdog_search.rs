@@ -5,7 +5,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crm_api::watchdog::{DOUBTFUL, Device, UNORDERED};
+use crm_api::watchdog::Device;
 use nix::errno::Errno;
 use nix::sys::stat::{major, minor};
 
@@ -47,18 +47,6 @@ impl WatchdogSearch {
 
     /// Like `arm`, but leaves no watchdog armed. So it opens only one that sysfs shows can be disarmed.
     pub(crate) fn test(&mut self, selection: &str, timeout: Duration) -> Result<Device, String> {
-        if selection == UNORDERED {
-            return match Sysfs::of_host().doubt() {
-                Some(reason) if !host::is_container() => Err(format!("{DOUBTFUL}{reason}")),
-                _ => Ok(Device {
-                    path: String::new(),
-                    identity: String::new(),
-                    timeout_s: 0,
-                    short_timeout_s: None,
-                }),
-            };
-        }
-
         self.first_usable(selection, |search, path| {
             if Sysfs::of_host().can_disarm(search.examine(path)?).is_none() {
                 let timeout_s = u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX);
