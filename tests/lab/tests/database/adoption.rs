@@ -108,9 +108,16 @@ fn a_debian_instance_keeps_its_logins_and_settings() {
     db.must_sql("node1", "create unlogged table cache as select 1");
     // pgBackRest leaves this after a restore, and a primary ignores it.
     db.must_sql("node1", "alter system set recovery_target_time = '2020-01-01 00:00+00'");
-    let started_at = db.must_sql("node1", STARTED_AT);
 
+    // No other host could use the rules without a password so far.
     let adopt = block(PAGE, "Adopt", 1);
+    assert_mentions(&refusal(&db, "node1", &adopt), &["10.77.0.0/24 trust", "without a password"]);
+    db.must_sh(
+        "node1",
+        "pg_conftool 15 main set listen_addresses localhost,10.77.0.1; pg_ctlcluster 15 main restart",
+    );
+
+    let started_at = db.must_sql("node1", STARTED_AT);
     assert_mentions(&refusal(&db, "node1", &adopt), &["cache", "--empty-unlogged-tables"]);
 
     // A dry run that finds changes has the exit status 10.

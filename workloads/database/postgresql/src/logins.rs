@@ -1,5 +1,6 @@
 //! The generated `pg_hba.conf` and `pg_ident.conf`: the user's rules, and what replication and the agent need.
 
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use database_replication::list;
@@ -76,6 +77,17 @@ impl Logins {
         admission(&self.rules(), user) == Admission::Doubtful
     }
 
+    /// The first rule of the user's file that asks for no password, and would admit further hosts if a server with this
+    /// `listen_addresses` listened on all addresses.
+    pub(super) fn trust_beyond(&self, listen_addresses: &str) -> Option<String> {
+        let rules = read_anchored(&self.hba_file);
+        rules.lines().find(|rule| trusts_beyond(rule, listen_addresses)).map(str::to_owned)
+    }
+
+    pub(super) fn hba_file(&self) -> &Path {
+        &self.hba_file
+    }
+
     /// The contents of `pg_hba.conf` and `pg_ident.conf`.
     pub(super) fn files(&self, user: &str) -> (String, String) {
         let rules = self.rules();
@@ -136,6 +148,35 @@ fn admission(rules: &str, user: &str) -> Admission {
         };
     }
     Admission::Doubtful
+}
+
+fn trusts_beyond(rule: &str, listen_addresses: &str) -> bool {
+    let words = Vec::from_iter(rule.split('#').next().unwrap_or_default().split_whitespace());
+    let (kind, source) = match words[..] {
+        [kind, .., address, mask, "trust"] if mask.parse::<IpAddr>().is_ok() => (kind, address),
+        [kind, .., source, "trust"] => (kind, source),
+        _ => return false,
+    };
+    let network = source.split('/').next().unwrap_or_default();
+    if !kind.starts_with("host") || network == "samehost" || is_loopback(network) {
+        return false;
+    }
+
+    // A rule for one network was meant for a server that already listens outside the host. One for any network was not.
+    let mut listened = listen_addresses.split(',').map(str::trim).filter(|one| !one.is_empty());
+    if matches!(network, "all" | "samenet") || is_wildcard(network) {
+        !listened.any(is_wildcard)
+    } else {
+        listened.all(is_loopback)
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+}
+
+fn is_wildcard(host: &str) -> bool {
+    host == "*" || host.parse().is_ok_and(|address: IpAddr| address.is_unspecified())
 }
 
 fn read_anchored(file: &Path) -> String {
@@ -205,6 +246,24 @@ mod tests {
             ("", Admission::Doubtful),
         ] {
             assert_eq!(admission(rules, "pg"), expected, "{rules}");
+        }
+    }
+
+    #[test]
+    fn a_rule_without_a_password_must_not_reach_further_hosts() {
+        for (rule, listened, expected) in [
+            ("host all all 10.0.0.0/24 trust", "localhost", true),
+            ("hostssl all all 10.0.0.0 255.0.0.0 trust # old", "", true),
+            ("host all all 0.0.0.0/0 trust", "localhost, 10.0.0.1", true),
+            ("host all all 10.0.0.0/24 trust", "localhost, 10.0.0.1", false),
+            ("host all all all trust", "0.0.0.0", false),
+            ("host all all 127.0.0.1 255.255.255.255 trust", "localhost", false),
+            ("host all all ::1/128 trust", "localhost", false),
+            ("host all all all md5", "localhost", false),
+            ("local all all trust", "localhost", false),
+            ("#host all all all trust", "localhost", false),
+        ] {
+            assert_eq!(trusts_beyond(rule, listened), expected, "{rule} with {listened}");
         }
     }
 

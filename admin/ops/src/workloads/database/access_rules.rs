@@ -73,7 +73,7 @@ fn given<'a>(text: &'a str, operator: &str) -> anyhow::Result<Vec<&'a str>> {
     let rules = list::split(text);
     if rules.is_empty() {
         let reason = format!(
-            "{operator} needs a rule, such as '{operator}host app app 10.1.0.0/16 scram-sha-256'"
+            "{operator} needs a rule, such as '{operator}hostssl app app 10.1.0.0/16 scram-sha-256'"
         );
         return Err(ErrorKind::Usage.error(reason));
     }

@@ -26,8 +26,8 @@ use crate::writing::procedure::{self, Follower};
 use crate::writing::transaction::Transaction;
 use crate::{Cluster, ErrorKind};
 
-/// Clients in the nodes' own networks may log in with a password, unless other lines are given.
-const HBA: &str = "host all all samenet scram-sha-256";
+/// Clients in the nodes' own networks may log in with a password over TLS, unless other lines are given.
+const HBA: &str = "hostssl all all samenet scram-sha-256";
 /// How long a deleted database may take to stop.
 const STOP_TIME: Duration = Duration::from_secs(600);
 const OPERATIONS: &str = "op start timeout=60s op stop timeout=120s op promote timeout=300s op demote timeout=120s \

@@ -97,10 +97,17 @@ fn try_files(
             "synchronous_standby_names" => {
                 survey.changes.push(format!("{name} ('{before}') will follow the parameter durability"));
             }
-            "listen_addresses" => survey.changes.push(format!(
-                "{name} changes from '{before}' to '{after}', so that the other nodes and the floating address \
-                 reach the server; pg_hba.conf alone then decides who can log in"
-            )),
+            "listen_addresses" => match logins.trust_beyond(&before) {
+                Some(rule) => survey.obstacles.push(format!(
+                    "{name} would change from '{before}' to '{after}', so the rule '{rule}' in {} would admit other \
+                     hosts without a password: change or remove that rule",
+                    logins.hba_file().display()
+                )),
+                None => survey.changes.push(format!(
+                    "{name} changes from '{before}' to '{after}', so that the other nodes and the floating address \
+                     reach the server; pg_hba.conf alone then decides who can log in"
+                )),
+            },
             _ => survey.changes.push(format!("{name} changes from '{before}' to '{after}'")),
         }
     }
