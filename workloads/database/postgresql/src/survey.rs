@@ -6,7 +6,7 @@ mod locales;
 use std::fs;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use database_replication::Survey;
 
@@ -18,15 +18,19 @@ use super::settings::kept_parameters;
 use super::untrusted;
 use resource_agents_agents::ocf::Context;
 
+/// Has the configuration of each of Debian's instances in `VERSION/NAME`.
+const DEBIAN_INSTANCES: &str = "/etc/postgresql";
 /// How many ports are tried.
 const PORTS: u16 = 16;
 /// The size is only an estimate for a directory with more entries.
 const ENTRIES_MAX: usize = 200_000;
 
 pub(super) fn print(context: &Context) {
-    let config = Config::of(context).map_err(|failure| failure.reason.unwrap_or_default());
-    let survey = config.and_then(|config| survey(&config).map_err(|error| format!("{error:#}")));
-    let survey = survey.unwrap_or_else(|error| Survey { error: Some(error), ..Survey::default() });
+    let result = match Config::of(context) {
+        Ok(config) => survey(&config).map_err(|error| format!("{error:#}")),
+        Err(failure) => Err(failure.reason.unwrap_or_default()),
+    };
+    let survey = result.unwrap_or_else(|error| Survey { error: Some(error), ..Survey::default() });
     resource_agents_agents::print(&survey.encode());
 }
 
@@ -48,7 +52,8 @@ fn survey(config: &Config) -> anyhow::Result<Survey> {
 
 /// Call as the database's user, for whom a privileged port looks unused.
 fn ensure_port_is_allowed(config: &Config) -> anyhow::Result<()> {
-    let (user, port) = (&config.place.user.name, config.port);
+    let user = &config.place.user.name;
+    let port = config.port;
     let bound = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port));
     if bound.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
         anyhow::bail!("the user {user} may not listen on port {port}; choose one above 1023");
@@ -58,11 +63,14 @@ fn ensure_port_is_allowed(config: &Config) -> anyhow::Result<()> {
 
 fn inspect(config: &Config, version: u32) -> Survey {
     let data = &config.place.data;
-    let running_port = lock_line(data, 3).filter(|_| !of_server(data).is_empty());
+    let is_managed = Marker::is_managed(&config.place);
+
+    // A server that has crashed leaves its lock file behind.
+    let running_port = if of_server(data).is_empty() { None } else { lock_line(data, 3) };
     let reserved = reserved_ports(data);
     let is_free =
         |port: &u16| running_port == Some(*port) || (is_unused(*port) && !reserved.contains(port));
-    let is_managed = Marker::is_managed(&config.place);
+
     Survey {
         error: None,
         version,
@@ -92,31 +100,45 @@ fn is_unused(port: u16) -> bool {
 fn reserved_ports(data: &Path) -> Vec<u16> {
     let is_enabled = Path::new("/run/systemd/system").exists()
         && Path::new("/etc/systemd/system/multi-user.target.wants/postgresql.service").exists();
-    let below = |parent: &Path| {
-        fs::read_dir(parent).into_iter().flatten().flatten().map(|entry| entry.path())
-    };
-    let instances =
-        below(Path::new("/etc/postgresql")).flat_map(|version| below(&version).collect::<Vec<_>>());
-    let port = |instance: std::path::PathBuf| {
-        let read = |name: &str| untrusted::read_text(&instance.join(name)).unwrap_or_default();
-        let is_adopted = data.ends_with(instance.strip_prefix("/etc/postgresql").ok()?);
-        read("start.conf")
-            .lines()
-            .find(|line| line.trim() == "auto" && is_enabled && !is_adopted)?;
-        let settings = read("postgresql.conf");
-        let value = settings
-            .lines()
-            .rev()
-            .find_map(|line| line.strip_prefix("port")?.trim().strip_prefix('='));
-        value?.split_whitespace().next()?.parse().ok()
-    };
-    instances.filter_map(port).collect()
+    if !is_enabled {
+        return Vec::new();
+    }
+
+    let mut ports = Vec::new();
+    for instance in two_levels_below(Path::new(DEBIAN_INSTANCES)) {
+        let is_adopted =
+            instance.strip_prefix(DEBIAN_INSTANCES).is_ok_and(|name| data.ends_with(name));
+        if !is_adopted && starts_at_boot(&instance) {
+            ports.extend(configured_port(&instance));
+        }
+    }
+    ports
+}
+
+fn starts_at_boot(instance: &Path) -> bool {
+    let text = untrusted::read_text(&instance.join("start.conf")).unwrap_or_default();
+    text.lines().any(|line| line.trim() == "auto")
+}
+
+/// The last line with a setting decides.
+fn configured_port(instance: &Path) -> Option<u16> {
+    let text = untrusted::read_text(&instance.join("postgresql.conf")).ok()?;
+    let mut lines = text.lines().rev();
+    let value = lines.find_map(|line| line.strip_prefix("port")?.trim().strip_prefix('='))?;
+    value.split_whitespace().next()?.parse().ok()
 }
 
 /// The bytes of the files in the subdirectories of `base`.
 fn size(base: &Path) -> u64 {
-    let databases = fs::read_dir(base).into_iter().flatten().flatten();
-    let files = databases
-        .flat_map(|database| fs::read_dir(database.path()).into_iter().flatten().flatten());
-    files.take(ENTRIES_MAX).filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
+    let files = two_levels_below(base).take(ENTRIES_MAX);
+    files.filter_map(|file| file.symlink_metadata().ok()).map(|file| file.len()).sum()
+}
+
+/// What cannot be listed is left out.
+fn two_levels_below(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    entries(directory).flat_map(|child| entries(&child))
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
