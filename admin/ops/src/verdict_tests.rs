@@ -355,7 +355,7 @@ fn database(entries: &str) -> ClusterState {
     reported(state, "n1", |primary| {
         primary.state = ServerState::Primary;
         primary.lag = [("n2".to_owned(), 0), ("n3".to_owned(), 0)].into();
-        primary.details.stakes = Some(Stakes { as_of: Some(1), ..Stakes::default() });
+        primary.details.stakes = Stakes { as_of: Some(1), ..Stakes::default() };
     })
 }
 

@@ -239,7 +239,8 @@ pub(crate) enum Verb {
         /// Only on this node
         #[arg(long)]
         node: Option<String>,
-        /// The cause of failed starts is repaired: 'check' no longer counts them against the node
+        /// The damage is repaired: 'check' no longer counts failed starts against the node, and what the named
+        /// database has lost in failovers is dismissed
         #[arg(long)]
         repaired: bool,
     },

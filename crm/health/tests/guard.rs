@@ -78,7 +78,7 @@ fn database(copies: u32, attributes: &str) -> Facts {
             position: Some(Position { timeline: 1, offset: 1 }),
             is_candidate: true,
             details: Details {
-                stakes: Some(Stakes { as_of: Some(1), ..Stakes::default() }),
+                stakes: Stakes { as_of: Some(1), ..Stakes::default() },
                 ..Details::default()
             },
             ..Report::default()

@@ -956,7 +956,6 @@ impl Node {
             self.save_attributes();
             self.observations.mark_stale();
             self.may_inherit_waits = true;
-            self.note_questions(now);
             self.join_full_stop(now);
         }
     }

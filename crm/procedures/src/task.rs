@@ -44,8 +44,6 @@ pub enum Reply {
     Json,
     /// [`LINE_ATTRIBUTE`], with one line of text.
     Line,
-    /// The answer to a client's question.
-    Answer(Preflight),
 }
 
 impl Reply {
@@ -54,7 +52,6 @@ impl Reply {
         match self {
             Reply::Json => ATTRIBUTE,
             Reply::Line => LINE_ATTRIBUTE,
-            Reply::Answer(preflight) => preflight.answer_prefix,
         }
     }
 
@@ -67,9 +64,6 @@ impl Reply {
                 let text = result.unwrap_or_else(|reason| format!("{FAILED}{reason}"));
                 text.chars().filter(|c| !c.is_control()).take(LINE_MAX).collect()
             }
-            Reply::Answer(preflight) => result.unwrap_or_else(|reason| {
-                (preflight.failure)(format!("the agent failed: {reason}"))
-            }),
         }
     }
 }
@@ -79,7 +73,7 @@ impl Task {
     pub fn resource(&self) -> String {
         match self.reply {
             Reply::Line => format!("#pull-{}", self.queue),
-            Reply::Json | Reply::Answer(_) => format!("{ATTRIBUTE}{}", self.queue),
+            Reply::Json => format!("{ATTRIBUTE}{}", self.queue),
         }
     }
 }
@@ -110,37 +104,3 @@ pub fn encode(result: &Result<String, String>) -> String {
 pub fn decode(value: &str) -> Option<Result<String, String>> {
     serde_json::from_str(value).ok()
 }
-
-/// How a client asks a node whether it could run a service, while it or a node has release 0.5.0. Later releases use an
-/// [inquiry](crm_api::inquiry). In both ways, the action `survey` of a built-in agent answers.
-#[derive(Clone, Copy, Debug)]
-pub struct Preflight {
-    pub agent: &'static str,
-    /// The private node attribute with the question.
-    pub question: &'static str,
-    /// The private node attribute with the answer has this prefix and the number of the question.
-    pub answer_prefix: &'static str,
-    pub read_question: fn(&str) -> Option<Question>,
-    /// The answer for an agent that has failed with this error.
-    pub failure: fn(String) -> String,
-}
-
-impl Preflight {
-    /// The task that answers the value of the attribute [`Preflight::question`].
-    pub fn task(self, node: &str, question: &str) -> Option<Task> {
-        let (number, resource, mut parameters) = (self.read_question)(question)?;
-        // This names the resource, and gives the call its secrets.
-        parameters.push((cib_model::container::BUNDLE.to_owned(), resource));
-
-        Some(Task {
-            node: node.to_owned(),
-            key: number.to_string(),
-            queue: format!("{}-survey", self.agent),
-            call: Call { agent: self.agent.into(), action: "survey", parameters, timeout_s: 20 },
-            reply: Reply::Answer(self),
-        })
-    }
-}
-
-/// Its number, the id of the resource, and the agent's parameters.
-pub type Question = (u64, String, Vec<(String, String)>);

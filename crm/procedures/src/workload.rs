@@ -18,7 +18,6 @@ use crate::kinds::{self, RawWork, Reader, Work};
 use crate::needs::{self, Breach, Needs};
 use crate::replicated::Replicated;
 use crate::task::Observer;
-pub use crate::task::Preflight;
 
 /// A kind of service with its own commands and state. One that only needs an agent is not a workload.
 pub trait Workload: Sync {
@@ -56,10 +55,6 @@ pub trait Workload: Sync {
     }
 
     fn replication(&self) -> Option<&dyn Replication> {
-        None
-    }
-
-    fn preflight(&self) -> Option<Preflight> {
         None
     }
 }

@@ -46,6 +46,8 @@ pub struct Service {
     pub problems: Vec<Problem>,
     /// Why its data has too few copies, with or without a primary. Nothing that needs it is ready to fail over.
     pub lack_of_copies: Option<Problem>,
+    /// What changes of the primary have destroyed. It lasts until an operator dismisses it, even while the service is stopped.
+    pub loss: Option<Problem>,
     /// The code of the problem for a missing report, if it is not [`Code::DatabaseUnchecked`].
     pub code_if_unchecked: Option<Code>,
 }

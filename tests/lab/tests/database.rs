@@ -139,6 +139,21 @@ fn bring_back(db: &Database, node: &str) {
     db.until("the host is up", || db.run(node, "rm -f /etc/corosync/hold").is_ok());
 }
 
+/// Adds the lab's `SPARE` host to the cluster, and waits until it has a synchronous standby.
+fn add_node(db: &Database, node: &str) {
+    db.power_on(node).unwrap();
+    db.must_sh(node, "rm /etc/corosync/authkey /etc/corosync/corosync.conf");
+    let invite = format!(
+        "setsid systole cluster node add {node} {} </dev/null >/run/invitation 2>&1 &
+        until grep -s @ /run/invitation; do sleep 0.2; done",
+        db.address(node).unwrap()
+    );
+    let token = db.must_sh("node1", &invite);
+    db.must_sh(node, &format!("echo {} | systole cluster join; touch /run/joined", token.trim()));
+    db.make_fence_device(node);
+    db.until("the new node streams", || db.instance(node)["synchronous"] == true);
+}
+
 fn problem(db: &Database, node: &str) -> String {
     db.instance(node)["problem"].as_str().unwrap_or_default().to_owned()
 }

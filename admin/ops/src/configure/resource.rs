@@ -551,7 +551,7 @@ pub fn clean_up(
 }
 
 /// Says that the causes of failed starts are gone, so that the forecast no longer holds them against the nodes. Without
-/// `ids`, that goes for all resources.
+/// `ids`, that goes for all resources. What the failovers of a database have lost is dismissed only if `ids` names it.
 ///
 /// # Errors
 /// If a resource is unknown, or the cluster rejects the request.
@@ -565,7 +565,11 @@ pub fn declare_repaired(
         return cluster.ask(Request::ForgetFailedStarts { node, resource: None }).map(drop);
     }
 
-    for name in tracked_names(&cluster.cib()?, ids.iter())? {
+    let cib = cluster.cib()?;
+    for name in tracked_names(&cib, ids.iter())? {
+        if let Some(dismissal) = database_workload::losses::dismiss(&cib, &name) {
+            cluster.write(dismissal)?;
+        }
         cluster.ask(Request::ForgetFailedStarts { node: node.clone(), resource: Some(name) })?;
     }
     Ok(())

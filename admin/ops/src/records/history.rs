@@ -8,7 +8,6 @@ use crm_history::incident::{Event, HOST, Kind};
 use crm_history::{Absence, Action, Change, Entry, Transition};
 
 use crate::records::incident::{self, Incident, past_tense};
-use crate::state::status;
 use crate::syntax::diff;
 use crate::{Cluster, ErrorKind};
 
@@ -52,11 +51,7 @@ impl Context {
             events => events?,
         };
         let cib = cluster.cib()?;
-        Ok(Context {
-            incidents: incident::of(&events, &status::view_of(cib.clone())),
-            cib: Some(cib),
-            events,
-        })
+        Ok(Context { incidents: incident::of(&events, &cib), cib: Some(cib), events })
     }
 
     /// Whether a change only affects state that resource agents own.

@@ -6,6 +6,7 @@ mod cases;
 mod cause;
 mod clocks;
 mod losses;
+mod lost_data;
 mod outage_start;
 mod remaining;
 mod report;
@@ -17,6 +18,7 @@ mod two_copies;
 
 use std::collections::BTreeMap;
 
+use cib_xml::Doc;
 use common_text::format::duration;
 use crm_api::{Request, Response};
 use crm_health::status::health::crash_loops;
@@ -261,7 +263,7 @@ impl LogExcerpt {
 /// # Errors
 /// As [`Cluster::ask`].
 pub fn list(cluster: &mut Cluster) -> anyhow::Result<Vec<Incident>> {
-    Ok(of(&events(cluster)?, &status::view_of(cluster.cib()?)))
+    Ok(of(&events(cluster)?, &cluster.cib()?))
 }
 
 /// The incident with this id.
@@ -282,7 +284,8 @@ pub(crate) fn events(cluster: &mut Cluster) -> anyhow::Result<Vec<Event>> {
     }
 }
 
-pub(crate) fn of(events: &[Event], view: &Overview) -> Vec<Incident> {
+pub(crate) fn of(events: &[Event], cib: &Doc) -> Vec<Incident> {
+    let view = &status::view_of(cib.clone());
     let services = services::Services::of(view);
     let mut events = clocks::ordered(events);
     for event in &mut events {
@@ -308,6 +311,7 @@ pub(crate) fn of(events: &[Event], view: &Overview) -> Vec<Incident> {
         }
         all.push(incident);
     }
+    lost_data::add(&mut all, cib);
     all
 }
 

@@ -99,7 +99,7 @@ fn commits_that_wait_for_no_standby_are_lost_only_with_the_primary() {
     let elsewhere = format!("{WEB}location there web node=n2 score=100");
     let state = reported(verified(database(&elsewhere), Ready::Yes, 2), "n1", |primary| {
         let exemption = Exemption::Sessions { role: None, database: None };
-        primary.details.stakes.as_mut().unwrap().exemptions = Listed::first(1, [exemption]);
+        primary.details.stakes.exemptions = Listed::first(1, [exemption]);
     });
 
     let table = Table::of(&Forecast::new(&state, Effort::QUICK));

@@ -142,10 +142,6 @@ impl Snapshot {
         self.database.ensure_not_paused().map_err(procedure::error)
     }
 
-    fn ensure_supports(&self, feature: &str) -> anyhow::Result<()> {
-        self.database.ensure_supports(feature).map_err(procedure::error)
-    }
-
     fn ensure_unclaimed(&self) -> anyhow::Result<()> {
         let claims = Claims::on_resources([&self.id]);
         match registry::conflict(workloads_list::ALL, &self.cib, Date::now().time(), &claims, None)
@@ -193,12 +189,6 @@ impl Snapshot {
         };
         self.database.reports.iter().filter_map(problem).collect()
     }
-}
-
-/// The values of a node attribute, by node.
-fn attributes(cluster: &mut Cluster, name: String) -> anyhow::Result<Vec<(String, String)>> {
-    let found = cluster.attributes(Some(name), None)?;
-    Ok(found.into_iter().map(|(_, node, value)| (node, value)).collect())
 }
 
 fn request_on_member(

@@ -297,7 +297,9 @@ fn a_change_of_hba_waits_for_its_digest() {
     const HBA: &str = "host all all samenet trust";
     let parameters = [("hba".to_owned(), HBA.to_owned())].into();
     let mut facts = with(&[]);
-    report(&mut facts, "b").details.hba_digest = Some(md5_hex(b""));
+    for (node, rules) in [("a", HBA), ("b", ""), ("c", HBA)] {
+        report(&mut facts, node).details.hba_digest = Some(md5_hex(rules.as_bytes()));
+    }
 
     let mut dc = Dc::begin(facts, Work::new(Settings::new("pg", parameters, Vec::new(), true)));
     assert!(!dc.run(5).state.has_ended());
@@ -308,8 +310,7 @@ fn a_change_of_hba_waits_for_its_digest() {
 #[test]
 fn a_new_permanent_slot_is_awaited_and_undone_if_it_cannot_be_created() {
     let begin = || {
-        let mut facts = with(&[]);
-        report(&mut facts, "a").details.slot_errors = Some([].into());
+        let facts = with(&[]);
         let parameters = [("slots".to_owned(), "capture:pgoutput:app".to_owned())].into();
         let mut dc = Dc::begin(facts, Work::new(Settings::new("pg", parameters, Vec::new(), true)));
         assert!(!dc.run(5).state.has_ended());
@@ -322,7 +323,7 @@ fn a_new_permanent_slot_is_awaited_and_undone_if_it_cannot_be_created() {
 
     let mut dc = begin();
     let errors = [("capture".to_owned(), "no such database".to_owned())];
-    report(&mut dc.facts, "a").details.slot_errors = Some(errors.into());
+    report(&mut dc.facts, "a").details.slot_errors = errors.into();
     let progress = dc.run(2);
     assert!(progress.summary.contains("no such database"), "{progress:?}");
     assert!(!configuration(&dc.facts).contains("value=\"capture:"));
@@ -333,7 +334,7 @@ fn a_swap_is_undone_as_soon_as_the_primary_is_known_to_have_been_killed() {
     for is_clean in [false, true] {
         let mut facts = with(&[]);
         for node in ["a", "b", "c"] {
-            report(&mut facts, node).details.outside_standbys = Some(1);
+            report(&mut facts, node).details.outside_standbys = 1;
         }
         let timeline = pg(&facts).record.unwrap().timeline;
         let mut dc = Dc::begin(facts, Work::new(Follow::new("pg", "host=west", false)));
@@ -406,7 +407,7 @@ fn a_restore_is_cancelled_if_its_instance_restarts() {
 }
 
 fn stakes(report: &mut Report) -> &mut Stakes {
-    report.details.stakes.as_mut().unwrap()
+    &mut report.details.stakes
 }
 
 /// The database, whose primary `a` needs a restart and has a slot that a consumer has created.
@@ -508,16 +509,6 @@ fn the_standby_with_a_copy_of_the_slot_takes_over() {
 
     // The scores are equal, so the scheduler would promote the first standby.
     assert_eq!(rules(&facts, &drain("a")), [Rule::Outage]);
-}
-
-#[test]
-fn a_primary_without_an_account_restarts_in_place_but_can_be_upgraded() {
-    let mut facts = with_slot();
-    report(&mut facts, "a").details.stakes = None;
-
-    assert_eq!(rules(&facts, &drain("a")), []);
-    assert_eq!(Dc::begin(facts.clone(), switchover("b")).asked(), ["b switchover"]);
-    assert_eq!(Dc::begin(facts, restart(None, true)).asked(), ["a restart"]);
 }
 
 #[test]

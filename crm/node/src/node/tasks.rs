@@ -6,7 +6,7 @@ use cib_model::base_name;
 use crm_executor::environment::NATIVE_PROVIDER;
 use crm_executor::{Agent, Input, Operation, Report, Status, code};
 use crm_procedures::demands;
-use crm_procedures::task::{self, Call, Observer, Reply, Task};
+use crm_procedures::task::{self, Call, Observer, Task};
 use crm_procedures::update::image::{self, Pulls};
 use membership_base::Instant;
 
@@ -39,10 +39,6 @@ enum Phase {
 
 fn tag(task: &Task) -> String {
     format!("{TASK}{}", task.key)
-}
-
-fn is_answer(task: &Task) -> bool {
-    matches!(task.reply, Reply::Answer(_))
 }
 
 struct Observing {
@@ -112,7 +108,7 @@ impl Node {
                 tasks.extend(pulls.into_iter().filter(|task| task.node == self.name()));
             }
         }
-        self.replace_tasks(|task| !is_answer(task), tasks);
+        self.replace_tasks(tasks);
 
         for workload in self.setup.workloads.replicating() {
             let observer = workload.observer(self.cib());
@@ -120,26 +116,10 @@ impl Node {
         }
     }
 
-    /// Call when the node attributes have changed.
-    pub(super) fn note_questions(&mut self, now: Instant) {
-        let mut tasks = Vec::new();
-        for preflight in self.setup.workloads.iter().filter_map(|workload| workload.preflight()) {
-            let question = self.attributes.get(self.name(), preflight.question);
-            tasks.extend(question.and_then(|question| preflight.task(self.name(), question)));
-        }
-
-        let is_asked = !tasks.is_empty();
-        self.replace_tasks(is_answer, tasks);
-        if is_asked {
-            self.begin_tasks(now);
-        }
-    }
-
     /// A task that is still wanted keeps its phase. The results of the others are withdrawn.
-    fn replace_tasks(&mut self, is_replaced: fn(&Task) -> bool, tasks: Vec<Task>) {
+    fn replace_tasks(&mut self, tasks: Vec<Task>) {
         let wanted = &mut self.tasks.wanted;
-        let mut earlier: Vec<(Task, Phase)> =
-            wanted.extract_if(.., |(task, _)| is_replaced(task)).collect();
+        let mut earlier = std::mem::take(wanted);
 
         for task in tasks {
             let known = earlier.iter().position(|(known, _)| known.key == task.key);
@@ -222,8 +202,10 @@ impl Node {
 
         let mut jobs = Vec::new();
         for (task, phase) in &mut self.tasks.wanted {
-            let may_begin = is_record_current || is_answer(task);
-            if *phase != Phase::Waiting || !may_begin || (is_pull(task) && pulls >= PULLS_MAX) {
+            if *phase != Phase::Waiting
+                || !is_record_current
+                || (is_pull(task) && pulls >= PULLS_MAX)
+            {
                 continue;
             }
             *phase = Phase::Running;

@@ -78,7 +78,7 @@ fn a_preview_changes_nothing_and_a_new_rule_locks_nobody_out() {
     db.must(&primary, "database set pg work_mem=8MB");
     db.must_sh(&primary, &block(PAGE, "Admit clients", 0));
     db.until("the status shows the rule", || {
-        status().contains("host app app 192.168.5.0/24 scram")
+        status().contains("hostssl app app 192.168.5.0/24 scram")
     });
     assert_mentions(&status(), &["work_mem = 8MB", Database::HBA]);
     db.must_sh(CLIENT, "psql -h 10.77.0.100 -U postgres -c 'select 1'");
@@ -186,4 +186,28 @@ fn an_idle_database_is_hardly_queried_and_still_notices_changes() {
     dozes("node2");
     db.must_sql("node2", "alter system set primary_slot_name = 'other'");
     db.until("it is undone", || problem(&db, "node2").contains("ALTER SYSTEM"));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_pair_is_strict_while_it_has_a_third_node() {
+    let lab = Database::lab("db-grows", 2).outsider("node3").env("SPARE", "node3");
+    let db = Database::start(lab, "").unwrap();
+    assert_eq!(db.status()["durability"], "degrade");
+
+    super::add_node(&db, "node3");
+    assert_eq!(db.status()["durability"], "strict");
+
+    // The supervisors follow too: the primary goes on without its last standby.
+    db.must_sh("node1", "systole cluster node remove node3; systole stonith delete fence-node3");
+    db.must("node1", "node standby node2 --wait=60");
+    db.wait_for_writes();
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn an_archive_command_with_a_password_is_refused() {
+    let db = start("db-command", 2, "");
+    let set = "systole database set pg 'archive_command=PGPASSWORD=sesame push %p'";
+    assert_mentions(&refusal(&db, "node1", set), &["seems to contain a password"]);
 }

@@ -36,6 +36,8 @@ fn follow_the_page(name: &str, parameter: &str, version: &str) {
         ),
         "1\n"
     );
+    let in_clear = format!("PGSSLMODE=disable PGPASSWORD=change-me {}", block("Create", 2).trim());
+    assert_mentions(&refusal(&db, CLIENT, &format!("{in_clear} -c ''")), &["no encryption"]);
     assert!(db.must_sql("node2", "show server_version").starts_with(version));
     assert_eq!(db.must_sql("node3", "show data_checksums"), "on");
     let encrypted =
@@ -149,20 +151,7 @@ fn restart(db: &Database) {
 }
 
 fn add_and_remove_a_node(db: &Database) {
-    db.power_on("node4").unwrap();
-    db.must_sh("node4", "rm /etc/corosync/authkey /etc/corosync/corosync.conf");
-    let invite = format!(
-        "setsid systole cluster node add node4 {} </dev/null >/run/invitation 2>&1 &
-        until grep -s @ /run/invitation; do sleep 0.2; done",
-        db.address("node4").unwrap()
-    );
-    let token = db.must_sh("node1", &invite);
-    db.must_sh(
-        "node4",
-        &format!("echo {} | systole cluster join; touch /run/joined", token.trim()),
-    );
-    db.make_fence_device("node4");
-    db.until("the new node streams", || db.instance("node4")["synchronous"] == true);
+    super::add_node(db, "node4");
     let primary = db.wait_redundant();
     db.must_sh("node1", "systole cluster node remove node4; systole stonith delete fence-node4");
     let slots = "select count(*) from pg_replication_slots";

@@ -103,9 +103,13 @@ fn the_read_address_prefers_a_current_standby_for_reports_also_in_an_earlier_dat
                   rule score=100 defined master-pg and master-pg lt:number 1000";
     db.must("node1", "constraint delete pg-read-address-on-standby --force");
     db.must("node1", &format!("config add {former}"));
+    db.must("node1", "resource restart pg-clone");
     db.until("the rule is upgraded", || {
         db.must("node1", "config show").contains("score-attribute=reads-pg")
     });
+    if db.wait_redundant() != "node1" {
+        db.must("node1", "database switchover pg --to node1");
+    }
 
     db.must("node1", "database set pg never_promote=node3");
     db.until("the standby for reports has the address", || holds("node3"));
@@ -117,6 +121,22 @@ fn the_read_address_prefers_a_current_standby_for_reports_also_in_an_earlier_dat
 
     db.must_sql("node3", "select pg_wal_replay_resume()");
     db.until("it returns", || holds("node3"));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn the_read_address_stops_rather_than_serve_a_delayed_standby() {
+    let db = start("db-no-readers", 2, &format!("--read-address {READ_ADDRESS} delay=node2:1h"));
+    let holds =
+        |node: &str| db.run(node, &format!("ip address | grep -q ' {READ_ADDRESS}/'")).is_ok();
+    db.until("the primary has the address", || holds("node1"));
+    db.until("the standby runs", || db.sql("node2", "select 1").is_ok());
+
+    db.must("node2", "node standby node1 --force --wait=60");
+    assert!(!holds("node2"));
+
+    db.must("node2", "node unstandby node1");
+    db.until("the address is back", || holds("node1"));
 }
 
 #[test]

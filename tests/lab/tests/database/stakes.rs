@@ -8,7 +8,7 @@ use tests_lab::{CLIENT, Database, Writers};
 
 use super::{
     PRIVATE_PROGRAMS, as_postgres, assert_mentions, assert_no_failures, client_sql, fail_over,
-    install_private_programs, programs, refusal, start,
+    install_private_programs, lose, programs, refusal, start,
 };
 
 /// The server on the client's host, which is both the publisher of `orders` and the subscriber of `done`.
@@ -126,20 +126,9 @@ fn reboot_all(db: &Database, options: &str) {
 
 #[test]
 #[ignore = "needs root and packages"]
-fn after_the_remedies_no_row_is_missing_on_18() {
+fn with_default_subscriptions_no_row_is_missing_on_18() {
     let scripts = tempfile::tempdir().unwrap();
     let db = start_with_subscriptions("db-stakes-18", 18, scripts.path());
-
-    let risk = wait_until_named(&db, "slot-unreplicated", "outbound");
-    let words: Vec<String> = serde_json::from_value(risk["steps"][0]["command"].clone()).unwrap();
-    let remedy = Vec::from_iter(words.iter().map(|word| format!("'{word}'"))).join(" ");
-    outside_sql(&db, "alter subscription outbound disable");
-    db.until("the consumer has stopped", || {
-        db.must_sql("node1", "select active from pg_replication_slots where slot_name = 'outbound'")
-            == "f"
-    });
-    as_postgres(&db, "node1", &remedy);
-    outside_sql(&db, "alter subscription outbound enable");
 
     // PostgreSQL completes a copy only after a record of the running transactions, which it writes every 15 s.
     let wait_for_copies =
@@ -161,6 +150,70 @@ fn after_the_remedies_no_row_is_missing_on_18() {
     fail_over(&db);
     assert_inbound_is_complete(&db);
     assert_outbound_is_complete(&db);
+    assert_eq!(named(&db, "data-loss"), Vec::<Value>::new());
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn default_logical_slots_survive_a_failover_on_17() {
+    let bin = programs(17);
+    let db = start("db-slots-17", 3, &format!("bin_dir={bin} settings=wal_level=logical"));
+    let old = db.wait_redundant();
+
+    // One slot is in use from its creation on, and the other is only read now and then.
+    let stream = format!(
+        "{bin}/pg_recvlogical -h {} -U postgres -d postgres -S streamed --create-slot --start -s 1 -F 1 -f /run/changes",
+        Database::ADDRESS
+    );
+    db.spawn(CLIENT, &["sh", "-c", &stream]).unwrap();
+    db.must_sql(&old, "select pg_create_logical_replication_slot('polled', 'test_decoding')");
+    let poll = "select count(*) from pg_logical_slot_get_changes('polled', null, null)";
+    let copies = "select count(*) from pg_replication_slots where synced and not temporary";
+    for standby in db.nodes().iter().filter(|node| **node != old) {
+        db.until("the standby has both slots", || {
+            db.sql(&old, poll).is_ok() && db.must_sql(standby, copies) == "2"
+        });
+    }
+
+    // The consumers must not wait for the node that stays away.
+    lose(&db, &old);
+    db.wait_for_writes();
+    let last = *db.writers().numbers().iter().max().unwrap();
+    let has_last = format!("grep -q ']:{last}$' /run/changes");
+    db.until("the consumer continues", || db.run(CLIENT, &has_last).is_ok());
+
+    let new = db.status()["primary"].as_str().unwrap().to_owned();
+    assert_ne!(db.must_sql(&new, poll), "0");
+    assert!(!db.must_sh(&new, "systole health || :").contains("slot"));
+}
+
+#[test]
+#[ignore = "needs root and packages"]
+fn what_a_failover_has_lost_is_a_problem_until_it_is_dismissed() {
+    let db = start("db-losses", 3, "settings=wal_level=logical");
+    let old = db.wait_redundant();
+    db.must_sql(&old, "select pg_create_logical_replication_slot('capture', 'pgoutput')");
+    db.must_sql(&old, "create unlogged table cache as select 1");
+    wait_until_named(&db, "slot-unreplicated", "capture");
+    wait_until_named(&db, "table-unlogged", "cache");
+    db.wait_for_writes();
+
+    let new = fail_over(&db);
+    let lost = ["the logical slot capture", "the rows of the unlogged table public.cache"];
+    let problem = wait_until_named(&db, "data-loss", "capture");
+    assert_mentions(&db.must(&old, "incident"), &lost);
+
+    // Neither a consumer that creates its slot again, nor routine work, ends the problem.
+    db.must_sql(&new, "select pg_create_logical_replication_slot('capture', 'pgoutput')");
+    db.must_sql(&new, "select pg_drop_replication_slot('capture')");
+    db.must(&new, "resource cleanup pg");
+    db.must(&new, "database restart pg");
+    db.wait_redundant();
+    assert_mentions(&refusal(&db, &new, "systole health"), &["CRITICAL", lost[0], lost[1]]);
+
+    db.must_sh(&new, statement_of(&problem));
+    assert_eq!(named(&db, "data-loss"), Vec::<Value>::new());
+    assert!(!db.must(&old, "incident").contains("cache"));
 }
 
 #[test]

@@ -15,8 +15,9 @@ use crm_api::{EventKind, Request, Response, exit};
 use crm_attributes::{Change, Update};
 use crm_ipc::Client;
 use database_replication::archive::Progress;
+use database_replication::losses::Loss;
 use database_replication::{Record, Report, Reports, RestoreOrder, Shared, State, names};
-use database_workload::{creation, read_address};
+use database_workload::{creation, losses, read_address};
 
 use super::processes::as_root;
 
@@ -132,8 +133,8 @@ pub(super) fn is_lack_of_quorum(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(crm_ipc::Error::Failed { code: exit::QUORUM, .. }))
 }
 
-/// See [`creation::close_recorded_order`].
-pub(super) fn close_creation_order(id: &str) -> anyhow::Result<()> {
+/// Makes the edit that `decide` derives from the present CIB, if any.
+fn edit(decide: impl FnOnce(&Doc) -> Option<Operation>) -> anyhow::Result<()> {
     let mut client = connect()?;
     let target = Target::XPath("/cib".to_owned());
     let operation = Operation::Query { target, no_children: false, paths: false };
@@ -141,28 +142,25 @@ pub(super) fn close_creation_order(id: &str) -> anyhow::Result<()> {
         bail!("unexpected response to the query for the CIB");
     };
 
-    if let Some(operation) = creation::close_recorded_order(&Doc::parse(&xml)?, id) {
+    if let Some(operation) = decide(&Doc::parse(&xml)?) {
         client.ask(&Request::Cib { operation, force: false })?;
     }
     Ok(())
 }
 
+/// See [`creation::close_recorded_order`].
+pub(super) fn close_creation_order(id: &str) -> anyhow::Result<()> {
+    edit(|cib| creation::close_recorded_order(cib, id))
+}
+
 /// See [`read_address::upgrade`].
 pub(super) fn upgrade_read_address(id: &str) -> anyhow::Result<()> {
-    let constraint = cib_xml::quoted(&read_address::constraint_id(id));
-    let target = Target::XPath(format!("/cib/configuration/constraints/*[@id={constraint}]"));
-    let operation = Operation::Query { target, no_children: false, paths: false };
+    edit(|cib| read_address::upgrade(cib, id))
+}
 
-    let mut client = connect()?;
-    let xml = match client.ask(&Request::Cib { operation, force: false }) {
-        Ok(Response::Cib(Some(xml))) => xml,
-        Err(crm_ipc::Error::Failed { code: exit::NOSUCH, .. }) => return Ok(()),
-        other => bail!("unexpected response: {:?}", other?),
-    };
-    if let Some(operation) = read_address::upgrade(Doc::parse(&xml)?.root(), id) {
-        client.ask(&Request::Cib { operation, force: false })?;
-    }
-    Ok(())
+/// See [`losses::record`].
+pub(super) fn record_losses(id: &str, found: &[Loss]) -> anyhow::Result<()> {
+    edit(|cib| losses::record(cib, id, found))
 }
 
 /// The values that were last sent.
@@ -488,9 +486,7 @@ fn essence(report: &Report) -> Report {
     essence.details.upstream_lag = None;
     essence.details.subscribers_at = None;
     essence.details.archiving = None;
-    if let Some(stakes) = &mut essence.details.stakes {
-        stakes.as_of = stakes.as_of.map(|_| 0);
-    }
+    essence.details.stakes.as_of = essence.details.stakes.as_of.map(|_| 0);
     essence.details.progress = essence.details.progress.filter(|_| report.state != State::Copying);
     essence
 }

@@ -54,7 +54,7 @@ impl Delivered {
 
         let bytes = std::fs::read(&self.0).unwrap_or_default();
         let Ok(mut environment) = serde_json::from_slice::<Environment>(&bytes) else {
-            // An earlier release has started the supervisor.
+            // The copy could not be written.
             return (!context.is_probe()).then(|| context.environment().clone());
         };
 

@@ -25,9 +25,7 @@ pub(super) fn renew_account(context: &Context) -> Result<(), Failure> {
         .map_err(|error| Failure::generic(format!("The supervisor takes no question: {error}")))?;
 
     let node = cluster::own_node().unwrap_or_default();
-    let has_answer = |own: &Report| {
-        own.details.stakes.as_ref().is_some_and(|stakes| stakes.asked_ms >= Some(asked_ms))
-    };
+    let has_answer = |own: &Report| own.details.stakes.asked_ms >= Some(asked_ms);
     while began.elapsed() < ACCOUNT_TIME {
         std::thread::sleep(POLL);
         let reports = cluster::reports(config::id(context)).map_err(Failure::generic)?;

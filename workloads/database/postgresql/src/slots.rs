@@ -1,5 +1,8 @@
 //! The driver of [`slots::plan`].
 
+mod commands;
+mod copies;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::thread::JoinHandle;
@@ -11,13 +14,15 @@ use database_replication::slots::{self, Change, Decoding, Slot, View};
 use database_replication::stakes::{ConsumerSlot, FAILOVER_SLOTS_SINCE, Listed};
 use database_replication::{Position, Reports, State};
 
+use self::copies::Copies;
 use crate::config::Config;
 use crate::directory::write_file;
+use crate::journal::Journal;
 use crate::observe::QUERY_TIME;
 use crate::settings::slot;
 use crate::sql::{Connection, Error, literal};
 use crate::stamps::Stamps;
-use crate::{feedback, untrusted};
+use crate::untrusted;
 
 /// The creation of a logical slot waits for all open transactions.
 const CREATION_TIME: Duration = Duration::from_secs(600);
@@ -26,18 +31,23 @@ const CREATION_TIME: Duration = Duration::from_secs(600);
 pub(super) struct Instance<'a> {
     pub(super) config: &'a Config,
     pub(super) sql: &'a Connection,
+    pub(super) journal: &'a Journal,
+    pub(super) postmaster: i32,
     pub(super) version: u32,
     pub(super) node: &'a str,
     pub(super) nodes: &'a [String],
     pub(super) reports: &'a Reports,
     pub(super) state: State,
     pub(super) has_room: bool,
+    /// The server is left to the operator.
+    pub(super) is_hands_off: bool,
     /// The end of the server's WAL.
     pub(super) end: u64,
 }
 
 pub(super) struct Slots {
     known: BTreeSet<String>,
+    copies: Copies,
     pub(super) report: BTreeMap<String, Option<u64>>,
     /// See [`Profile::failover_slots`](database_replication::Profile::failover_slots).
     pub(super) for_failover: BTreeSet<String>,
@@ -67,6 +77,7 @@ impl Slots {
         let text = untrusted::read(&memory_file(config)).unwrap_or_default();
         Slots {
             known: serde_json::from_slice(&text).unwrap_or_default(),
+            copies: Copies::default(),
             report: BTreeMap::new(),
             for_failover: BTreeSet::new(),
             of_consumers: Listed::default(),
@@ -103,6 +114,7 @@ impl Slots {
     /// Call when the server or its parameters change, because earlier attempts say nothing about the next one.
     pub(super) fn forget_errors(&mut self) {
         self.errors.clear();
+        self.copies = Copies::default();
         self.creation.take_if(|(_, creation)| creation.is_finished());
     }
 
@@ -133,7 +145,12 @@ impl Slots {
         let mut existing = list(sql, instance.version)?;
         self.track_idleness(&mut existing);
         let existing = &existing;
-        let view = View { state, existing, members, permanent: &config.slots, reports, has_room };
+
+        let copies_slots = instance.version >= FAILOVER_SLOTS_SINCE
+            && config.policy.instances > 1
+            && !instance.is_hands_off;
+        let permanent = &config.slots;
+        let view = View { state, existing, members, permanent, reports, has_room, copies_slots };
 
         let usable = existing.iter().filter(|(_, slot)| slot.fails_over && !slot.is_lost);
         self.for_failover = usable.map(|(name, _)| name.clone()).collect();
@@ -150,6 +167,9 @@ impl Slots {
         self.lost = plan.lost;
         self.abandoned = plan.abandoned;
         self.errors.retain(|name, _| plan.changes.iter().any(|change| change.creates(name)));
+
+        self.copies.hasten(plan.awaited, instance.postmaster);
+        self.copies.mark(&plan.unmarked, config, instance.journal);
 
         // A change that fails must not keep the others from being made.
         let mut result = Ok(());
@@ -179,7 +199,7 @@ impl Slots {
                 to & 0xffff_ffff
             ),
             Change::Release(name) => {
-                return feedback::release(instance.config, &name, instance.end);
+                return commands::release(instance.config, &name, instance.end);
             }
             Change::CreateLogical(name, decoding) => {
                 let (config, version) = (instance.config.clone(), instance.version);
@@ -194,11 +214,11 @@ impl Slots {
     }
 }
 
-fn list(sql: &Connection, version: u32) -> Result<BTreeMap<String, Slot>, Error> {
+pub(super) fn list(sql: &Connection, version: u32) -> Result<BTreeMap<String, Slot>, Error> {
     let failover = if version >= FAILOVER_SLOTS_SINCE {
-        "failover, synced and pg_is_in_recovery()"
+        "failover, synced and pg_is_in_recovery(), synced"
     } else {
-        "false, false"
+        "false, false, false"
     };
     // A logical slot without a confirmed position is still being created, and vanishes if that fails.
     let query = format!(
@@ -210,8 +230,18 @@ fn list(sql: &Connection, version: u32) -> Result<BTreeMap<String, Slot>, Error>
 
     let mut slots = BTreeMap::new();
     for row in sql.query_prepared(&[&query], QUERY_TIME)? {
-        let [name, kind, is_active, restart, status, fails_over, is_copy, holds_back, database] =
-            &row[..]
+        let [
+            name,
+            kind,
+            is_active,
+            restart,
+            status,
+            fails_over,
+            is_copy,
+            was_copied,
+            holds_back,
+            database,
+        ] = &row[..]
         else {
             continue;
         };
@@ -222,6 +252,7 @@ fn list(sql: &Connection, version: u32) -> Result<BTreeMap<String, Slot>, Error>
             is_lost: status == "lost",
             fails_over: fails_over == "t",
             is_copy: is_copy == "t",
+            was_copied: was_copied == "t",
             holds_back_vacuum: holds_back == "t",
             idle: Duration::ZERO,
             database: database.clone(),

@@ -40,6 +40,7 @@ use super::census::Census;
 use super::cluster::{self, Cluster};
 use super::config::Config;
 use super::control::{self, Order, Status};
+use super::corrections::Corrections;
 use super::directory::{Control, Directory, system};
 use super::histories::Comparison;
 use super::inspection::Inspection;
@@ -47,6 +48,7 @@ use super::installation::Installation;
 use super::jobs::Signals;
 use super::journal::Journal;
 use super::logins::Logins;
+use super::losses::Losses;
 use super::maintenance::Checked;
 use super::observe::{Known, Observer, QUERY_TIME};
 use super::outside::Evidence;
@@ -136,6 +138,8 @@ struct Supervisor {
     passwords: PasswordFile,
     poolers: Poolers,
     slots: Slots,
+    losses: Losses,
+    corrections: Corrections,
     inspection: Inspection,
     census: Census,
     logins: Logins,
@@ -180,10 +184,6 @@ struct Supervisor {
     reload_error: Option<String>,
     /// Why a scratch server does not start with the present files, since a request to reload has shown that.
     unusable_files: Option<String>,
-    /// When this supervisor last looked at the rule of the read address.
-    read_address_checked_at: Option<Instant>,
-    /// When this supervisor last tried to close the order to create the database.
-    order_closed_at: Option<Instant>,
     /// The password hash that this supervisor gave the replication role, unless that has to be done again.
     role_hash: Option<String>,
     /// When the periodic work last ran.
@@ -243,6 +243,8 @@ pub(super) fn run() -> anyhow::Result<()> {
         passwords: PasswordFile::open(&config),
         poolers: Poolers::default(),
         slots: Slots::open(&config),
+        losses: Losses::open(&config),
+        corrections: Corrections::default(),
         inspection: Inspection::default(),
         census: Census::default(),
         logins: Logins::default(),
@@ -275,8 +277,6 @@ pub(super) fn run() -> anyhow::Result<()> {
         reloads: 0,
         reload_error: None,
         unusable_files: None,
-        read_address_checked_at: None,
-        order_closed_at: None,
         role_hash: None,
         upkeep_at: None,
         checked_at: None,
@@ -632,6 +632,7 @@ impl Supervisor {
                 Ok(_) => is_published = true,
                 Err(error) => self.note_error(&error),
             }
+            self.track_losses(shared, report.state).unwrap_or_else(|error| self.note_error(&error));
         }
         let publication = if is_published {
             Publication::Done
@@ -665,9 +666,9 @@ impl Supervisor {
         self.member.set_hands_off(self.now(), self.cluster.is_hands_off);
         self.member.set_distant(self.cluster.distant_from(&self.node));
         self.member.set_abandoned(self.cluster.abandoned.clone());
-        self.follow_added_nodes();
+        self.follow_node_count();
         self.take_request().unwrap_or_else(|error| self.note_error(&error));
-        self.close_creation_order();
+        self.correct_definition();
         Some(shared)
     }
 

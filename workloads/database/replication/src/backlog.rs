@@ -14,7 +14,7 @@ const SMALL_BYTES: u64 = 256 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backlog {
     pub bytes: u64,
-    /// `None` if the replay stands still, has only just fallen behind, or is that of release 0.5.0.
+    /// `None` if the replay stands still, or has only just fallen behind.
     pub pace: Option<Pace>,
 }
 

@@ -38,7 +38,9 @@ impl Database {
         record: Option<Record>,
         reports: Reports,
     ) -> Database {
-        let durability = parameter("durability").and_then(|text| text.parse().ok());
+        let configured = parameter("durability").and_then(|text| text.parse().ok());
+        let reported = reports.values().find_map(|report| report.details.default_durability);
+        let durability = configured.or(reported);
         let has_source = parameter("follow").is_some_and(|text| !text.is_empty());
 
         // No instance starts with malformed values, and its failure has the reason.

@@ -120,7 +120,7 @@ pub fn winner<'a>(
         }
 
         // A member without data cannot tell whether it shared a later record with some other node.
-        let instances = reports.values().filter_map(|report| report.instances).max();
+        let instances = reports.values().map(|report| report.instances).max();
         let have_all_reported = instances.is_some_and(|instances| reports.len() >= instances);
         if !turnout.forgetful.is_empty() && !have_all_reported {
             return Err(Obstacle::NeedsAll(vec!["a node whose instance is stopped".to_owned()]));

@@ -54,7 +54,7 @@ impl<T> Listed<T> {
 pub struct ConsumerSlot {
     pub name: String,
     pub is_physical: bool,
-    /// The database of a logical slot. It is empty if a primary of release 0.5.0 has reported the slot.
+    /// The database of a logical slot.
     pub database: String,
     /// The server copies it to the standbys.
     pub fails_over: bool,

@@ -698,7 +698,7 @@ impl Member {
             has_lost_log: self.progress.has_lost_log,
             is_unconfirmed: !self.is_confirmed,
             inquiry: self.inquiry(),
-            instances: Some(self.policy.instances),
+            instances: self.policy.instances,
             is_candidate: self.score.is_some(),
             is_requested: self.is_requested(),
             is_leaving: self.is_leaving(),

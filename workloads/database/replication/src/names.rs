@@ -8,6 +8,11 @@ pub fn record(id: &str) -> String {
     format!("systole-database-{id}")
 }
 
+/// The cluster property with the [`Losses`](crate::losses::Losses), and the id of its element.
+pub fn losses(id: &str) -> String {
+    format!("systole-losses-{id}")
+}
+
 /// The start of the names of all node attributes here, except the scores.
 pub const PREFIX: &str = "#database-";
 
@@ -54,13 +59,6 @@ pub fn score(id: &str) -> String {
 pub fn read_score(id: &str) -> String {
     format!("reads-{id}")
 }
-
-/// The private node attribute that asks a node whether it could run a database: see
-/// [`Survey::question`](crate::Survey::question).
-pub const SURVEY: &str = "#database-survey";
-
-/// Name prefix of the private node attribute with the answer. The question's number is appended.
-pub const SURVEYED: &str = "#database-surveyed-";
 
 /// The parameter of the action `survey` that asks something else than whether the node could run the database.
 pub const QUESTION: &str = "CRM_meta_question";

@@ -3,13 +3,16 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::Members;
 
 /// Stands for a primary outside the cluster where a node is expected. It is no valid node name.
 pub const OUTSIDE: &str = "the outside primary";
 
 /// The behaviour of a primary with too few standbys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Durability {
     /// Commits wait for a standby.
     Strict,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::exposure::Stakes;
-use crate::{History, Pace, Position, Profile, Record};
+use crate::{Durability, History, Pace, Position, Profile, Record};
 
 /// Several times the interval at which a member repeats an unchanged report.
 const STALE_AFTER_S: i64 = 30;
@@ -109,8 +109,8 @@ pub struct Report {
     pub inquiry: Option<u32>,
     /// The reply to the primary's inquiry.
     pub answer: Option<Answer>,
-    /// The configured number of instances. Release 0.1, which answers no inquiry, does not report it.
-    pub instances: Option<usize>,
+    /// The configured number of instances.
+    pub instances: usize,
     /// The offset of the oldest retained log.
     pub oldest: u64,
     /// The offset from which the member needs the log of other members, to follow or to be rewound.
@@ -122,8 +122,7 @@ pub struct Report {
     /// An operator has asked for its promotion, so the present primary is about to become a standby.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_requested: bool,
-    /// An operator has asked for a standby's restart or rebuild, and commits are not to wait for it. Release 0.5.0
-    /// neither reports nor heeds that.
+    /// An operator has asked for a standby's restart or rebuild, and commits are not to wait for it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_leaving: bool,
     /// How much the address for readers prefers this member. One with stale rows has none.
@@ -152,7 +151,7 @@ pub struct Report {
     pub spares: BTreeSet<String>,
     pub commits: Commits,
     /// For the primary: the number of standbys that its server waits for. It stays above the record's until the
-    /// cluster has acknowledged that record. Release 0.4.0 does not report it.
+    /// cluster has acknowledged that record. `None` while the server's setting is unknown.
     pub enforced_copies: Option<u32>,
     /// A persistent problem and its remedy.
     pub problem: Option<String>,
@@ -209,6 +208,9 @@ pub struct Details {
     pub host: String,
     /// The server's port.
     pub port: u16,
+    /// The durability in effect, if no parameter sets it. Unlike the number of instances, it counts no remote nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_durability: Option<Durability>,
     /// Set while the member waits for data that it has in another directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_data: Option<crate::MovedData>,
@@ -218,9 +220,8 @@ pub struct Details {
     pub settings: String,
     /// The error, if those settings are invalid.
     pub settings_error: Option<String>,
-    /// How many requests to reload the supervisor has carried out. Release 0.4.0 takes none, and does not report it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reloads: Option<u32>,
+    /// How many requests to reload the supervisor has carried out.
+    pub reloads: u32,
     /// Why the latest of them has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reload_error: Option<String>,
@@ -244,9 +245,9 @@ pub struct Details {
     pub is_archive_failing: bool,
     /// See [`Progress::is_kept`](crate::Progress::is_kept).
     pub has_kept_commits: bool,
-    /// The major version of the server. Release 0.1 reports 0, and takes no request that is newer than it.
+    /// The major version of the server.
     pub version: u32,
-    /// A digest of the parameter `hba` that the member last tried to apply.
+    /// A digest of the parameter `hba` that the member last tried to apply. `None` if ACLs hide it.
     pub hba_digest: Option<String>,
     /// The settings that `ALTER SYSTEM` overrides on this node.
     pub overridden: Vec<String>,
@@ -258,18 +259,14 @@ pub struct Details {
     pub kept_data: Vec<String>,
     /// The supervisor leaves the server to the operator.
     pub is_hands_off: bool,
-    /// For the primary: its logical slots, for the guard of release 0.5.0. That release names only the permanent ones.
-    pub logical_slots: BTreeSet<String>,
-    /// Release 0.5.0 does not report it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub stakes: Option<Stakes>,
+    pub stakes: Stakes,
     /// For the primary, or a follower: the first rules of `pg_hba.conf`, without their options and the agent's own rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_rules: Option<Vec<String>>,
-    /// Why slots cannot be created, by their names. Release 0.2.0 does not report it.
-    pub slot_errors: Option<BTreeMap<String, String>>,
-    /// The number of connected standbys that are no members. Release 0.2.0 does not report it.
-    pub outside_standbys: Option<usize>,
+    /// Why slots cannot be created, by their names.
+    pub slot_errors: BTreeMap<String, String>,
+    /// The number of connected standbys that are no members.
+    pub outside_standbys: usize,
     /// The number of connected consumers of any kind that are no members.
     pub consumers: usize,
     /// The offset up to which all connected logical consumers have read the log, if there are any.
@@ -281,14 +278,13 @@ pub struct Details {
     pub ends_in_shutdown: bool,
     /// Whether that primary runs. It is only asked while the log ends that way, and silence leaves this unknown.
     pub is_outside_running: Option<bool>,
-    /// The certificate that the server has loaded. Release 0.5.0 does not report it.
+    /// The certificate that the server has loaded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<crm_service::expiry::Expiry>,
 }
 
 impl Report {
-    /// For the primary: the bytes that a connected standby has yet to flush or replay. A primary of an earlier
-    /// release reports only the former.
+    /// For the primary: the bytes that a connected standby has yet to flush or replay.
     pub fn lag_of(&self, standby: &str) -> Option<u64> {
         let unflushed = *self.lag.get(standby)?;
         let unreplayed = self.details.replay_lag.get(standby).copied().unwrap_or(0);

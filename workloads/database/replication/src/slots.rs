@@ -7,13 +7,14 @@
 //! - A slot is advanced only to a position that its consumer has confirmed.
 //! - A logical slot that has been lost is never created again: its consumer would skip changes unnoticed.
 //! - A physical slot without a consumer holds back no vacuum for long, but still retains the log.
-//! - Slots that the operator has created are not touched, apart from a former primary's failover slots.
+//! - A slot that the operator has created is only marked for failover. It is dropped only on a former primary, once the
+//!   successor has it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::stakes::{ConsumerSlot, Listed, SLOTS_MAX};
-use crate::{Reports, State};
+use crate::{Report, Reports, State};
 
 /// Name prefix of the members' slots.
 pub const PREFIX: &str = "systole_node_";
@@ -88,6 +89,8 @@ pub struct Slot {
     pub fails_over: bool,
     /// It is such a copy, which only the server may change.
     pub is_copy: bool,
+    /// It began as such a copy. This outlasts the server's promotion.
+    pub was_copied: bool,
     /// It keeps vacuum from removing rows. A standby's feedback passes that on to its upstream.
     pub holds_back_vacuum: bool,
     /// How long it has had no consumer.
@@ -128,6 +131,8 @@ pub struct View<'a> {
     pub permanent: &'a [Permanent],
     pub reports: &'a Reports,
     pub has_room: bool,
+    /// The server's version can copy logical slots, and the database has standbys for them.
+    pub copies_slots: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,6 +160,10 @@ pub struct Plan {
     pub lost: Vec<String>,
     /// The slots that hold back vacuum without a consumer, and that only the operator may drop.
     pub abandoned: Vec<String>,
+    /// The logical slots that this primary has to mark for failover.
+    pub unmarked: Vec<String>,
+    /// The primary's failover slots of which this standby has no copy yet.
+    pub awaited: BTreeSet<String>,
 }
 
 /// `known` has the permanent slots that have existed on any member. The driver persists it.
@@ -171,6 +180,9 @@ pub fn plan(view: &View<'_>, known: &mut BTreeSet<String>) -> Plan {
         if is_permanent || slot.fails_over {
             let confirmed = if slot.is_active && slot.is_physical { slot.restart } else { None };
             plan.report.insert(name.clone(), confirmed);
+        }
+        if view.lacks_mark(name, slot) && !view.is_obsolete(name, slot, is_permanent, known) {
+            plan.unmarked.push(name.clone());
         }
         if slot.is_active || slot.is_copy {
             continue;
@@ -205,6 +217,8 @@ pub fn plan(view: &View<'_>, known: &mut BTreeSet<String>) -> Plan {
         }
     }
 
+    plan.awaited = view.awaited_copies();
+
     known.retain(|name| {
         view.existing.contains_key(name) || view.permanent.iter().any(|slot| slot.name == *name)
     });
@@ -232,6 +246,31 @@ pub fn plan(view: &View<'_>, known: &mut BTreeSet<String>) -> Plan {
 }
 
 impl View<'_> {
+    fn lacks_mark(&self, name: &str, slot: &Slot) -> bool {
+        // A subscription has such a slot only while it copies a table, and a disconnection would repeat that copy.
+        let is_for_table_copy = name.starts_with("pg_") && name.contains("_sync_");
+        let is_logical = !slot.is_physical && !slot.is_lost && !is_for_table_copy;
+        self.copies_slots && self.state == State::Primary && is_logical && !slot.fails_over
+    }
+
+    fn awaited_copies(&self) -> BTreeSet<String> {
+        let mut awaited = BTreeSet::new();
+        if self.state == State::Streaming
+            && let Some(primary) = self.primary()
+        {
+            for slot in &primary.details.stakes.slots.items {
+                if slot.fails_over && !self.existing.contains_key(&slot.name) {
+                    awaited.insert(slot.name.clone());
+                }
+            }
+        }
+        awaited
+    }
+
+    fn primary(&self) -> Option<&Report> {
+        self.reports.values().find(|report| report.state == State::Primary)
+    }
+
     fn time_before_report(&self) -> Duration {
         if self.state == State::Primary { REPORT_AFTER_ON_PRIMARY } else { REPORT_AFTER_ON_STANDBY }
     }
@@ -255,8 +294,7 @@ impl View<'_> {
         }
 
         // A former primary's slot would retain log for ever, and keep the server from copying its successor.
-        let primary = self.reports.values().find(|report| report.state == State::Primary);
-        let has_successor = primary.is_some_and(|report| report.slots.contains_key(name));
+        let has_successor = self.primary().is_some_and(|report| report.slots.contains_key(name));
         self.state == State::Streaming && (is_permanent || (slot.fails_over && has_successor))
     }
 
@@ -272,7 +310,6 @@ impl View<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Report;
 
     const PHYSICAL: Slot = Slot {
         is_physical: true,
@@ -281,6 +318,7 @@ mod tests {
         is_lost: false,
         fails_over: false,
         is_copy: false,
+        was_copied: false,
         holds_back_vacuum: false,
         idle: Duration::ZERO,
         database: String::new(),
@@ -310,6 +348,7 @@ mod tests {
             permanent: &parse(parameter).unwrap(),
             reports: &[("b".to_owned(), primary)].into(),
             has_room: true,
+            copies_slots: true,
         };
         let mut plan = plan(&view, known);
         plan.changes.retain(|change| *change != Change::Create(format!("{PREFIX}b")));
@@ -363,6 +402,22 @@ mod tests {
         };
         assert_eq!(changes(&[]), []);
         assert_eq!(changes(&[("sub", None)]), [Change::Drop("sub".into())]);
+    }
+
+    #[test]
+    fn only_a_primary_marks_its_logical_slots_for_failover() {
+        let existing = [
+            ("busy", Slot { is_active: true, ..logical() }),
+            ("gone", Slot { is_lost: true, ..logical() }),
+            ("idle", logical()),
+            ("marked", Slot { fails_over: true, ..logical() }),
+            ("pg_16400_sync_16390_7", logical()),
+            ("physical", PHYSICAL),
+        ];
+        let unmarked = |state| decide(state, &existing, "", &[], &mut BTreeSet::new()).unmarked;
+
+        assert_eq!(unmarked(State::Primary), ["busy", "idle"]);
+        assert_eq!(unmarked(State::Streaming), [""; 0]);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //!
 //! Invariant: what a primary has not reported is unknown, and is never taken for nothing.
 
-use common_text::{CommandLine, command};
+use common_text::command;
 use crm_service::{Code, Command, Problem, Remedy};
 
 use crate::{Database, Durability, Report};
@@ -18,7 +18,7 @@ pub const SLOTS_MAX: usize = 32;
 pub const ITEMS_MAX: usize = 8;
 
 impl ConsumerSlot {
-    fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let kind = if self.is_physical { "physical" } else { "logical" };
         format!("the {kind} slot {}", self.name)
     }
@@ -29,7 +29,7 @@ impl ConsumerSlot {
             let profile = standby.profile.as_ref();
             return profile.is_some_and(|profile| profile.failover_slots.contains(&self.name));
         }
-        let mut slots = standby.details.stakes.iter().flat_map(|stakes| &stakes.slots.items);
+        let mut slots = standby.details.stakes.slots.items.iter();
         slots.any(|slot| slot.is_physical && slot.name == self.name)
     }
 }
@@ -47,7 +47,7 @@ impl Table {
         }
     }
 
-    fn describe_contents(&self) -> String {
+    pub(crate) fn describe_contents(&self) -> String {
         let contents = if matches!(self, Table::Sequence { .. }) { "position" } else { "rows" };
         format!("the {contents} of {}", self.describe())
     }
@@ -56,7 +56,7 @@ impl Table {
 impl Database {
     /// The complete account of the running primary; `None` while it is unknown.
     pub fn stakes(&self) -> Option<&Stakes> {
-        let stakes = self.primary()?.1.details.stakes.as_ref()?;
+        let stakes = &self.primary()?.1.details.stakes;
         if stakes.as_of.is_some() { Some(stakes) } else { None }
     }
 
@@ -68,17 +68,9 @@ impl Database {
             let mut standbys = self.promotable_standbys();
             !standbys.any(|(node, own)| successor.is_none_or(|one| one == node) && slot.is_on(own))
         };
-        let slots = slots_of(primary);
-        let mut lost: Vec<String> =
-            slots.iter().filter(|slot| is_lost(slot)).map(ConsumerSlot::describe).collect();
-
-        let Some(stakes) = &primary.details.stakes else {
-            // Release 0.5.0 does not name a slot that a consumer has created, but shows that one is in use.
-            if primary.details.subscribers_at.is_some() && slots.is_empty() {
-                lost.push("the slot of a connected logical consumer".to_owned());
-            }
-            return enumerated(lost, false);
-        };
+        let stakes = &primary.details.stakes;
+        let lost_slots = stakes.slots.items.iter().filter(|slot| is_lost(slot));
+        let mut lost: Vec<String> = lost_slots.map(ConsumerSlot::describe).collect();
 
         let has_more = (stakes.slots.has_more && !lost.is_empty()) || stakes.unlogged.has_more;
         lost.extend(stakes.unlogged.items.iter().map(Table::describe_contents));
@@ -92,22 +84,18 @@ impl Database {
         if node != primary {
             return self.lost_with(Some(node));
         }
-        let unlogged = &report.details.stakes.as_ref()?.unlogged;
+        let unlogged = &report.details.stakes.unlogged;
         enumerated(unlogged.items.iter().map(Table::describe_contents).collect(), unlogged.has_more)
     }
 
     /// The names of the primary's slots that no promotable standby has.
     pub fn slots_bound_to_primary(&self) -> Vec<&str> {
         let Some((_, primary)) = self.primary() else { return Vec::new() };
-        let names: Vec<&String> = match &primary.details.stakes {
-            Some(stakes) => stakes.slots.items.iter().map(|slot| &slot.name).collect(),
-            None => primary.details.logical_slots.iter().collect(),
+        let has_copy = |slot: &ConsumerSlot| {
+            self.promotable_standbys().any(|(_, standby)| slot.is_on(standby))
         };
-
-        let mut bound = slots_of(primary);
-        bound.retain(|slot| !self.promotable_standbys().any(|(_, standby)| slot.is_on(standby)));
-        let is_bound = |name: &&String| bound.iter().any(|slot| slot.name == **name);
-        names.into_iter().filter(is_bound).map(String::as_str).collect()
+        let bound = primary.details.stakes.slots.items.iter().filter(|slot| !has_copy(slot));
+        bound.map(|slot| slot.name.as_str()).collect()
     }
 
     fn promotable_standbys(&self) -> impl Iterator<Item = (&str, &Report)> {
@@ -124,8 +112,8 @@ impl Database {
             return found;
         }
 
-        for slot in slots_of(primary) {
-            found.extend(self.slot_risk(&slot, primary.details.version));
+        for slot in &primary.details.stakes.slots.items {
+            found.extend(self.slot_risk(slot, primary.details.version));
         }
 
         let id = &self.id;
@@ -134,10 +122,7 @@ impl Database {
                 "What a change of the primary of {id} would lose is unknown: {node} has not reported its slots, \
                  subscriptions and unlogged tables"
             );
-            let remedy = match primary.details.stakes {
-                Some(_) => Remedy::wait("It does so within seconds of its promotion"),
-                None => Remedy::repair("Upgrade Systole there, and restart its instance"),
-            };
+            let remedy = Remedy::wait("It does so within seconds of its promotion");
             found.push(Problem::new(Code::FailoverUnchecked, cause, remedy).of(id).on(node));
             return found;
         };
@@ -182,8 +167,8 @@ impl Database {
             let mut all: Vec<&str> = declared.filter(|item| !item.is_empty()).collect();
 
             // The command replaces the list, so the remedies for several slots must not undo each other.
-            let present = self.primary().and_then(|(_, primary)| primary.details.stakes.as_ref());
-            let present = present.into_iter().flat_map(|stakes| &stakes.slots.items);
+            let primary = self.primary().into_iter();
+            let present = primary.flat_map(|(_, report)| &report.details.stakes.slots.items);
             for other in present.filter(|other| other.is_physical).chain([slot]) {
                 if !all.iter().any(|item| item.split(':').next() == Some(&other.name)) {
                     all.push(&other.name);
@@ -200,28 +185,16 @@ impl Database {
                  \"SELECT pg_drop_replication_slot('{name}')\""
             ));
         }
-        if slot.fails_over || slot.database.is_empty() {
+        if slot.fails_over {
             return Remedy::repair(
                 "Let its consumer advance, after which PostgreSQL completes the copy on each standby that streams from \
                  the primary",
             );
         }
-
-        // Without quotes in its words, the command can be given to `su -c` as it is printed. The name of a slot needs
-        // them only if it begins with a digit.
-        let needs_quotes = name.starts_with(|c: char| c.is_ascii_digit());
-        let name = if needs_quotes { format!("\"{name}\"") } else { name.clone() };
-        let alter = CommandLine::new([
-            "psql".to_owned(),
-            replication_connection(&slot.database),
-            "-c".to_owned(),
-            format!("ALTER_REPLICATION_SLOT {name} (FAILOVER true)"),
-        ]);
-        Remedy::repair(format!(
-            "To have PostgreSQL copy it, stop its consumer, run {alter} on the primary as the server's user, \
-             and start the consumer. For a subscription, disable it and use 'ALTER SUBSCRIPTION ... SET (failover = true)' instead"
-        ))
-        .naming(&alter)
+        Remedy::wait(
+            "The primary has PostgreSQL copy it within seconds. If this lasts, see the agent's log there, and that the \
+             node has this release of Systole",
+        )
     }
 
     fn unlogged_risk(&self, table: &Table) -> Problem {
@@ -247,8 +220,7 @@ impl Database {
 
     /// Whether the primary acknowledges some commits before a standby has them, whatever the durability.
     pub fn has_exempt_commits(&self) -> bool {
-        let stakes = self.primary().and_then(|(_, primary)| primary.details.stakes.as_ref());
-        stakes.is_some_and(|stakes| !stakes.exemptions.is_empty())
+        self.primary().is_some_and(|(_, primary)| !primary.details.stakes.exemptions.is_empty())
     }
 
     /// The settings that break the promise of the durability. A standby's files count too, because it may be promoted.
@@ -259,7 +231,7 @@ impl Database {
         }
 
         for (node, report) in &self.reports {
-            let Some(stakes) = &report.details.stakes else { continue };
+            let stakes = &report.details.stakes;
             for exemption in &stakes.exemptions.items {
                 // Without a standby, only a crash can lose commits, as with any PostgreSQL server.
                 if self.instances < 2 && !matches!(exemption, Exemption::File { .. }) {
@@ -349,23 +321,7 @@ impl Database {
     }
 }
 
-/// The connection string for replication commands in a database. A URI has any name without quotes.
-fn replication_connection(database: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    if database.bytes().all(is_plain) {
-        return format!("dbname={database} replication=database");
-    }
-
-    let encode = |byte: u8| {
-        if is_plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-    };
-    format!(
-        "postgresql:///{}?replication=database",
-        String::from_iter(database.bytes().map(encode))
-    )
-}
-
-fn enumerated(mut items: Vec<String>, has_more: bool) -> Option<String> {
+pub(crate) fn enumerated(mut items: Vec<String>, has_more: bool) -> Option<String> {
     if has_more {
         items.push("more".to_owned());
     }
@@ -405,18 +361,6 @@ pub fn printable(quoted_name: &str) -> String {
         }
     }
     result + rest
-}
-
-/// The slots of a primary. Release 0.5.0 names only the permanent logical ones.
-fn slots_of(primary: &Report) -> Vec<ConsumerSlot> {
-    if let Some(stakes) = &primary.details.stakes {
-        return stakes.slots.items.clone();
-    }
-
-    let failover_slots = primary.profile.iter().flat_map(|profile| &profile.failover_slots);
-    let mut names = primary.details.logical_slots.clone();
-    names.extend(failover_slots.cloned());
-    names.into_iter().map(|name| ConsumerSlot { name, ..ConsumerSlot::default() }).collect()
 }
 
 #[cfg(test)]

@@ -83,7 +83,7 @@ impl<'a> DatabaseAccess<'a> {
                 return Some(self.access(primitive) == Access::Write);
             }
         }
-        // A preflight runs a program of the user's choice, and a request would wait for a future database.
+        // A request would wait for a future database.
         name.starts_with(names::PREFIX).then(|| self.may_create())
     }
 
@@ -136,9 +136,6 @@ impl workload::Access for DatabaseAccess<'_> {
     }
 
     fn visible(&self, name: &str, value: &str) -> Option<String> {
-        if name.starts_with(names::SURVEYED) {
-            return self.may_create().then(|| value.to_owned());
-        }
         if !is_report(name) {
             return None;
         }

@@ -60,9 +60,11 @@ pub(crate) fn delete_record(cib: &Doc, id: &str) -> Option<Operation> {
     Some(Operation::DeleteAll { xpath: cib_xml::path_of(pair) })
 }
 
-/// Deletes the property with a database's record, and its block if nothing else is in it.
+/// Deletes the properties with a database's record and losses, and their block if nothing else is in it.
 pub fn forget_record(cib: &mut Doc, id: &str) {
-    let Some(pair) = cib.root().find_id(&names::record(id)) else { return };
-    let block = pair.parent().filter(|block| block.children().count() == 1);
-    cib.detach(block.unwrap_or(pair).id());
+    for name in [names::losses(id), names::record(id)] {
+        let Some(pair) = cib.root().find_id(&name) else { continue };
+        let block = pair.parent().filter(|block| block.children().count() == 1);
+        cib.detach(block.unwrap_or(pair).id());
+    }
 }

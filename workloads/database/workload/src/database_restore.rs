@@ -112,7 +112,6 @@ impl DatabaseRestore {
         let refused = |reason: String| Cause::Refused.because(database.explain(&reason));
 
         database.ensure_not_paused()?;
-        database.ensure_supports("a restore")?;
         if database.record.is_none() && !database.awaits_data() {
             return Err(refused(format!(
                 "{id} has never had a primary, so it has no data to replace"
@@ -253,9 +252,7 @@ impl DatabaseRestore {
     fn version_change(&self, cib: &Doc, database: &Database) -> Result<Option<Operation>, Failure> {
         let Some(report) = database.reports.get(&self.node) else { return Ok(None) };
         let version = report.details.version.to_string();
-        if report.details.version == 0
-            || edit::parameter(cib, &self.database, "version") == Some(&version)
-        {
+        if edit::parameter(cib, &self.database, "version") == Some(&version) {
             return Ok(None);
         }
         self.set_version(cib, &version).map(Some)

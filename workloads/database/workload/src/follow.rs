@@ -164,16 +164,9 @@ impl Follow {
         let Some(record) = &database.record else {
             return Err(Cause::Refused.because(format!("{id} has had no primary of its own")));
         };
-        if let Some((node, _)) =
-            database.reports.iter().find(|(_, own)| own.details.outside_standbys.is_none())
-        {
-            return Err(Cause::Refused.because(format!(
-                "the supervisor of {id} on {node} is too old for this: upgrade and restart Systole there"
-            )));
-        }
 
         let has_replica =
-            database.primary().is_some_and(|(_, own)| own.details.outside_standbys > Some(0));
+            database.primary().is_some_and(|(_, own)| own.details.outside_standbys > 0);
         if !has_replica && !self.accepts_loss {
             return Err(Cause::Refused.because(format!(
                 "no standby outside the cluster streams from {id}, so the other site may lack commits of this \

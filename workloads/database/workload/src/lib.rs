@@ -10,6 +10,7 @@ pub mod creation;
 pub mod database;
 mod database_restore;
 pub mod follow;
+pub mod losses;
 pub mod needs;
 pub mod parameters;
 mod primitives;
@@ -29,9 +30,9 @@ use crm_procedures::kinds::Reader;
 use crm_procedures::kinds::failover_drill::Writer;
 use crm_procedures::needs::Needs;
 use crm_procedures::replicated::Replicated;
-use crm_procedures::workload::{Access, AccountSurvey, Preflight, Replication, Workload};
+use crm_procedures::workload::{Access, AccountSurvey, Replication, Workload};
 use crm_service::{Service, Survival};
-use database_replication::{Request, Survey, names};
+use database_replication::{Request, names};
 
 pub use self::adoption::Adoption;
 pub use self::database_restore::DatabaseRestore;
@@ -78,16 +79,6 @@ impl Workload for Postgresql {
     fn replication(&self) -> Option<&dyn Replication> {
         Some(self)
     }
-
-    fn preflight(&self) -> Option<Preflight> {
-        Some(Preflight {
-            agent: "postgresql",
-            question: names::SURVEY,
-            answer_prefix: names::SURVEYED,
-            read_question: Survey::read_question,
-            failure: |error| Survey { error: Some(error), ..Survey::default() }.encode(),
-        })
-    }
 }
 
 impl Replication for Postgresql {
@@ -109,6 +100,7 @@ impl Replication for Postgresql {
         let now_s = now_s.saturating_sub(cib_model::clock_offset::spread_s(cib.root()));
         let mut summary = database.summarize(now_s);
         summary.problems.extend(sites::commits_in_one_site(cib, &database, &summary));
+        summary.loss = losses::problem(&service.id, losses::of(cib, &service.id).all());
         summary
     }
 

@@ -51,24 +51,27 @@ pub fn of_address(id: &str, clone: &str) -> Vec<Constraint> {
     ]
 }
 
-/// Keeps the address for readers with a server, and if possible with a standby.
+/// Keeps the address for readers with a server that has current rows, and if possible with a standby.
 ///
-/// The preferences are known only by their ids, so those of every release meet the need.
+/// The rules are known only by their ids, so those of every release meet the need.
 pub fn of_read_address(id: &str, clone: &str) -> Vec<Constraint> {
     let address = &read_address_id(id);
-    let score = names::score(id);
     let reads = names::read_score(id);
-    let prefers = |suffix: &str, rule: &str, purpose: &str| {
-        let purpose = format!("{address} prefers {purpose}");
+    let location = |suffix: &str, rule: &str, purpose: &str| {
+        let purpose = format!("{address} {purpose}");
         Constraint::adjustable_location(&format!("{address}-{suffix}"), address, rule, &purpose)
     };
     vec![
         colocation(address, "with-instance", clone, &[("score", "INFINITY")]),
-        prefers("on-replica", &format!("rule score=100 defined {score}"), "a current copy"),
-        prefers(
+        location(
+            "only-current",
+            &format!("rule score=-INFINITY not_defined {reads}"),
+            "serves no outdated rows",
+        ),
+        location(
             "on-standby",
             &format!("rule score-attribute={reads} defined {reads}"),
-            "a standby that is current",
+            "prefers a standby",
         ),
     ]
 }

@@ -9,10 +9,6 @@ pub trait Refusals {
     /// # Errors
     /// If the database is paused.
     fn ensure_not_paused(&self) -> Result<(), Failure>;
-
-    /// # Errors
-    /// If a supervisor is of release 0.1, which would ignore the `feature`.
-    fn ensure_supports(&self, feature: &str) -> Result<(), Failure>;
 }
 
 impl Refusals for Database {
@@ -24,19 +20,6 @@ impl Refusals for Database {
         Err(Cause::Refused.because(format!(
             "{id} is paused: run {} first",
             command!("systole database resume {}", id)
-        )))
-    }
-
-    fn ensure_supports(&self, feature: &str) -> Result<(), Failure> {
-        let outdated = self.reports.iter().filter(|(_, report)| report.details.version == 0);
-        let nodes: Vec<&str> = outdated.map(|(node, _)| node.as_str()).collect();
-        if nodes.is_empty() {
-            return Ok(());
-        }
-        Err(Cause::Refused.because(format!(
-            "the supervisor of {} on {} is too old for {feature}: upgrade and restart Systole there",
-            self.id,
-            nodes.join(", ")
         )))
     }
 }

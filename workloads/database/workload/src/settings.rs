@@ -267,8 +267,7 @@ impl Settings {
         let hba_digest = md5_hex(self.configured(&seen.facts.cib, HBA).as_bytes());
         let has_them = |node| {
             let Some(Report { details, .. }) = database.reports.get(node) else { return false };
-            // Release 0.1 reports no digest.
-            let has_hba = details.hba_digest.as_ref().is_none_or(|own| *own == hba_digest);
+            let has_hba = details.hba_digest.as_ref() == Some(&hba_digest);
             details.settings == settings && (has_hba || !self.parameters.contains_key(HBA))
         };
         !seen.busy.contains(&self.database)
@@ -343,7 +342,6 @@ impl Settings {
     /// Waits until the primary has the permanent slots that this change adds.
     fn await_slots(&self, database: &Database) -> Result<Option<Step>, Failure> {
         let Some((node, primary)) = database.primary() else { return Ok(None) };
-        let Some(errors) = &primary.details.slot_errors else { return Ok(None) };
         // The restart may be all that a slot needs, as for `wal_level`.
         if needs_restart(primary) {
             return Ok(None);
@@ -357,7 +355,7 @@ impl Settings {
         missing.retain(|slot| !earlier.contains(slot) && !primary.slots.contains_key(&slot.name));
 
         for slot in &missing {
-            if let Some(error) = errors.get(&slot.name) {
+            if let Some(error) = primary.details.slot_errors.get(&slot.name) {
                 let reason = format!("{node} cannot create the slot {}: {error}", slot.name);
                 return Err(Cause::Invalid.because(reason));
             }

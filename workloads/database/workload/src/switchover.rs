@@ -266,7 +266,7 @@ impl Switchover {
 
     /// Waits until the account covers all that had been written when the switchover was otherwise ready.
     fn await_account(&mut self, report: &Report, age: Age) -> Option<Step> {
-        let as_of = report.details.stakes.as_ref()?.as_of;
+        let as_of = report.details.stakes.as_of;
         let asked_at = self.asked_at.unwrap_or(report.position?.offset);
         if as_of >= Some(asked_at) {
             return None;

@@ -87,10 +87,7 @@ fn incidents(script: &str) -> Vec<Incident> {
         };
         Event { at_ms: words[0].parse().unwrap(), author: words[1].into(), sequence: 0, kind }
     };
-    of(
-        &script.split(';').map(event).collect::<Vec<_>>(),
-        &status::view_of(Doc::parse(CIB).unwrap()),
-    )
+    of(&script.split(';').map(event).collect::<Vec<_>>(), &Doc::parse(CIB).unwrap())
 }
 
 #[track_caller]

@@ -1,22 +1,17 @@
 //! The checks of all nodes before a database is created. They change nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
 
 use admin_base::dates::Date;
+use anyhow::Context as _;
 use cib_xml::Doc;
-use crm_api::inquiry::Silence;
 use crm_api::{Request, Response};
-use crm_attributes::{Change, Update};
 use crm_fencer::Ready;
-use database_replication::{Survey, names};
+use database_replication::Survey;
 
-use super::{POLL, attributes};
 use crate::state::inquiry;
-use crate::{Cluster, ErrorKind, now_ms};
+use crate::{Cluster, ErrorKind};
 
-/// Longer than the daemon's limit for the agent.
-const SURVEY_TIME: Duration = Duration::from_secs(25);
 /// The free space that an empty database and its WAL need.
 const FREE_MIN: u64 = 256 << 20;
 
@@ -32,10 +27,8 @@ pub(super) fn survey(
     let mut asked = params.to_vec();
     asked.push((cib_model::container::BUNDLE.to_owned(), id.to_owned()));
     let call = |node: &String| inquiry::survey(node, "postgresql", id, asked.clone());
-    let results = match inquiry::calls(cluster, &Vec::from_iter(nodes.iter().map(call)))? {
-        Some(results) if !results.contains(&Err(Silence::EarlierRelease)) => results,
-        _ => return survey_through_attributes(cluster, id, nodes, params),
-    };
+    let results = inquiry::calls(cluster, &Vec::from_iter(nodes.iter().map(call)))?;
+    let results = results.context("the nodes cannot be checked through this node's daemon")?;
 
     let mut surveys = Surveys::new();
     for (node, result) in nodes.iter().zip(results) {
@@ -48,39 +41,6 @@ pub(super) fn survey(
         };
         let failed = |error| Survey { error: Some(error), ..Survey::default() };
         surveys.insert(node.clone(), survey.unwrap_or_else(failed));
-    }
-    Ok(surveys)
-}
-
-/// The same while a node runs release 0.5.0, which takes the question from a node attribute.
-fn survey_through_attributes(
-    cluster: &mut Cluster,
-    id: &str,
-    nodes: &[String],
-    params: &[(String, String)],
-) -> anyhow::Result<Surveys> {
-    let number = now_ms();
-    let tell = |cluster: &mut Cluster, change: Change| {
-        let update = |node: &String| Update {
-            private: true,
-            ..Update::new(node, names::SURVEY, change.clone())
-        };
-        cluster.ask(Request::UpdateAttributes(nodes.iter().map(update).collect()))
-    };
-    tell(cluster, Change::Set(Survey::question(&(number, id.to_owned(), params.to_vec()))))?;
-    let (began, mut surveys) = (Instant::now(), Surveys::new());
-    while surveys.len() < nodes.len() && began.elapsed() < SURVEY_TIME {
-        std::thread::sleep(POLL);
-        let answers = attributes(cluster, format!("{}{number}", names::SURVEYED))?.into_iter();
-        surveys = answers.filter_map(|(node, text)| Some((node, Survey::decode(&text)?))).collect();
-    }
-    tell(cluster, Change::Delete)?;
-    let error =
-        Some("the node does not respond: upgrade Systole on it and restart the daemon".to_owned());
-    for node in nodes {
-        surveys
-            .entry(node.clone())
-            .or_insert_with(|| Survey { error: error.clone(), ..Survey::default() });
     }
     Ok(surveys)
 }

@@ -121,7 +121,10 @@ pub(super) fn make(
             default(params, "initial_primary", primary);
         }
     }
-    default(params, "durability", Durability::default_for(nodes.all.len()).name());
+    // A pair is left to the agent's default, which is strict once it has a third node. Losing nodes weakens nothing.
+    if Durability::default_for(nodes.all.len()) == Durability::Strict {
+        default(params, "durability", Durability::Strict.name());
+    }
     if source.is_some() {
         surveys = nodes.survey(cluster, &new.id, params)?;
     }

@@ -20,7 +20,6 @@ pub fn pause(cluster: &mut Cluster, id: &str) -> anyhow::Result<bool> {
     let snapshot = Snapshot::read(cluster, id)?;
     let was_paused = snapshot.database.is_paused;
     if !was_paused {
-        snapshot.ensure_supports("a pause")?;
         snapshot.ensure_unclaimed()?;
 
         let clone = outermost(&snapshot.cib, id);

@@ -21,19 +21,7 @@ pub fn reload(cluster: &mut Cluster, id: &str) -> anyhow::Result<Vec<String>> {
     if snapshot.database.reports.is_empty() {
         return Err(unsafe_refusal(format!("{id} runs on no node")));
     }
-    if let Some(node) = outdated_node(&snapshot) {
-        return Err(unsafe_refusal(format!(
-            "the agent on {node} is of an earlier release: restart its instance, or run 'select pg_reload_conf()' \
-             on each server"
-        )));
-    }
     reload_all(cluster, &snapshot)
-}
-
-/// A node whose supervisor would ignore the request.
-pub(super) fn outdated_node(snapshot: &Snapshot) -> Option<&String> {
-    let mut reports = snapshot.database.reports.iter();
-    reports.find(|(_, report)| report.details.reloads.is_none()).map(|(node, _)| node)
 }
 
 pub(super) fn reload_all(
@@ -86,11 +74,6 @@ pub fn settings_without_effect(cluster: &mut Cluster, id: &str) -> anyhow::Resul
         }
     }
 
-    if let Some(node) = outdated_node(&snapshot) {
-        reasons.push(format!(
-            "the agent on {node} is of an earlier release, which reads a renewed certificate only if a setting changes"
-        ));
-    }
     if snapshot.cluster.instances_of(id).any(|instance| !instance.managed) {
         reasons.push(format!(
             "an instance of {id} is in maintenance or unmanaged, and gets changed parameters only when that ends"

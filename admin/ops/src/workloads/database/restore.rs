@@ -116,7 +116,6 @@ pub fn kept_data(cluster: &mut Cluster, id: &str) -> anyhow::Result<KeptData> {
 pub fn discardable(cluster: &mut Cluster, id: &str) -> anyhow::Result<KeptData> {
     let snapshot = Snapshot::read(cluster, id)?;
     snapshot.ensure_not_paused()?;
-    snapshot.ensure_supports("discarding data")?;
     snapshot.ensure_unclaimed()?;
     if snapshot.primary().is_none() {
         return Err(no_primary(id));

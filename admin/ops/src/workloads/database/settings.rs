@@ -56,9 +56,7 @@ pub fn set(
     // Without a change nothing has been reloaded, but the files that the settings name may be new.
     if find(&snapshot.cib, id)?.is_written_as(find(&after, id)?) {
         let snapshot = Snapshot::read(cluster, id)?;
-        if reload::outdated_node(&snapshot).is_none() {
-            reload::reload_all(cluster, &snapshot)?;
-        }
+        reload::reload_all(cluster, &snapshot)?;
     }
     Ok(())
 }
@@ -192,12 +190,6 @@ fn check_parameters(
     after: &Doc,
 ) -> anyhow::Result<()> {
     let id = &snapshot.id;
-    for (name, value) in changed {
-        if parameters::RECENT.contains(&name.as_str()) && !value.is_empty() {
-            snapshot.ensure_supports(name)?;
-        }
-    }
-
     if let Some(source) = changed.get("follow") {
         if !source.is_empty() && snapshot.database.record.is_some() {
             return Err(unsafe_refusal(format!(
@@ -318,6 +310,7 @@ fn parse(id: &str, items: &[String]) -> anyhow::Result<Changes> {
                  disk, mount that in its place, one node at a time: see \"Move to a larger disk\" in the manual"
             )));
         }
+        parameters::check_command(&name, &value)?;
         let is_reset = item.ends_with('=');
         settings.push((name, if is_reset { None } else { Some(value) }));
     }

@@ -53,6 +53,7 @@ pub(super) fn problems(cluster: &ClusterState, status: &Status) -> Vec<Problem> 
         let contains = |top: &&Resource| top.leaves().iter().any(|leaf| leaf.id == service.id);
         let Some(clone) = status.resources.iter().find(contains) else { continue };
 
+        found.extend(service.loss.clone());
         if clone.is_wanted() && !may_find_promoted(clone) {
             found.extend(service.lack_of_copies.clone());
         }

@@ -209,7 +209,7 @@ impl Trial {
             details: Details {
                 settings,
                 version: VERSION,
-                stakes: Some(Stakes { as_of: Some(1), ..Stakes::default() }),
+                stakes: Stakes { as_of: Some(1), ..Stakes::default() },
                 ..Details::default()
             },
             ..Report::default()

@@ -35,10 +35,7 @@ impl Work {
     pub(super) fn copy_member(&self) -> anyhow::Result<()> {
         let Work { config, source: primary, .. } = self;
         // A restore may have upgraded the database.
-        let installation = match primary.details.version {
-            0 => self.installation.clone(),
-            version => Installation::of_version(config, Some(version))?,
-        };
+        let installation = Installation::of_version(config, Some(primary.details.version))?;
         let source = Source {
             conninfo: conninfo(config, &primary.details, APPLICATION),
             slot: settings::slot(&self.node),

@@ -42,20 +42,20 @@ impl Supervisor {
         self.apply_settings();
     }
 
-    /// The cluster does not tell a running instance that it has more nodes. A survivor that was started alone would
-    /// otherwise keep the weaker default durability for good.
-    pub(super) fn follow_added_nodes(&mut self) {
-        let policy = &mut self.config.policy;
+    /// The cluster does not tell a running instance that the number of nodes has changed, on which the default
+    /// durability depends.
+    pub(super) fn follow_node_count(&mut self) {
         let Some(instances) = self.cluster.default_instances else { return };
-        if instances <= policy.instances {
-            return;
-        }
+        let policy = &mut self.config.policy;
+        let before = (policy.instances, policy.durability);
 
-        policy.instances = instances;
+        policy.instances = policy.instances.max(instances);
         if self.config.has_default_durability {
             policy.durability = database_replication::Durability::default_for(instances);
         }
-        self.member.configure(policy.clone());
+        if (policy.instances, policy.durability) != before {
+            self.member.configure(policy.clone());
+        }
     }
 
     /// Keeps the previous `settings` and `hba` if a server could not run with the present ones.

@@ -2,59 +2,39 @@
 
 use std::time::{Duration, Instant};
 
-use common_fs::shortage;
 use database_replication::archive::Progress;
-use database_replication::{Local, Report, Shared};
+use database_replication::{Local, Report, Shared, State};
 
-use super::{CHECK_EVERY, Supervisor};
+use super::Supervisor;
 use crate::archive::Instance;
-use crate::cluster;
 
 const HAND_OVER_POLL: Duration = Duration::from_millis(50);
-/// The former rule only returns with a saved configuration, and still keeps the address on a standby meanwhile.
-const READ_ADDRESS_EVERY: Duration = Duration::from_secs(60);
 
 impl Supervisor {
-    /// Keeps any copy of the configuration from creating the database again. This also covers a database from release
-    /// 0.4.0, and a parameter that someone has removed.
-    pub(super) fn close_creation_order(&mut self) {
-        let policy = &self.config.policy;
-        let is_open = policy.initial_primary.is_some() && !policy.adopts;
-        let is_responsible =
-            self.cluster.record.as_ref().is_some_and(|(record, _)| record.primary == self.node);
-        let is_due = self.order_closed_at.is_none_or(|at| at.elapsed() >= CHECK_EVERY);
-        if !is_open || !is_responsible || !is_due {
+    /// Makes the edits of the definition that fall to the recorded primary.
+    pub(super) fn correct_definition(&mut self) {
+        let record = self.cluster.record.as_ref();
+        if record.is_none_or(|(record, _)| record.primary != self.node) {
             return;
         }
 
-        // A write may wait for the fence of another node.
-        self.order_closed_at = Some(Instant::now());
-        let (id, journal) = (policy.id.clone(), self.journal.clone());
-        shortage::thread(move || {
-            if let Err(error) = cluster::close_creation_order(&id) {
-                journal.note(&format!("cannot set the parameter adopt: {error:#}"));
-            }
-        });
+        let policy = &self.config.policy;
+        self.corrections.close_creation_order(policy, &self.journal);
+        if !self.cluster.is_hands_off {
+            self.corrections.upgrade_read_address(&policy.id, &self.journal);
+        }
     }
 
-    /// Gives the read address of an earlier release's database its present rule, once all instances report their fitness.
-    pub(super) fn upgrade_read_address(&mut self, shared: &Shared) {
-        let is_due =
-            self.read_address_checked_at.is_none_or(|at| at.elapsed() >= READ_ADDRESS_EVERY);
-        let are_all_upgraded = shared.reports.len() >= self.config.policy.instances
-            && shared.reports.values().all(|report| report.details.stakes.is_some());
-        if !is_due || !are_all_upgraded || self.cluster.is_hands_off {
-            return;
+    /// Finds and records what this member's promotion has destroyed.
+    pub(super) fn track_losses(&mut self, shared: &Shared, state: State) -> anyhow::Result<()> {
+        if state == State::Primary
+            && let Some(record) = &shared.record
+            && let Some(sql) = &self.sql
+        {
+            self.losses.judge(record, sql, &self.config, self.installation.version)?;
         }
-
-        self.read_address_checked_at = Some(Instant::now());
-        let id = self.config.policy.id.clone();
-        let journal = self.journal.clone();
-        shortage::thread(move || {
-            if let Err(error) = cluster::upgrade_read_address(&id) {
-                journal.note(&format!("cannot update the rule of the read address: {error:#}"));
-            }
-        });
+        self.losses.observe(&self.node, shared)?;
+        self.losses.record(&self.config.place.id, &self.journal)
     }
 
     /// Records what was archived during the stop of the instance, and lets another member adopt that.

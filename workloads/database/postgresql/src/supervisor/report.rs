@@ -42,12 +42,16 @@ impl Supervisor {
         let mut details = Details {
             host: self.config.address.clone().unwrap_or_else(|| self.cluster.address.clone()),
             port: self.config.port,
+            default_durability: self
+                .config
+                .has_default_durability
+                .then_some(self.config.policy.durability),
             version: self.installation.version,
             progress: job.map(|(_, signals)| signals.progress.load(Ordering::Relaxed)),
             settings: self.config.settings.clone(),
             hba_digest: Some(cib_xml::digest::md5_hex(self.config.hba.as_bytes())),
             settings_error: self.settings_refusal.as_ref().map(Refusal::reason),
-            reloads: Some(self.reloads),
+            reloads: self.reloads,
             reload_error: self.reload_error.clone(),
             overridden: self.checked.overridden.clone(),
             pending_restart: self.pending_restart(),
@@ -60,25 +64,20 @@ impl Supervisor {
             has_kept_commits: self.member.progress().is_kept,
             kept_data: self.kept_data.iter().map(|path| path.display().to_string()).collect(),
             is_hands_off: self.cluster.is_hands_off,
-            slot_errors: Some(self.slots.errors.clone()),
+            slot_errors: self.slots.errors.clone(),
             consumers: self.observer.consumers.len(),
             subscribers_at: self.observer.subscribers_at,
-            outside_standbys: Some(self.observer.outside_senders.len()),
+            outside_standbys: self.observer.outside_senders.len(),
             resigned_timeline: self.config.policy.resigned_timeline,
             ends_in_shutdown: self.outside.ends_in_shutdown,
             is_outside_running: self.outside.is_running,
             certificate: self.checked.certificate.clone(),
+            stakes: self.stakes(state),
             ..Details::default()
         };
-        let stakes = self.stakes(state);
-        if state == State::Primary {
-            let logical = stakes.slots.items.iter().filter(|slot| !slot.is_physical);
-            details.logical_slots = logical.map(|slot| slot.name.clone()).collect();
-        }
         if state == State::Primary || self.cluster.record.is_none() {
             details.access_rules.clone_from(&self.checked.access_rules);
         }
-        details.stakes = Some(stakes);
 
         // Tools treat the settings as applied, so the server must have had time to process them.
         let is_checked = self.checked_at.is_some_and(|at| at >= self.reloaded_at + MEDIUM_PAUSE);

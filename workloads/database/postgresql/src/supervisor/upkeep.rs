@@ -63,10 +63,15 @@ impl Supervisor {
 
         // Slots come before the checks, because the standbys of a new primary are waiting for them.
         let mut maintained = Ok(());
-        if let Some(Shared { reports, .. }) = shared {
+        if let Some(Shared { reports, .. }) = shared
+            && let Some(postmaster) = &self.postmaster
+        {
             maintained = self.slots.maintain(&slots::Instance {
                 config: &self.config,
                 sql,
+                journal: &self.journal,
+                postmaster: postmaster.pid,
+                is_hands_off: self.cluster.is_hands_off,
                 version: self.installation.version,
                 node: &self.node,
                 nodes: &self.cluster.nodes,
@@ -75,12 +80,6 @@ impl Supervisor {
                 has_room: room::has_room_for_wal(&self.config.place),
                 end: log.position.offset,
             });
-        }
-
-        if state == State::Primary
-            && let Some(shared) = shared
-        {
-            self.upgrade_read_address(shared);
         }
 
         self.advance_probes(state);

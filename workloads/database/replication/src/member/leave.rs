@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{Action, Member, Next, View};
 use crate::{Durability, Role, Server};
 
-/// The primary needs one write of the record and one reload. One that takes longer is ailing, or runs release 0.5.0.
+/// The primary needs one write of the record and one reload. One that takes longer is ailing.
 const RELEASE_TIME: Duration = Duration::from_secs(3);
 
 impl Member {

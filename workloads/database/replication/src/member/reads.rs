@@ -9,7 +9,7 @@ use crate::database::LAG_MAX_BYTES;
 use crate::stopwatch::Stopwatch;
 use crate::{Role, Server};
 
-/// The steps are larger than the 100 that a promotion score adds to the same address.
+/// The steps are larger than the 100 that a promotion score adds to the address of a database from an earlier release.
 const FOR_REPORTS: u32 = 600;
 const STANDBY: u32 = 400;
 const PRIMARY: u32 = 200;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use super::{Action, Member, Next, Shared, View};
 use crate::{Answer, Job, JobError, Local, Position, Record, Role, Server, State};
 
-/// How long a member of release 0.1, which does not answer, may take to report its last position.
-const REPORT_TIME: Duration = Duration::from_secs(2);
+/// How long the member waits for a daemon that is being restarted.
+const DAEMON_TIME: Duration = Duration::from_secs(2);
 /// How long the standbys may take to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
@@ -51,9 +51,9 @@ impl Member {
         let waited = view.now.saturating_sub(since);
 
         let received = match view.shared {
-            Some(shared) => self.received_by_standbys(shared, record, linked, waited),
+            Some(shared) => self.received_by_standbys(shared, linked),
             // Without the daemon there is no failover either, so the member's own knowledge has to do.
-            None if waited >= REPORT_TIME => Ok(0),
+            None if waited >= DAEMON_TIME => Ok(0),
             None => Err("the cluster daemon".to_owned()),
         };
         match received {
@@ -74,9 +74,7 @@ impl Member {
     fn received_by_standbys(
         &self,
         Shared { reports, .. }: &Shared,
-        record: &Record,
         linked: &BTreeSet<String>,
-        waited: Duration,
     ) -> Result<u64, String> {
         // A standby that has vanished since the crash may have received the most.
         if let Some(node) = linked.iter().find(|node| !reports.contains_key(*node)) {
@@ -87,13 +85,9 @@ impl Member {
         for (node, report) in reports.iter().filter(|(node, _)| **node != self.name) {
             let answer = report.answer.filter(|answer| Some(answer.inquiry) == self.inquiry());
             let is_restarting = report.state == State::Starting && linked.contains(node);
-            let is_earlier_release = report.instances.is_none();
 
             if let Some(answer) = answer {
                 received = received.max(answer.offset);
-            } else if is_earlier_release && waited >= REPORT_TIME {
-                let position = report.position.filter(|at| at.timeline == record.timeline);
-                received = received.max(position.unwrap_or_default().offset);
             } else if report.position.is_some() || is_restarting {
                 return Err(node.clone());
             }

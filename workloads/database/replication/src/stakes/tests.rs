@@ -2,7 +2,7 @@ use super::*;
 use crate::{Details, Position, Profile, Record, State};
 
 /// Three nodes with PostgreSQL 18, whose primary `a` has this account.
-fn database(stakes: Option<Stakes>) -> Database {
+fn database(stakes: Stakes) -> Database {
     let report = |state, stakes| Report {
         state,
         system: Some(String::new()),
@@ -12,8 +12,8 @@ fn database(stakes: Option<Stakes>) -> Database {
     };
     let reports = [
         ("a".to_owned(), report(State::Primary, stakes)),
-        ("b".to_owned(), report(State::Streaming, Some(Stakes::default()))),
-        ("c".to_owned(), report(State::Streaming, Some(Stakes::default()))),
+        ("b".to_owned(), report(State::Streaming, Stakes::default())),
+        ("c".to_owned(), report(State::Streaming, Stakes::default())),
     ];
     let record = Record { primary: "a".to_owned(), timeline: 1, ..Record::default() };
     let parameter = |name: &str| (name == "slots").then_some("replica");
@@ -25,7 +25,7 @@ fn examined() -> Stakes {
 }
 
 fn with_slot(slot: ConsumerSlot) -> Database {
-    database(Some(Stakes { slots: Listed::first(SLOTS_MAX, [slot]), ..examined() }))
+    database(Stakes { slots: Listed::first(SLOTS_MAX, [slot]), ..examined() })
 }
 
 fn logical() -> ConsumerSlot {
@@ -42,13 +42,11 @@ fn texts(database: &Database) -> String {
 
 #[test]
 fn an_empty_account_is_no_risk_and_a_missing_one_is_unknown() {
-    assert_eq!(database(Some(examined())).risks(), []);
+    assert_eq!(database(examined()).risks(), []);
 
-    for stakes in [None, Some(Stakes::default())] {
-        let unknown = database(stakes);
-        assert_eq!(unknown.stakes(), None);
-        assert_eq!(unknown.risks()[0].code, Code::FailoverUnchecked);
-    }
+    let unknown = database(Stakes::default());
+    assert_eq!(unknown.stakes(), None);
+    assert_eq!(unknown.risks()[0].code, Code::FailoverUnchecked);
 }
 
 #[test]
@@ -75,29 +73,13 @@ fn a_former_primarys_logical_slot_is_no_copy() {
 #[test]
 fn the_remedy_for_a_slot_depends_on_its_kind_and_the_version() {
     let mut database = with_slot(logical());
-    let command = r#"'psql "postgresql:///my%20app?replication=database" -c "ALTER_REPLICATION_SLOT cdc (FAILOVER true)"'"#;
-    assert!(texts(&database).contains(command), "{}", texts(&database));
-
-    let numbered = with_slot(ConsumerSlot { name: "1st".to_owned(), ..logical() });
-    assert_eq!(
-        numbered.risks()[0].steps[0].command[3],
-        "ALTER_REPLICATION_SLOT \"1st\" (FAILOVER true)"
-    );
+    assert!(texts(&database).contains("has PostgreSQL copy it within seconds"));
 
     report(&mut database, "a").details.version = 15;
     assert!(texts(&database).contains("Upgrade to PostgreSQL 17"));
 
     let physical = with_slot(ConsumerSlot { is_physical: true, ..logical() });
     assert!(texts(&physical).contains("systole database set pg slots=replica,cdc"));
-}
-
-#[test]
-fn a_connected_consumer_of_an_earlier_release_counts_without_its_name() {
-    let mut database = database(None);
-    assert_eq!(database.lost_with(None), None);
-
-    report(&mut database, "a").details.subscribers_at = Some(100);
-    assert!(database.lost_with(None).unwrap().contains("connected logical consumer"));
 }
 
 #[test]
@@ -110,7 +92,7 @@ fn exemptions_are_risks_of_a_failover_but_not_of_a_planned_move() {
         Exemption::Sessions { role: None, database: None },
     ];
     let exemptions = Listed::first(ITEMS_MAX, exemptions);
-    let mut database = database(Some(Stakes { exemptions, ..examined() }));
+    let mut database = database(Stakes { exemptions, ..examined() });
 
     assert_eq!(database.lost_with(None), None);
     for remedy in [
@@ -130,7 +112,7 @@ fn exemptions_are_risks_of_a_failover_but_not_of_a_planned_move() {
 fn a_long_list_of_unlogged_tables_is_cut_off() {
     let table = |number| Table::Named { database: "app".to_owned(), name: format!("s.t{number}") };
     let unlogged = Listed::first(ITEMS_MAX, (0..1000).map(table));
-    let database = database(Some(Stakes { unlogged, ..examined() }));
+    let database = database(Stakes { unlogged, ..examined() });
 
     assert_eq!(database.risks().len(), ITEMS_MAX + 1);
     assert!(texts(&database).contains("'ALTER TABLE s.t0 SET LOGGED' in the database app"));
@@ -141,7 +123,7 @@ fn a_long_list_of_unlogged_tables_is_cut_off() {
 fn an_exemption_of_a_later_release_does_not_hide_the_report() {
     let text =
         r#"{"details":{"stakes":{"exemptions":{"items":[{"of":"new","x":1}],"has_more":false}}}}"#;
-    let stakes = Report::decode(text).unwrap().details.stakes.unwrap();
+    let stakes = Report::decode(text).unwrap().details.stakes;
     assert_eq!(stakes.exemptions.items, [Exemption::Other]);
 }
 
@@ -152,8 +134,7 @@ fn a_primary_that_is_promoted_again_keeps_its_slots_but_not_its_unlogged_rows() 
     assert_eq!(database.lost_by_promotion("b").unwrap(), "the logical slot cdc");
 
     let table = Table::Unnamed { file: "base/5/7".to_owned() };
-    report(&mut database, "a").details.stakes.as_mut().unwrap().unlogged =
-        Listed::first(1, [table]);
+    report(&mut database, "a").details.stakes.unlogged = Listed::first(1, [table]);
     assert!(database.lost_by_promotion("a").unwrap().starts_with("the rows of"));
 }
 

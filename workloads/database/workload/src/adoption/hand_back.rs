@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use super::STOP_S;
 use crate::database::{self, Database, forget_record};
-use crate::refusals::Refusals;
 
 const HAND_BACK_S: u64 = 60;
 
@@ -95,9 +94,6 @@ impl HandBack {
         let waiting =
             Step::wait(HAND_BACK_S, &self.stays(&format!("{source} did not hand the data back")));
         let Some(report) = database.reports.get(source) else { return waiting };
-        if let Err(failure) = database.ensure_supports("undoing an adoption") {
-            return Step::Done(self.stays(&failure.reason));
-        }
 
         let Phase::AskingSource { resends } = self.phase else {
             self.phase = Phase::AskingSource { resends: 0 };

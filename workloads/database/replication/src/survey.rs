@@ -1,4 +1,4 @@
-//! Preflight check of whether a node can run a database.
+//! The check of whether a node can run a database.
 
 use serde::{Deserialize, Serialize};
 
@@ -40,21 +40,8 @@ pub struct Survey {
     pub options: Vec<(String, String)>,
 }
 
-/// The request number, the resource id, and the agent's parameters.
-pub type Question = (u64, String, Vec<(String, String)>);
-
 impl Survey {
-    /// The value of the attribute [`names::SURVEY`](crate::names::SURVEY).
-    pub fn question(question: &Question) -> String {
-        serde_json::to_string(question).unwrap_or_default()
-    }
-
-    /// The inverse of [`Survey::question`].
-    pub fn read_question(text: &str) -> Option<Question> {
-        serde_json::from_str(text).ok()
-    }
-
-    /// The value of the attribute with the answer.
+    /// The output of the agent's action `survey`.
     pub fn encode(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }

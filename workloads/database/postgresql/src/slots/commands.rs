@@ -1,15 +1,14 @@
-//! Clears the hot standby feedback that a physical slot has kept from its last consumer.
-//!
-//! No SQL function does that, and a slot that is dropped and created again no longer retains its WAL. So the agent
-//! connects as the slot's consumer, sends empty feedback, and confirms no position.
+//! Changes of a slot for which there is no SQL function, and which need a replication connection.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 
 use crate::config::Config;
 use crate::observe::QUERY_TIME;
+use crate::sql::{Connection, literal};
 
 const PROTOCOL_3: u32 = 3 << 16;
 /// A WAL sender's messages have at most 128 KiB.
@@ -17,8 +16,10 @@ const MESSAGE_MAX: u32 = 1 << 20;
 /// Bounds the WAL that is skipped while the stream ends.
 const MESSAGES_MAX: usize = 10_000;
 
-/// `start` is any offset from which the server can stream, best its latest.
-pub(super) fn release(config: &Config, slot: &str, start: u64) -> anyhow::Result<()> {
+/// How long another process may hold a slot that is to be marked, as a call of `pg_logical_slot_get_changes` does.
+pub(super) const MARK_TIME: Duration = Duration::from_secs(600);
+
+fn connect(config: &Config) -> anyhow::Result<UnixStream> {
     let mut stream = UnixStream::connect(config.socket())?;
     stream.set_read_timeout(Some(QUERY_TIME))?;
     stream.set_write_timeout(Some(QUERY_TIME))?;
@@ -30,6 +31,42 @@ pub(super) fn release(config: &Config, slot: &str, start: u64) -> anyhow::Result
     );
     send(&mut stream, b"", &[&PROTOCOL_3.to_be_bytes(), login.as_bytes()].concat())?;
     await_message(&mut stream, b'Z')?;
+    Ok(stream)
+}
+
+/// Has the server copy a logical slot to its standbys. Returns whether a consumer was disconnected for that.
+///
+/// The command waits until the slot is free, and a streaming consumer never frees it. The consumer continues from its
+/// confirmed position when it reconnects, as after any switchover.
+pub(super) fn mark_for_failover(config: &Config, slot: &str) -> anyhow::Result<bool> {
+    let mut stream = connect(config)?;
+    send(
+        &mut stream,
+        b"Q",
+        format!("ALTER_REPLICATION_SLOT \"{slot}\" (FAILOVER true)\0").as_bytes(),
+    )?;
+
+    let disconnect = format!(
+        "select pg_terminate_backend(pid) from pg_replication_slots join pg_stat_replication on pid = active_pid
+         where slot_name = {} and not failover and state in ('catchup', 'streaming')",
+        literal(slot)
+    );
+    let sql = Connection::open(config, QUERY_TIME)?;
+    let has_disconnected = !sql.query(&disconnect, QUERY_TIME)?.is_empty();
+    sql.close();
+
+    stream.set_read_timeout(Some(MARK_TIME))?;
+    await_message(&mut stream, b'Z')?;
+    send(&mut stream, b"X", b"")?;
+    Ok(has_disconnected)
+}
+
+/// Clears the hot standby feedback that a physical slot has kept from its last consumer.
+///
+/// A slot that is dropped and created again no longer retains its WAL. So the agent connects as the slot's consumer,
+/// sends empty feedback, and confirms no position. `start` is any offset from which the server can stream, best its latest.
+pub(super) fn release(config: &Config, slot: &str, start: u64) -> anyhow::Result<()> {
+    let mut stream = connect(config)?;
 
     let start = format!("{:X}/{:X}", start >> 32, start & 0xffff_ffff);
     send(
