@@ -2,6 +2,10 @@
 //!
 //! It is level-triggered: each step compares the desired role with the observed state and returns at most one
 //! action. The driver steps it again after that action, after any event, and periodically.
+//!
+//! A [`Member`] consists of parts, each of which keeps its fields private and states its invariants in its module.
+//! [`office`] has the role and its phase, and is the place to begin. [`promotion`], [`primary`] and [`standby`] decide in
+//! those phases.
 
 mod abandoned;
 mod commit_waits;
@@ -11,6 +15,7 @@ mod hands_off;
 mod leave;
 mod loss;
 mod missing_data;
+mod office;
 mod outside;
 mod poolers;
 mod primary;
@@ -19,32 +24,45 @@ mod readiness;
 mod reads;
 mod recovery;
 mod relief;
+mod reporting;
 mod restore;
+mod retries;
+mod runs;
 mod score;
 mod stalls;
 mod standby;
+mod term;
+mod waiting;
+mod writes;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use self::commit_waits::CommitWaits;
+use self::flow::Flow;
 use self::hand_back::HandBack;
+use self::loss::Evidence;
+use self::office::Office;
+use self::outside::Following;
 pub use self::poolers::DRAIN_TIME;
-use self::recovery::Recovery;
+use self::poolers::Poolers;
+use self::readiness::Readiness;
+use self::reads::Reads;
+use self::relief::Relief;
+use self::restore::Restore;
+use self::retries::Retries;
+use self::runs::Runs;
+use self::score::Candidacy;
+use self::stalls::Stalls;
+use self::standby::Standby;
+use self::term::Recovery;
+use self::waiting::Waiting;
+use self::writes::Writes;
 use crate::pace::Meter;
 use crate::stopwatch::Stopwatch;
 use crate::voters::Voters;
-use crate::{Data, Files, Job, Local, Policy, Quorum, Record, Repair, Report, Reports, Request};
-use crate::{JobError, Position, Progress, Replay, Role, Server, State, election};
-
-/// How long a condition must persist before it is reported as a problem.
-const PROBLEM_AFTER: Duration = Duration::from_secs(5);
-/// How long a promotion request stays valid.
-const REQUEST_TIME: Duration = Duration::from_secs(60);
-/// Initial and maximum delay of the exponential backoff after failed starts and jobs.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
-/// Retry delay after a failed write of the record.
-const WRITE_PAUSE: Duration = Duration::from_millis(200);
+use crate::{Data, Files, Job, Local, Policy, Quorum, Record, Report, Reports, Request};
+use crate::{JobError, Progress, Replay, Role, Server, election};
 
 /// The shared state, as this node last read it from the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -154,88 +172,50 @@ enum Next {
     Wait(String),
     /// Like `Wait`, but only an operator or another node can resolve it.
     Stuck(String),
-}
-
-/// Failure count and retry backoff.
-#[derive(Clone, Default)]
-struct Attempts {
-    failures: u32,
-    next: Duration,
-    reason: String,
-    /// The latest start has failed because another program has the server's port.
-    is_port_taken: bool,
-}
-
-impl Attempts {
-    fn failed(&mut self, now: Duration, reason: String) {
-        let pause = BACKOFF.0.saturating_mul(1 << self.failures.min(16)).min(BACKOFF.1);
-        // The first failure is retried immediately, because most failures are crashes.
-        let pause = if self.failures == 0 { Duration::ZERO } else { pause };
-        let failures = self.failures.saturating_add(1);
-        *self = Attempts { failures, next: now + pause, reason, is_port_taken: false };
-    }
+    /// The member cannot be the primary, and gives up until it is demoted.
+    Fail(String),
 }
 
 /// The state machine of one instance. Times are relative to its creation.
 #[derive(Clone)]
 pub struct Member {
     name: String,
+
+    // What the driver has said about the configuration.
     policy: Policy,
-    wanted: Role,
-    /// The last record that this member wrote since its promotion was requested.
-    written: Option<Record>,
-    writing: Option<Record>,
-    /// The last write failed but may still take effect.
-    is_in_doubt: bool,
-    write_after: Duration,
-    /// Set once the requested promotion has completed.
-    term: Option<primary::Term>,
-    failure: Option<String>,
-    /// Why this primary asks to be replaced. It serves until the cluster acts, which it does not in maintenance mode.
-    resignation: Option<String>,
-    promotion: promotion::Promotion,
-    standby: standby::Standby,
-    recovery: Recovery,
-    progress: Progress,
-    /// The opposite of [`Report::is_unconfirmed`].
-    is_confirmed: bool,
-    /// The primary's position when this server began to stream.
-    confirmed_at: Option<Position>,
-    voters: Voters,
     /// The nodes in other sites.
     distant: BTreeSet<String>,
     abandoned: BTreeSet<String>,
-    /// The last result of [`Member::is_best_survivor`].
-    succeeds_abandoned: bool,
-    flow: flow::Flow,
-    commit_waits: CommitWaits,
-    relief: relief::Relief,
-    stalls: stalls::Stalls,
-    poolers: poolers::Poolers,
-    readiness: readiness::Readiness,
-    reads: reads::Reads,
-    replay_meter: Meter,
-    /// After a demotion, the server may stay down until then: see [`Member::expects_stop`].
-    rests_until: Option<Duration>,
-    restore: Option<restore::Restore>,
-    hand_back: HandBack,
-    following: outside::Following,
     is_hands_off: bool,
+
+    // What the safety of commits rests on.
+    office: Office,
+    writes: Writes,
+    evidence: Evidence,
+    voters: Voters,
+
+    // The work that is under way, or has been ordered.
+    runs: Runs,
+    retries: Retries,
+    waiting: Waiting,
+    candidacy: Candidacy,
+    standby: Standby,
+    following: Following,
+    restore: Option<Restore>,
+    hand_back: HandBack,
+    poolers: Poolers,
     wants_discard: bool,
-    starts: Attempts,
-    jobs: Attempts,
-    /// Apart from `jobs`, so that undoing a failed creation from a backup does not end its backoff.
-    undos: Attempts,
-    /// The server was started and no stop was requested.
-    should_run: bool,
-    wants_restart: bool,
+
+    // The verdicts on symptoms that have lasted: see `Member::track`.
+    stalls: Stalls,
+    flow: Flow,
+    relief: Relief,
+    commit_waits: CommitWaits,
+    readiness: Readiness,
+    reads: Reads,
+    replay_meter: Meter,
     /// Runs while [`Member::is_leaving`].
     leaving: Stopwatch,
-    /// A promotion request and its expiry time.
-    bid: Option<(Request, Duration)>,
-    waiting_since: Option<Duration>,
-    waiting_for: String,
-    score: Option<u32>,
 }
 
 impl Member {
@@ -245,133 +225,98 @@ impl Member {
         Member {
             name: name.to_owned(),
             policy,
-            wanted: Role::Standby,
-            written: None,
-            writing: None,
-            is_in_doubt: false,
-            write_after: Duration::ZERO,
-            term: None,
-            failure: None,
-            resignation: None,
-            promotion: promotion::Promotion::default(),
-            standby: standby::Standby::default(),
-            recovery: Recovery::default(),
-            progress,
-            is_confirmed: false,
-            confirmed_at: None,
-            voters: Voters::default(),
             distant: BTreeSet::new(),
             abandoned: BTreeSet::new(),
-            succeeds_abandoned: false,
-            flow: flow::Flow::default(),
-            commit_waits: CommitWaits::default(),
-            relief: relief::Relief::default(),
-            stalls: stalls::Stalls::default(),
-            poolers: poolers::Poolers::default(),
-            readiness: readiness::Readiness::default(),
-            reads: reads::Reads::default(),
-            replay_meter: Meter::default(),
-            rests_until: None,
+            is_hands_off: false,
+            office: Office::default(),
+            writes: Writes::default(),
+            evidence: Evidence::new(progress),
+            voters: Voters::default(),
+            runs: Runs::default(),
+            retries: Retries::default(),
+            waiting: Waiting::default(),
+            candidacy: Candidacy::default(),
+            standby: Standby::default(),
+            following: Following::default(),
             restore: None,
             hand_back: HandBack::default(),
-            following: outside::Following::default(),
-            is_hands_off: false,
+            poolers: Poolers::default(),
             wants_discard: false,
-            starts: Attempts::default(),
-            jobs: Attempts::default(),
-            undos: Attempts::default(),
-            should_run: false,
-            wants_restart: false,
+            stalls: Stalls::default(),
+            flow: Flow::default(),
+            relief: Relief::default(),
+            commit_waits: CommitWaits::default(),
+            readiness: Readiness::default(),
+            reads: Reads::default(),
+            replay_meter: Meter::default(),
             leaving: Stopwatch::default(),
-            bid: None,
-            waiting_since: None,
-            waiting_for: String::new(),
-            score: None,
         }
     }
 
     /// What the driver persists after each step, without waiting for the disk.
     pub fn progress(&self) -> &Progress {
-        &self.progress
+        self.evidence.progress()
     }
 
     /// Changes the settings. Operations that failed with the old ones are retried immediately.
     pub fn configure(&mut self, policy: Policy) {
         self.policy = policy;
-        self.starts.next = Duration::ZERO;
-        self.jobs.next = Duration::ZERO;
+        self.retries.starts.hasten();
+        self.retries.jobs.hasten();
     }
 
     /// Called when the cluster manager promotes or demotes this instance.
     pub fn set_role(&mut self, now: Duration, role: Role) {
-        if role == self.wanted {
+        if role == self.office.wanted() {
             return;
         }
-        self.wanted = role;
-        self.failure = None;
-        self.resignation = None;
-        self.waiting_since = None;
-        self.recovery = Recovery::default();
 
-        // Every promotion has its own election, and an operator's consent to a loss covers only one.
-        let is_forced = self.accepts_loss(now);
-        self.promotion = promotion::Promotion::new(now, is_forced);
-        self.bid = None;
-        self.succeeds_abandoned = false;
-        self.written = None;
-
-        // A demotion keeps the term until the server has stopped.
-        if role == Role::Primary {
-            self.term = None;
-            self.fail_restore("the instance was promoted");
+        match role {
+            Role::Primary => {
+                self.office.promote(now, self.candidacy.accepts_loss(now));
+                self.candidacy.use_up_claims();
+                self.fail_restore("the instance was promoted");
+            }
+            Role::Standby => self.office.demote(),
         }
+        self.waiting.end();
     }
 
     /// Accepts an operator's request. [`Request::Restore`] needs [`Member::order_restore`] too.
     pub fn request(&mut self, now: Duration, request: Request) {
         match request {
-            Request::Restart => self.wants_restart = true,
+            Request::Restart => self.runs.order_restart(),
             // The driver carries these out.
             Request::Restore | Request::Reload => {}
             Request::CancelRestore => self.fail_restore("it was cancelled"),
             Request::Discard => self.wants_discard = true,
             Request::HandBack if self.hand_back.is_final() => {}
             Request::HandBack => self.hand_back = HandBack::Asked,
-            _ if self.wanted == Role::Primary => {}
+            _ if self.office.wanted() == Role::Primary => {}
             Request::Rebuild => self.standby.rebuild(),
-            Request::Switchover | Request::AcceptDataLoss => {
-                self.bid = Some((request, now + REQUEST_TIME));
-            }
+            Request::Switchover | Request::AcceptDataLoss => self.candidacy.bid(now, request),
         }
         self.reset_backoff();
     }
 
     fn reset_backoff(&mut self) {
-        self.starts = Attempts::default();
-        self.jobs = Attempts::default();
-        self.undos = Attempts::default();
+        self.retries = Retries::default();
     }
 
     /// Reports the result of [`Action::Write`].
     pub fn write_ended(&mut self, now: Duration, succeeded: bool) {
-        let record = self.writing.take();
-        self.is_in_doubt = !succeeded;
-        if succeeded {
-            self.promotion.without_quorum_since = None;
-        }
-
         if !succeeded {
-            self.write_after = now + WRITE_PAUSE;
-        } else if self.wanted == Role::Primary {
-            self.written = record;
-        } else {
-            self.written = None;
+            self.writes.failed(now);
+        } else if let Some(record) = self.writes.succeeded() {
+            self.office.wrote(record);
         }
     }
 
     /// Reports, in addition to [`Member::write_ended`], that the write was refused for lack of quorum.
     pub fn write_lacked_quorum(&mut self, now: Duration) {
-        self.promotion.without_quorum_since.get_or_insert(now);
+        if let Some(promotion) = self.office.promotion_mut() {
+            promotion.lacks_quorum(now);
+        }
     }
 
     /// Reports the result of [`Action::Begin`].
@@ -382,26 +327,26 @@ impl Member {
             (Job::Restore { .. }, result) => self.restore_job_ended(result),
             // The remembered positions describe the data that is back.
             (Job::UndoRestore, Ok(())) => {
-                self.starts = Attempts::default();
-                self.undos = Attempts::default();
+                self.retries.starts.reset();
+                self.retries.undos.reset();
             }
-            (Job::UndoRestore, Err(error)) => self.undos.failed(now, error.reason().to_owned()),
+            (Job::UndoRestore, Err(error)) => {
+                self.retries.undos.failed(now, error.reason().to_owned());
+            }
             (Job::HandBack, result) => {
                 self.hand_back = HandBack::Ended(result.map_err(|error| error.reason().to_owned()));
             }
             (_, Ok(())) => {
-                // The data was created, copied or rewound, so the remembered positions describe another log.
-                self.progress = Progress::default();
-                self.is_confirmed = false;
+                self.evidence.data_replaced();
                 self.reset_backoff();
-                self.waiting_since = None;
+                self.waiting.end();
                 self.standby.repaired(job);
             }
             (_, Err(JobError::Data(reason))) => {
                 self.standby.rewind_refused();
-                self.jobs.failed(now, reason);
+                self.retries.jobs.failed(now, reason);
             }
-            (_, Err(JobError::Other(reason))) => self.jobs.failed(now, reason),
+            (_, Err(JobError::Other(reason))) => self.retries.jobs.failed(now, reason),
         }
     }
 
@@ -409,18 +354,14 @@ impl Member {
     /// is not reported.
     pub fn server_ended(&mut self, now: Duration, reason: String) {
         // The forced stop of a standby does not count against its next start, which a rewind needs.
-        if self.should_run || self.wanted == Role::Primary {
-            self.starts.failed(now, reason);
+        if self.runs.should_run() || self.office.wanted() == Role::Primary {
+            self.retries.starts.failed(now, reason);
         }
-        self.should_run = false;
+        self.runs.stopped();
 
-        // Crash recovery may find less log than the server had.
-        self.is_confirmed = false;
-        if self.wanted == Role::Primary
-            && let Some(term) = &mut self.term
-        {
+        self.evidence.server_crashed();
+        if let Some(term) = self.office.term_mut() {
             term.crashed(now);
-            self.recovery = Recovery::Asking { since: now };
         }
     }
 
@@ -431,7 +372,7 @@ impl Member {
 
     /// Reports, after [`Member::server_ended`], that the server could not get its port or socket.
     pub fn server_lacked_port(&mut self) {
-        self.starts.is_port_taken = true;
+        self.retries.starts.lacked_port();
     }
 
     /// Names the nodes that are known to stand in another site than this one.
@@ -439,73 +380,82 @@ impl Member {
         self.distant = nodes;
     }
 
+    /// Whether the server has been down since a demotion. The data is still that of a primary then.
+    pub fn is_resting(&self) -> bool {
+        self.runs.is_resting()
+    }
+
     /// Computes the next action.
     pub fn step(&mut self, now: Duration, local: &Local, shared: Option<&Shared>) -> Decision {
+        // 1. Correct the observation, so that nothing below trusts the positions of tainted data.
         let tainted = self.tainted_by_upstream(local, shared);
         let local = tainted.as_ref().unwrap_or(local);
-        self.track(local, shared);
-        self.track_stalls(View { now, local, shared });
-        self.resignation = self.reason_to_resign(local);
-        if let Server::Primary { log, links, .. } = &local.server
-            && let Some(written) = &self.written
-        {
-            let counts = |node: &String| {
-                self.policy.members.may_vote(node) || written.quorum.voters.contains(node)
-            };
-            self.flow.observe(now, log.position.offset, links, written.quorum.copies, counts);
-        }
-        self.commit_waits.observe(now, &local.server, &local.symptoms.waiting_commits);
-        self.track_relief(View { now, local, shared });
-        self.track_readiness(View { now, local, shared });
-        self.track_reads(View { now, local, shared });
-        self.track_pace(now, local);
-        self.leaving.observe(now, self.is_leaving());
 
-        // The cluster's copy of this member's own report may be stale.
+        // 2. Draw conclusions from it. This member's own report consists of those.
+        self.track(View { now, local, shared });
+
+        // 3. Replace the cluster's copy of that report, which may be stale, because an election counts it.
         let mut shared = shared.cloned();
         if let Some(shared) = &mut shared {
             let own = self.report(local, Some(shared));
             shared.reports.insert(self.name.clone(), own);
         }
-
         let view = View { now, local, shared: shared.as_ref() };
-        self.succeeds_abandoned = self.is_best_survivor(view);
+        self.candidacy.set_best_survivor(self.is_best_survivor(view));
+
+        // 4. Decide. The poolers follow the decision, which may have begun a term or a pause.
         let next = self.decide(view);
-        self.track_poolers(view);
-
         let is_idle = matches!(next, Next::Steady | Next::Stuck(_));
-        let mut action = None;
-        let mut problem = None;
-        match next {
-            Next::Do(wanted) => {
-                // A problem that ended with each retry would cause a new plan each time.
-                let is_retry = self.is_in_doubt && matches!(wanted, Action::Write(_));
-                if is_retry && self.waiting_since.is_some() {
-                    problem = self.note_wait(now, self.waiting_for.clone());
-                }
-                action = self.began(now, self.signed(wanted, local));
-            }
-            Next::Steady => self.waiting_since = None,
-            Next::Wait(reason) | Next::Stuck(reason) => problem = self.note_wait(now, reason),
-        }
-        if action.is_none() {
-            action = self.side_action(local);
-        }
+        self.track_poolers(view);
+        let (action, mut problem) = self.pursue(view, next);
+        let action = action.or_else(|| self.side_action(local));
 
-        self.score = self.score(view);
-        let is_steady = is_idle || (problem.is_some() && !self.is_in_doubt);
-        if !self.progress.is_kept {
+        // 5. Report anew. The score comes first, because it depends on the decision, and is part of the report.
+        self.candidacy.set_score(self.score(view));
+        let is_steady = is_idle || (problem.is_some() && !self.writes.is_in_doubt());
+        if !self.progress().is_kept {
             problem = self.stall_problem(local).or(problem).or_else(|| self.readiness_problem());
         }
-        let report = Report { problem, ..self.report(local, view.shared) };
-        Decision {
+        let decision = Decision {
             action,
-            report,
-            score: self.score,
+            report: Report { problem, ..self.report(local, view.shared) },
+            score: self.candidacy.score(),
             health: self.health(local),
             is_steady,
             probes: self.probes(view),
-        }
+        };
+        self.assert_invariants(view, &decision);
+        decision
+    }
+
+    /// Passes an observation to the parts that remember or time something. None of them acts.
+    fn track(&mut self, view: View<'_>) {
+        let View { now, local, .. } = view;
+
+        // A resignation, and the fitness for readers, follow from the stalls as of this step.
+        self.track_stalls(view);
+        self.track_resignation(local);
+        self.track_reads(view);
+
+        // A primary may ask for relief only after the flow has shown that it could commit.
+        self.track_flow(now, local);
+        self.track_relief(view);
+
+        // These depend on no other tracker.
+        self.track_evidence(local, view.shared);
+        self.commit_waits.observe(now, &local.server, &local.symptoms.waiting_commits);
+        self.track_readiness(view);
+        self.track_pace(now, local);
+        self.leaving.observe(now, self.is_leaving());
+    }
+
+    fn track_flow(&mut self, now: Duration, local: &Local) {
+        let Server::Primary { log, links, .. } = &local.server else { return };
+        let Some(Record { quorum, .. }) = self.office.written() else { return };
+
+        let counts =
+            |node: &String| self.policy.members.may_vote(node) || quorum.voters.contains(node);
+        self.flow.observe(now, log.position.offset, links, quorum.copies, counts);
     }
 
     fn track_pace(&mut self, now: Duration, local: &Local) {
@@ -517,25 +467,45 @@ impl Member {
         self.replay_meter.observe(now, log);
     }
 
-    /// Whether the server has been down since a demotion. The data is still that of a primary then.
-    pub fn is_resting(&self) -> bool {
-        self.rests_until.is_some()
-    }
-
     fn decide(&mut self, view: View<'_>) -> Next {
-        if self.keeps_hands_off(view.local) {
+        if self.keeps_hands_off() {
             return self.stand_by(view);
         }
         if let Some(next) = self.escalate(view) {
             return next;
         }
 
-        match self.wanted {
+        match self.office.wanted() {
             Role::Standby => self.be_standby(view),
-            Role::Primary if self.failure.is_some() => self.stop_if_primary(view.local),
-            Role::Primary if self.term.is_some() => self.be_primary(view),
+            Role::Primary if self.office.failure().is_some() => self.stop_if_primary(view.local),
+            Role::Primary if self.office.is_leading() => self.be_primary(view),
             Role::Primary => self.promote(view),
         }
+    }
+
+    /// Turns a decision into the action for the driver, and the problem to report.
+    fn pursue(&mut self, view: View<'_>, next: Next) -> (Option<Action>, Option<String>) {
+        let View { now, local, .. } = view;
+        let reason = match next {
+            Next::Do(action) => {
+                // A problem that ended with each retry would cause a new plan each time.
+                let is_retry = self.writes.is_in_doubt() && matches!(action, Action::Write(_));
+                let problem = if is_retry { self.waiting.problem(now) } else { None };
+                return (self.began(now, self.signed(action, local)), problem);
+            }
+            Next::Steady => {
+                self.waiting.end();
+                return (None, None);
+            }
+            Next::Fail(reason) => {
+                self.office.fail(reason.clone());
+                reason
+            }
+            Next::Wait(reason) | Next::Stuck(reason) => reason,
+        };
+
+        self.waiting.note(now, self.office.wanted(), reason);
+        (None, self.waiting.problem(now))
     }
 
     /// Work that waits for a step without another action.
@@ -555,16 +525,35 @@ impl Member {
         None
     }
 
-    /// Returns the reason for a wait once it has lasted long enough to be a problem.
-    fn note_wait(&mut self, now: Duration, reason: String) -> Option<String> {
-        // For a standby, all reasons count as one problem: it is not streaming.
-        if self.wanted == Role::Primary && reason != self.waiting_for {
-            self.waiting_since = None;
-        }
-        self.waiting_for.clone_from(&reason);
+    /// The invariants that span several parts.
+    fn assert_invariants(&self, view: View<'_>, decision: &Decision) {
+        let office = &self.office;
+        let is_standby = office.wanted() == Role::Standby;
+        debug_assert!(is_standby || !self.candidacy.has_claim());
+        debug_assert!(office.failure().is_none() || decision.score.is_none());
 
-        let since = *self.waiting_since.get_or_insert(now);
-        if now >= since + PROBLEM_AFTER { Some(reason) } else { None }
+        if let Some(Action::Begin(job)) = &decision.action {
+            debug_assert_eq!(view.local.job, None, "{job:?} begins");
+        }
+        match &decision.action {
+            // A timeline is recorded and stored before it begins.
+            Some(Action::Promote(timeline)) => {
+                debug_assert!(office.is_promoting() && !self.writes.is_in_doubt());
+                debug_assert_eq!(office.written(), view.local.stored.as_ref());
+                debug_assert_eq!(office.written().map(|record| record.timeline), Some(*timeline));
+            }
+            Some(Action::Start(Role::Primary)) => {
+                debug_assert!(
+                    office.term().is_some_and(|term| term.recovery() == Recovery::Verified)
+                );
+            }
+            Some(Action::Enforce(_)) => debug_assert!(office.written().is_some()),
+            Some(Action::Begin(Job::Repair(..) | Job::Restore { .. } | Job::UndoRestore)) => {
+                debug_assert!(is_standby && !office.has_term());
+                debug_assert_eq!(view.local.server, Server::Down);
+            }
+            _ => {}
+        }
     }
 
     /// `local` with its data marked as tainted, if the server has followed its upstream onto a timeline that
@@ -601,29 +590,29 @@ impl Member {
     /// Records that an action is starting, or suppresses it.
     fn began(&mut self, now: Duration, action: Action) -> Option<Action> {
         match &action {
-            Action::Write(_) if self.writing.is_some() || now < self.write_after => return None,
-            Action::Write(record) => self.writing = Some(record.clone()),
+            Action::Write(_) if !self.writes.may_begin(now) => return None,
+            Action::Write(record) => self.writes.begin(now, record.clone()),
             Action::Start(_) => {
-                self.should_run = true;
-                self.rests_until = None;
-                self.wants_restart = false;
+                self.runs.started();
                 self.voters = Voters::default();
-                self.flow = flow::Flow::default();
-                self.confirmed_at = None;
-                self.standby.started_at = now;
+                self.flow = Flow::default();
+                self.evidence.server_started();
+                self.standby.started(now);
             }
-            Action::Begin(job) if job.replaces_data() => self.rests_until = None,
-            Action::Adopt | Action::Forget => self.progress = Progress::default(),
-            Action::CancelJob if now < self.jobs.next => return None,
-            Action::CancelJob => self.jobs.next = now + BACKOFF.0,
+            Action::Begin(job) if job.replaces_data() => self.runs.data_replaced(),
+            Action::Adopt | Action::Forget => self.evidence.forget(),
+            Action::CancelJob if !self.retries.jobs.is_due(now) => return None,
+            Action::CancelJob => self.retries.jobs.pause(now),
             Action::Stop | Action::Kill => {
-                self.should_run = false;
+                self.runs.stopped();
                 // An inquiry is still open if an operator has started the server since its crash.
-                self.recovery.restart_inquiry(now);
+                if let Some(term) = self.office.term_mut() {
+                    term.restart_inquiry(now);
+                }
             }
             // A restart that was meant to repair the stream does not end the problem.
-            Action::Follow(Some(_)) if self.standby.has_restarted => {}
-            Action::Promote(_) | Action::Follow(Some(_)) => self.waiting_since = None,
+            Action::Follow(Some(_)) if self.standby.has_restarted() => {}
+            Action::Promote(_) | Action::Follow(Some(_)) => self.waiting.end(),
             _ => {}
         }
         Some(action)
@@ -635,170 +624,10 @@ impl Member {
         bytes.fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
     }
 
-    fn bids(&self, now: Duration, request: Request) -> bool {
-        self.bid.is_some_and(|(own, end)| own == request && now < end)
-    }
-
-    /// Whether an operator has agreed that a promotion of this member loses commits.
-    fn accepts_loss(&self, now: Duration) -> bool {
-        self.succeeds_abandoned || self.bids(now, Request::AcceptDataLoss)
-    }
-
     fn stop_if_primary(&self, local: &Local) -> Next {
         match local.server {
             Server::Primary { .. } | Server::Starting(Role::Primary) => Next::Do(Action::Stop),
             _ => Next::Wait("the server is being stopped".to_owned()),
-        }
-    }
-
-    fn fail(&mut self, reason: String) -> Next {
-        self.failure = Some(reason.clone());
-        Next::Wait(reason)
-    }
-
-    fn health(&self, local: &Local) -> Health {
-        match (self.wanted, self.failure.as_ref().or(self.resignation.as_ref())) {
-            (_, Some(reason)) => Health::Failed(reason.clone()),
-            (Role::Primary, None) if self.term.is_some() => Health::Is(Role::Primary),
-            (Role::Standby, None) if local.server.role() != Some(Role::Primary) => {
-                Health::Is(Role::Standby)
-            }
-            _ => Health::Changing,
-        }
-    }
-
-    fn state(&self, local: &Local, record: Option<&Record>) -> State {
-        let is_leading = self.term.is_some() && self.failure.is_none();
-        let is_foreign = |files: &Files| record.is_some_and(|record| record.system != files.system);
-
-        match (&local.job, &local.server) {
-            (Some(Job::Initialize), _) => State::Initializing,
-            (Some(Job::Repair(Repair::Copy, _)), _) => State::Copying,
-            (Some(Job::Repair(Repair::Rewind, _)), _) => State::Rewinding,
-            (Some(Job::Restore { .. }), _) => State::Restoring,
-            _ if local.staged.is_some() => State::Restoring,
-            (_, Server::Primary { .. }) if is_leading => State::Primary,
-            (_, Server::Standby { is_streaming: true, .. }) => State::Streaming,
-            (_, Server::Standby { .. }) => State::Detached,
-            (_, Server::Down) if local.files().is_none_or(is_foreign) => State::Waiting,
-            (_, Server::Down) if self.starts.failures > 1 => State::Waiting,
-            _ => State::Starting,
-        }
-    }
-
-    fn report(&self, local: &Local, shared: Option<&Shared>) -> Report {
-        let record = shared.and_then(|shared| shared.record.as_ref());
-        let files = local.files();
-        let mut report = Report {
-            state: self.state(local, record),
-            system: files.map(|files| files.system.clone()),
-            awaits_data: self.awaits_data(local, record),
-            newest_timeline: files.map_or(0, |files| files.newest_timeline),
-            stored: self.stored_serial(local, record),
-            has_lost_log: self.progress.has_lost_log,
-            is_unconfirmed: !self.is_confirmed,
-            inquiry: self.inquiry(),
-            instances: self.policy.instances,
-            is_candidate: self.score.is_some(),
-            is_requested: self.is_requested(),
-            is_leaving: self.is_leaving(),
-            read_score: self.read_score(),
-            pace: self.replay_meter.pace,
-            is_promoted: self.wanted == Role::Primary,
-            is_impaired: self.is_impaired(local),
-            is_blocked: self.is_blocked() || self.relief.relieved_at.is_some(),
-            wants_relief: self.wants_relief(),
-            reaches: local.symptoms.reaches.clone(),
-            profile: local.symptoms.profile.clone(),
-            unready: self.readiness.shortfall.clone(),
-            restore: self.restore_outcome(local.staged.is_some() || !self.restore_is_idle(local)),
-            hand_back: self.hand_back.outcome(),
-            ..Report::default()
-        };
-
-        // Without a position, a member can neither win an election nor vouch for the winner.
-        if self.hand_back.is_final() || local.staged.is_some() {
-            return report;
-        }
-        let is_trusted = self.is_trusted(local, record) || self.promotion.is_forced;
-        if is_trusted
-            && report.state != State::Starting
-            && let Some(log) = local.server.log()
-        {
-            report.position = Some(log.position);
-            report.history = log.history.clone();
-            report.oldest = log.oldest;
-            report.needs = log.needs;
-        }
-
-        if let Some(shared) = shared
-            && let Some(record) = record
-        {
-            // A server that still has an upstream could reconnect, and acknowledge more commits.
-            let is_settled = matches!(local.server, Server::Standby { is_settled: true, .. });
-            if record.candidate.is_some() && local.upstream.is_none() {
-                if is_settled {
-                    report.final_for = Some(record.serial);
-                } else if is_trusted && let Some(end) = self.received_end(local, record) {
-                    report.received_for = Some((record.serial, end));
-                }
-            }
-
-            if let Some(stored) = &local.stored
-                && stored.system == record.system
-            {
-                report.reserved_timeline = stored.timeline;
-            }
-
-            if is_trusted && election::running_primary(record, &shared.reports).is_none() {
-                report.seen = self.progress.seen.clone();
-                report.answer = recovery::answer(local, shared);
-            }
-        }
-
-        if let Server::Primary { log, has_checkpoint, enforced, .. } = &local.server {
-            if let Some(acknowledged) = self.progress.acknowledged
-                && acknowledged.timeline == log.position.timeline
-            {
-                report.acknowledged = acknowledged.offset;
-            }
-            report.is_rewind_source = *has_checkpoint;
-            report.commits = self.commit_waits.verdict;
-            report.enforced_copies = (*enforced != Quorum::unknown()).then_some(enforced.copies);
-            report.spares.clone_from(&self.voters.spares);
-            report.lagging.clone_from(&self.flow.lagging);
-            for (node, link) in &self.flow.links {
-                report.lag.insert(node.clone(), log.position.offset.saturating_sub(link.flushed));
-            }
-        }
-        report
-    }
-
-    /// Where the replay of a disconnected standby will end, if that is known.
-    fn received_end(&self, local: &Local, record: &Record) -> Option<Position> {
-        let Server::Standby { log, .. } = &local.server else { return None };
-        let end = Position { offset: log.received, ..log.position };
-
-        // The server only counts what it has received since its start, and does not name the timeline.
-        let has_streamed = self.is_confirmed && self.confirmed_at.is_some() && end > log.position;
-        let is_on_timeline =
-            end.timeline == record.timeline && local.files()?.newest_timeline == record.timeline;
-        let is_known = has_streamed && is_on_timeline && end.is_record_end();
-        if is_known && !local.symptoms.has_receiver { Some(end) } else { None }
-    }
-
-    /// The value of [`Report::stored`]. It exceeds the record's serial exactly if this member would restore its
-    /// copy, because elections wait for that. Serials alone do not tell once the record has been reverted.
-    fn stored_serial(&self, local: &Local, record: Option<&Record>) -> u64 {
-        let Some(stored) = self.stored(local) else { return 0 };
-        if self.has_other_history(local, record) {
-            return 0;
-        }
-
-        match record {
-            Some(record) if stored.supersedes(record) => stored.serial.max(record.serial + 1),
-            Some(record) => stored.serial.min(record.serial),
-            None => stored.serial,
         }
     }
 

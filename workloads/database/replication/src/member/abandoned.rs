@@ -22,7 +22,7 @@ impl Member {
     /// Whether the election waits only for abandoned nodes, and no other survivor has more of the log.
     pub(super) fn is_best_survivor(&self, view: View<'_>) -> bool {
         let Some(Shared { record: Some(record), reports }) = view.shared else { return false };
-        if self.wanted == Role::Primary || !self.abandoned.contains(&record.primary) {
+        if self.office.wanted() == Role::Primary || !self.abandoned.contains(&record.primary) {
             return false;
         }
 

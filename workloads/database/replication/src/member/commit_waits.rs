@@ -24,10 +24,14 @@ pub(super) struct CommitWaits {
     /// When the oldest commit was first seen, if the last observation found it held up.
     held_up: Option<Duration>,
     is_slow: bool,
-    pub(super) verdict: Commits,
+    verdict: Commits,
 }
 
 impl CommitWaits {
+    pub(super) fn verdict(&self) -> Commits {
+        self.verdict
+    }
+
     pub(super) fn observe(&mut self, now: Duration, server: &Server, waiting: &BTreeSet<String>) {
         let Server::Primary { log, links, .. } = server else {
             *self = CommitWaits::default();

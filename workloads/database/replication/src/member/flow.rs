@@ -51,16 +51,33 @@ impl Stream {
 pub(super) struct Flow {
     streams: BTreeMap<String, Stream>,
     running: Stopwatch,
-    /// The connected standbys that are not silent.
-    pub(super) links: BTreeMap<String, Link>,
-    /// See [`Report::lagging`](crate::Report::lagging).
-    pub(super) lagging: BTreeSet<String>,
-    /// See [`Report::is_blocked`](crate::Report::is_blocked).
-    pub(super) is_blocked: bool,
-    pub(super) committing: Stopwatch,
+    links: BTreeMap<String, Link>,
+    lagging: BTreeSet<String>,
+    is_blocked: bool,
+    committing: Stopwatch,
 }
 
 impl Flow {
+    /// The connected standbys that are not silent.
+    pub(super) fn links(&self) -> &BTreeMap<String, Link> {
+        &self.links
+    }
+
+    /// See [`Report::lagging`](crate::Report::lagging).
+    pub(super) fn lagging(&self) -> &BTreeSet<String> {
+        &self.lagging
+    }
+
+    /// See [`Report::is_blocked`](crate::Report::is_blocked).
+    pub(super) fn is_blocked(&self) -> bool {
+        self.is_blocked
+    }
+
+    /// How long enough standbys have been alive.
+    pub(super) fn committing_for(&self) -> Duration {
+        self.committing.elapsed
+    }
+
     /// Commits need `copies` of the standbys that satisfy `counts`.
     pub(super) fn observe(
         &mut self,

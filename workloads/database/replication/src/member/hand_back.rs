@@ -37,7 +37,7 @@ impl HandBack {
 impl Member {
     pub(super) fn hand_back(&mut self, View { local, shared, .. }: View<'_>) -> Option<Next> {
         if let (HandBack::Asked, Some(shared)) = (&self.hand_back, shared) {
-            if self.writing.is_some() {
+            if self.writes.is_running() {
                 return Some(Next::Wait("the replication record is being written".to_owned()));
             }
 

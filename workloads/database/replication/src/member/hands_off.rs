@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use common_text::command;
 
-use super::{Health, Member, Next, View};
-use crate::{Local, Role, Server};
+use super::{Member, Next, View};
+use crate::Server;
 
 impl Member {
     pub fn set_hands_off(&mut self, now: Duration, is_hands_off: bool) {
@@ -17,25 +17,26 @@ impl Member {
 
         // The time in which the operator kept the server down is no failure to recover.
         self.reset_backoff();
-        if let Some(term) = &mut self.term {
+        if let Some(term) = self.office.term_mut() {
             term.forget_crashes();
+            term.restart_inquiry(now);
         }
-        self.recovery.restart_inquiry(now);
     }
 
     /// A role change that is under way is completed first.
-    pub(super) fn keeps_hands_off(&self, local: &Local) -> bool {
-        let is_demoting = self.wanted == Role::Standby && self.term.is_some();
-        let is_promoting = self.wanted == Role::Primary && self.health(local) == Health::Changing;
-        self.is_hands_off && !is_demoting && !is_promoting
+    pub(super) fn keeps_hands_off(&self) -> bool {
+        let is_promoting = self.office.is_promoting() && self.office.failure().is_none();
+        self.is_hands_off && !self.office.is_demoting() && !is_promoting
     }
 
     pub(super) fn stand_by(&mut self, view: View<'_>) -> Next {
-        self.wants_restart = false;
+        self.runs.cancel_restart();
 
         match view.local.server {
             // The record must stay true, and commits must not wait for a standby that was stopped.
-            Server::Primary { .. } if self.term.is_some() && self.failure.is_none() => {
+            Server::Primary { .. }
+                if self.office.is_leading() && self.office.failure().is_none() =>
+            {
                 self.be_primary(view)
             }
             Server::Standby { is_streaming: true, .. } => Next::Steady,

@@ -13,8 +13,11 @@ const RELEASE_TIME: Duration = Duration::from_secs(3);
 impl Member {
     /// See [`Report::is_leaving`](crate::Report::is_leaving).
     pub(super) fn is_leaving(&self) -> bool {
-        let will_stop = (self.wants_restart || self.standby.is_condemned) && !self.is_hands_off;
-        will_stop && self.wanted == Role::Standby && self.policy.durability == Durability::Degrade
+        let will_stop =
+            (self.runs.wants_restart() || self.standby.is_condemned()) && !self.is_hands_off;
+        will_stop
+            && self.office.wanted() == Role::Standby
+            && self.policy.durability == Durability::Degrade
     }
 
     /// Stops a standby's server, once commits no longer need it.

@@ -39,19 +39,22 @@ impl Member {
         let (Some(stored), Some(last)) = (&local.stored, self.policy.resigned_timeline) else {
             return false;
         };
-        self.policy.follows_outside && stored.timeline <= last && !self.progress.is_kept
+        self.policy.follows_outside && stored.timeline <= last && !self.progress().is_kept
     }
 
     pub(super) fn follow_outside(&mut self, view: View<'_>, reports: &Reports) -> Next {
         let View { now, local, .. } = view;
-        self.progress.has_followed_outside = true;
+        self.evidence.follows_outside();
 
-        if self.standby.is_condemned || matches!(local.data, Data::Missing | Data::Unusable) {
+        if self.standby.is_condemned() || matches!(local.data, Data::Missing | Data::Unusable) {
             if local.server != Server::Down {
                 return Next::Do(Action::Stop);
             }
-            if now < self.jobs.next {
-                return Next::Wait(format!("it cannot copy {OUTSIDE}: {}", self.jobs.reason));
+            if !self.retries.jobs.is_due(now) {
+                return Next::Wait(format!(
+                    "it cannot copy {OUTSIDE}: {}",
+                    self.retries.jobs.reason()
+                ));
             }
             return Next::Do(Action::Begin(Job::Repair(Repair::Copy, OUTSIDE.to_owned())));
         }
@@ -68,11 +71,11 @@ impl Member {
         let upstream = self.choose_source(view, reports);
         let awaits_history = self.awaits_history(view);
         match local.server {
-            Server::Down if now < self.starts.next => {
-                Next::Wait(format!("the server does not start: {}", self.starts.reason))
+            Server::Down if !self.retries.starts.is_due(now) => {
+                Next::Wait(format!("the server does not start: {}", self.retries.starts.reason()))
             }
             Server::Down => Next::Do(Action::Start(Role::Standby)),
-            _ if self.wants_restart => Next::Do(Action::Stop),
+            _ if self.runs.wants_restart() => Next::Do(Action::Stop),
             _ if awaits_history => {
                 Next::Wait(format!("it compares its history with that of {OUTSIDE}"))
             }
@@ -135,7 +138,7 @@ impl Member {
 
         let may_rewind = self.standby.may_retry_rewind()
             && self.policy.rejoin != Rejoin::Copy
-            && !self.progress.is_kept
+            && !self.progress().is_kept
             && !local.is_replaced;
         let reason = self.reason_to_spare(local, true);
         if reason.is_some() || !may_rewind {
@@ -144,11 +147,11 @@ impl Member {
         }
 
         // The server goes on serving readers between the attempts.
-        if now < self.jobs.next {
+        if !self.retries.jobs.is_due(now) {
             return Some(Next::Wait(format!(
                 "it has WAL that {OUTSIDE} lacks, and cannot be rewound: {}; this is retried, and {} makes a \
                  new copy",
-                self.jobs.reason,
+                self.retries.jobs.reason(),
                 self.rebuild_command()
             )));
         }

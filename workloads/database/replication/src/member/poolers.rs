@@ -51,12 +51,12 @@ impl Member {
     pub(super) fn track_poolers(&mut self, view: View<'_>) {
         let poolers = &mut self.poolers;
         let answers = matches!(view.local.server, Server::Primary { .. });
-        let is_called_off = self.wanted == Role::Primary && !self.wants_restart;
+        let is_called_off = self.office.wanted() == Role::Primary && !self.runs.wants_restart();
         if is_called_off || matches!(view.local.server, Server::Down | Server::Stopping(_)) {
             poolers.pause_until = None;
         }
 
-        let is_leading = self.wanted == Role::Primary && self.term.is_some();
+        let is_leading = self.office.is_leading();
         let is_serving = is_leading && answers && poolers.pause_until.is_none();
         poolers.is_resume_due |= is_serving && !poolers.was_serving;
         poolers.was_serving = is_serving;

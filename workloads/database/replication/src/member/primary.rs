@@ -1,84 +1,52 @@
 //! The primary role: keeps the server running and the record accurate.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::time::Duration;
-
 use common_text::command;
 
 use super::stalls::has_sound_successor;
+use super::term::Term;
 use super::{Action, Member, Next, Shared, View};
 use crate::voters::{Observed, Step};
 use crate::{Durability, Job, Quorum, Record, Server};
 
-/// The number of crashes within [`CRASH_WINDOW`] that triggers a failover.
-const CRASHES_MAX: usize = 3;
-const CRASH_WINDOW: Duration = Duration::from_secs(60);
-
-/// State of a primary for the duration of one timeline.
-#[derive(Clone, Default)]
-pub(super) struct Term {
-    crashes: VecDeque<Duration>,
-    /// The standbys that were connected when the server last answered.
-    linked: BTreeSet<String>,
-    /// Start time of the current crash recovery.
-    down_since: Option<Duration>,
-    /// Start time of the checkpoint before a demotion.
-    pub(super) leaving_since: Option<Duration>,
-}
-
-impl Term {
-    pub(super) fn crashed(&mut self, now: Duration) {
-        self.crashes.retain(|at| *at + CRASH_WINDOW > now);
-        self.crashes.push_back(now);
-        self.down_since.get_or_insert(now);
-    }
-
-    pub(super) fn forget_crashes(&mut self) {
-        self.crashes.clear();
-        self.down_since = None;
-    }
-}
-
 impl Member {
     pub(super) fn be_primary(&mut self, view: View<'_>) -> Next {
         let View { now, local, shared } = view;
-        let (Some(term), Some(written)) = (&mut self.term, self.written.clone()) else {
-            return self.fail("the replication record of this promotion is unknown".to_owned());
+        let (Some(term), Some(written)) = (self.office.term(), self.office.written().cloned())
+        else {
+            return Next::Fail("the replication record of this promotion is unknown".to_owned());
         };
         let visible = shared.and_then(|shared| shared.record.as_ref());
         if let Some(successor) = visible.and_then(|record| successor(&written, record)) {
-            return self.fail(format!("{successor} has been promoted in place of this node"));
+            return Next::Fail(format!("{successor} has been promoted in place of this node"));
         }
 
         let Server::Primary { log, enforced, links, has_checkpoint } = &local.server else {
-            let is_late = term.down_since.is_some_and(|at| now >= at + self.policy.restart_within);
-            // Without a successor, giving up would only make the same recovery begin again.
-            let can_fail_over = has_sound_successor(view, &self.policy.members, &self.name);
-            if (is_late && can_fail_over) || term.crashes.len() >= CRASHES_MAX {
-                return self.fail(format!("the server does not recover: {}", self.starts.reason));
+            if self.gives_up_recovery(view, term) {
+                let reason = self.retries.starts.reason();
+                return Next::Fail(format!("the server does not recover: {reason}"));
             }
             return match local.server {
-                Server::Down => {
-                    let linked = term.linked.clone();
-                    self.resume(view, &written, &linked)
-                }
-                Server::Starting(_) if term.down_since.is_some() => Next::Wait(
+                Server::Down => self.resume(view, &written),
+                Server::Starting(_) if term.down_since().is_some() => Next::Wait(
                     "the primary is in crash recovery: its server log shows the progress"
                         .to_owned(),
                 ),
                 _ => Next::Wait("the primary does not answer queries".to_owned()),
             };
         };
-        term.down_since = None;
-        term.linked = links.keys().cloned().collect();
+        if let Some(term) = self.office.term_mut() {
+            term.answered(links);
+        }
 
         // The server would write different records at positions that its standbys already have.
-        if self.progress.has_lost_log {
-            let reached = self.progress.reached;
-            return self
-                .fail(format!("its WAL ends at {}, but had reached {reached}", log.position));
+        if self.progress().has_lost_log {
+            let reached = self.progress().reached;
+            return Next::Fail(format!(
+                "its WAL ends at {}, but had reached {reached}",
+                log.position
+            ));
         }
-        if self.wants_restart {
+        if self.runs.wants_restart() {
             return self.stop_serving(view);
         }
 
@@ -88,12 +56,12 @@ impl Member {
 
         // The quorum only changes while the cluster and the local disk have this member's last record.
         let Some(Shared { reports, .. }) = shared else { return Next::Steady };
-        if self.writing.is_some() {
+        if self.writes.is_running() {
             return Next::Wait("the replication record cannot be written".to_owned());
         }
         // An operator may have restored an old configuration, and a failed write may still take effect.
         let serial = written.serial.max(visible.map_or(0, |record| record.serial)) + 1;
-        if self.is_in_doubt || visible != Some(&written) {
+        if self.writes.is_in_doubt() || visible != Some(&written) {
             return Next::Do(Action::Write(Record { serial, ..written }));
         }
         if local.stored.as_ref() != Some(&written) {
@@ -105,8 +73,8 @@ impl Member {
             return Next::Wait("the primary is impaired".to_owned());
         }
 
-        let links = &self.flow.links;
-        let lagging = &self.flow.lagging;
+        let links = self.flow.links();
+        let lagging = self.flow.lagging();
         let has_job = local.job.is_some();
         let distant = &self.distant;
         let abandoned = &self.abandoned;
@@ -127,6 +95,14 @@ impl Member {
                 self.redundancy(&written.quorum, connected.count())
             }
         }
+    }
+
+    fn gives_up_recovery(&self, view: View<'_>, term: &Term) -> bool {
+        let is_late =
+            term.down_since().is_some_and(|at| view.now >= at + self.policy.restart_within);
+        // Without a successor, giving up would only make the same recovery begin again.
+        let can_fail_over = has_sound_successor(view, &self.policy.members, &self.name);
+        (is_late && can_fail_over) || term.keeps_crashing()
     }
 
     fn redundancy(&self, quorum: &Quorum, connected: usize) -> Next {

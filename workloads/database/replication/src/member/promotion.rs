@@ -7,12 +7,11 @@
 
 use std::time::Duration;
 
-use super::primary::Term;
 use super::standby::Standby;
-use super::{Action, Attempts, Member, Next, Shared, View};
+use super::{Action, Member, Next, Shared, View};
 use crate::election::{self, Obstacle};
 use crate::voters::Voters;
-use crate::{Durability, Position, Progress, Quorum, Record, Report, Reports, Role, Server, State};
+use crate::{Durability, Position, Quorum, Record, Report, Reports, Role, Server, State};
 
 /// How long a promotion waits for a required member that has no running instance.
 const ABSENCE_TIME: Duration = Duration::from_secs(3);
@@ -30,21 +29,55 @@ const RECOVERY_TIME: Duration = Duration::from_secs(30);
 /// to stop this instance, and has to wait for the promotion to end.
 const QUORUM_TIME: Duration = Duration::from_secs(4);
 
-#[derive(Clone, Default)]
+/// How far a promotion has got. Whether its election is recorded follows from the record itself.
+#[derive(Clone, Copy)]
 pub(super) struct Promotion {
     began: Duration,
-    /// An operator accepts the loss of commits.
-    pub(super) is_forced: bool,
-    /// The position while catching up, and when it last advanced.
-    catching_up: Option<(Position, Duration)>,
-    has_told_server: bool,
+    stage: Stage,
     /// Since when writes of the record have been refused for lack of quorum.
-    pub(super) without_quorum_since: Option<Duration>,
+    without_quorum_since: Option<Duration>,
+}
+
+/// The stages only advance.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Electing,
+    /// The member has been found to be behind. It has had this position since this time.
+    CatchingUp {
+        position: Position,
+        since: Duration,
+    },
+    /// The server has been told to leave recovery, which cannot be undone.
+    Finishing,
 }
 
 impl Promotion {
-    pub(super) fn new(now: Duration, is_forced: bool) -> Promotion {
-        Promotion { began: now, is_forced, ..Promotion::default() }
+    pub(super) fn new(now: Duration) -> Promotion {
+        Promotion { began: now, stage: Stage::Electing, without_quorum_since: None }
+    }
+
+    pub(super) fn lacks_quorum(&mut self, now: Duration) {
+        self.without_quorum_since.get_or_insert(now);
+    }
+
+    pub(super) fn has_quorum(&mut self) {
+        self.without_quorum_since = None;
+    }
+
+    fn has_lasted(&self, now: Duration, time: Duration) -> bool {
+        now >= self.began + time
+    }
+
+    /// Whether the member catches up, and has been at `own` for this `time`.
+    fn has_stalled(&self, now: Duration, own: Position, time: Duration) -> bool {
+        matches!(self.stage, Stage::CatchingUp { position, since } if position == own && now >= since + time)
+    }
+
+    fn catch_up(&mut self, now: Duration, own: Position) {
+        debug_assert!(self.stage != Stage::Finishing);
+        if !matches!(self.stage, Stage::CatchingUp { position, .. } if position == own) {
+            self.stage = Stage::CatchingUp { position: own, since: now };
+        }
     }
 }
 
@@ -66,14 +99,23 @@ fn unused_timeline(record: &Record, reports: &Reports) -> u32 {
 
 impl Member {
     pub(super) fn promote(&mut self, view: View<'_>) -> Next {
-        if self.promotion.without_quorum_since.is_some_and(|since| view.now >= since + QUORUM_TIME)
-        {
-            return self.fail("this partition has no quorum".to_owned());
+        let Some(mut promotion) = self.office.promotion() else { return wait_for("its order") };
+        if promotion.without_quorum_since.is_some_and(|since| view.now >= since + QUORUM_TIME) {
+            return Next::Fail("this partition has no quorum".to_owned());
         }
-        if self.promotion.has_told_server {
+        if promotion.stage == Stage::Finishing {
             return self.finish_promotion(view);
         }
 
+        let next = self.prepare_promotion(view, &mut promotion);
+        if let Some(own) = self.office.promotion_mut() {
+            *own = promotion;
+        }
+        next
+    }
+
+    /// Steps 1 to 3. They change nothing of the member but `promotion`.
+    fn prepare_promotion(&self, view: View<'_>, promotion: &mut Promotion) -> Next {
         let local = view.local;
         let log = match &local.server {
             Server::Standby { log, .. } => log,
@@ -82,35 +124,35 @@ impl Member {
             Server::Down if self.is_resting() && local.job.is_none() => {
                 return Next::Do(Action::Start(Role::Standby));
             }
-            _ => return self.fail("the server does not run as a standby".to_owned()),
+            _ => return Next::Fail("the server does not run as a standby".to_owned()),
         };
         let Some(Shared { record, reports }) = view.shared else { return wait_for("the cluster") };
         let Some(record) = record else {
-            return self.fail("the database has no replication record yet".to_owned());
+            return Next::Fail("the database has no replication record yet".to_owned());
         };
 
         if local.staged.is_some() {
-            return self.fail("a restore of this node's data has not ended".to_owned());
+            return Next::Fail("a restore of this node's data has not ended".to_owned());
         }
         // A location constraint can make the scheduler promote a node without a score.
-        if !self.policy.members.may_lead(&self.name) && !self.promotion.is_forced {
-            return self.fail("this node is delayed, or named in never_promote".to_owned());
+        if !self.policy.members.may_lead(&self.name) && !self.office.is_forced() {
+            return Next::Fail("this node is delayed, or named in never_promote".to_owned());
         }
-        if self.progress.has_lost_log && !self.promotion.is_forced {
-            return self.fail("this node has lost WAL that it once had".to_owned());
+        if self.progress().has_lost_log && !self.office.is_forced() {
+            return Next::Fail("this node has lost WAL that it once had".to_owned());
         }
         if election::positions(record, reports, |node, _| node == self.name).is_empty() {
-            return self.fail("this node's data is not a replica of the database".to_owned());
+            return Next::Fail("this node's data is not a replica of the database".to_owned());
         }
-        if self.writing.is_some() {
+        if self.writes.is_running() {
             return wait_for("the replication record to be written");
         }
 
         // Step 1. The promotion starts over whenever the record may not be this member's last write.
-        if self.is_in_doubt || self.written.as_ref() != Some(record) {
+        if self.writes.is_in_doubt() || self.office.written() != Some(record) {
             // Do not overwrite another member's newer record with this stale one.
             if let Err(obstacle @ Obstacle::Outdated(_)) = election::outlook(record, reports) {
-                return self.await_members(view.now, record, reports, &obstacle);
+                return await_members(view.now, promotion, record, reports, &obstacle);
             }
             return Next::Do(Action::Write(Record {
                 serial: record.serial + 1,
@@ -121,8 +163,8 @@ impl Member {
 
         // Steps 2 and 3. Catching up may stream the record's timeline, so that has to be stored first, below.
         if record.candidate.is_some() && !self.lacks_timeline(local, record) {
-            let ballots = self.ballots(view.now, record, reports, log.position);
-            return self.elect(view, record, &ballots, log.position);
+            let ballots = self.ballots(view.now, promotion, record, reports, log.position);
+            return self.elect(view, promotion, record, &ballots, log.position);
         }
 
         // The local copy keeps the timeline's number in use, even if the cluster's record is lost.
@@ -131,12 +173,19 @@ impl Member {
         }
 
         // Step 4.
-        self.promotion.has_told_server = true;
+        promotion.stage = Stage::Finishing;
         Next::Do(Action::Promote(record.timeline))
     }
 
     /// The reports, changed so that the election waits for nothing that it does not depend on.
-    fn ballots(&self, now: Duration, record: &Record, reports: &Reports, own: Position) -> Reports {
+    fn ballots(
+        &self,
+        now: Duration,
+        promotion: &Promotion,
+        record: &Record,
+        reports: &Reports,
+        own: Position,
+    ) -> Reports {
         let mut ballots = reports.clone();
 
         // Another standby can send its log before it has replayed it.
@@ -157,10 +206,7 @@ impl Member {
             let is_final = ballot.is_final_for(record) || node == self.name;
             is_final && !ballot.is_unconfirmed && node != record.primary
         };
-        let is_fetch_stalled = self
-            .promotion
-            .catching_up
-            .is_some_and(|(position, since)| position == own && now >= since + OPTIONAL_STALL_TIME);
+        let is_fetch_stalled = promotion.has_stalled(now, own, OPTIONAL_STALL_TIME);
         if election::winner(record, &ballots, is_voter).is_ok()
             && let Some(former) = ballots.get_mut(&record.primary)
             && (former.is_blocked || is_fetch_stalled)
@@ -172,21 +218,28 @@ impl Member {
 
     /// Whether this promotion is allowed to lose acknowledged commits.
     fn may_lose_commits(&self, record: &Record) -> bool {
-        record.is_async || self.promotion.is_forced
+        record.is_async || self.office.is_forced()
     }
 
     /// Records a new timeline once the log up to `own` is known to have every acknowledged commit.
-    fn elect(&mut self, view: View<'_>, record: &Record, reports: &Reports, own: Position) -> Next {
+    fn elect(
+        &self,
+        view: View<'_>,
+        promotion: &mut Promotion,
+        record: &Record,
+        reports: &Reports,
+        own: Position,
+    ) -> Next {
         let View { now, local, .. } = view;
         // This member's own position only advances while it catches up.
+        let is_catching_up = matches!(promotion.stage, Stage::CatchingUp { .. });
         let counts = |node: &str, report: &Report| {
-            report.is_final_for(record)
-                || (node == self.name && self.promotion.catching_up.is_some())
+            report.is_final_for(record) || (node == self.name && is_catching_up)
         };
 
         // The own position is always needed. Where no quorum protects the commits, any other may reduce the loss.
         let awaits_all =
-            self.may_lose_commits(record) && now < self.promotion.began + STRAGGLER_TIME;
+            self.may_lose_commits(record) && !promotion.has_lasted(now, STRAGGLER_TIME);
         let stragglers = election::positions(record, reports, |node, report| {
             let is_prompt = self.policy.members.delay(node).is_none();
             !counts(node, report) && ((awaits_all && is_prompt) || node == self.name)
@@ -198,7 +251,7 @@ impl Member {
             return wait_for(&format!("the position of {straggler}"));
         }
 
-        let most_advanced = if self.promotion.is_forced {
+        let most_advanced = if self.office.is_forced() {
             // The operator has chosen this member's history, so only logs that continue it are of use.
             let is_usable =
                 |node: &str, report: &Report| counts(node, report) && report.continues(own);
@@ -206,19 +259,24 @@ impl Member {
         } else {
             match election::winner(record, reports, counts) {
                 Ok(winner) => Some(winner),
-                Err(obstacle) => return self.await_members(now, record, reports, &obstacle),
+                Err(obstacle) => return await_members(now, promotion, record, reports, &obstacle),
             }
         };
         if local.upstream.is_none()
-            && let Some(witness) = self.awaited_witness(now, record, reports, counts)
+            && let Some(witness) = self.awaited_witness(now, promotion, record, reports, counts)
         {
             return wait_for(&format!("the position of {witness}"));
         }
+
+        // Data from an outside primary lacks the role with which members log in, until a primary has created it. They
+        // have exchanged their log while they followed, and the operator has been told of any difference.
+        let gives_up_fetch =
+            record.is_from_outside() && promotion.has_stalled(now, own, OPTIONAL_STALL_TIME);
         if let Some((position, node)) = most_advanced
             && position > own
-            && !self.gives_up_fetch(now, record, own)
+            && !gives_up_fetch
         {
-            return self.catch_up(view, node, reports, own);
+            return catch_up(view, promotion, node, reports, own);
         }
 
         // `own` becomes the floor, so the log must not grow any more.
@@ -231,25 +289,19 @@ impl Member {
         Next::Do(Action::Write(self.next_timeline(now, record, reports, own)))
     }
 
-    /// Data from an outside primary lacks the role with which members log in, until a primary has created it. They
-    /// have exchanged their log while they followed, and the operator has been told of any difference.
-    fn gives_up_fetch(&self, now: Duration, record: &Record, own: Position) -> bool {
-        let Some((position, since)) = self.promotion.catching_up else { return false };
-        record.is_from_outside() && position == own && now >= since + OPTIONAL_STALL_TIME
-    }
-
     /// A member that is not needed for the election, but could show that a restarted one has lost log. An
     /// ordinary failover or switchover rests on members that have been running, and waits for nobody.
     fn awaited_witness<'a>(
         &self,
         now: Duration,
+        promotion: &Promotion,
         record: &'a Record,
         reports: &Reports,
         counts: impl Fn(&str, &Report) -> bool,
     ) -> Option<&'a String> {
         let is_confirmed =
             |node: &str, report: &Report| counts(node, report) && !report.is_unconfirmed;
-        if self.promotion.is_forced || election::winner(record, reports, is_confirmed).is_ok() {
+        if self.office.is_forced() || election::winner(record, reports, is_confirmed).is_ok() {
             return None;
         }
 
@@ -260,54 +312,8 @@ impl Member {
             }
 
             let will_report = report.state == State::Starting || report.position.is_some();
-            will_report && !report.is_impaired && now < self.promotion.began + RECOVERY_TIME
+            will_report && !report.is_impaired && !promotion.has_lasted(now, RECOVERY_TIME)
         })
-    }
-
-    /// Fails after a short timeout unless the missing positions are about to be reported.
-    fn await_members(
-        &mut self,
-        now: Duration,
-        record: &Record,
-        reports: &Reports,
-        obstacle: &Obstacle,
-    ) -> Next {
-        // Assume that every recovering server finds all of its log. This decides only whether to wait.
-        let mut expected = reports.clone();
-        for (node, report) in &mut expected {
-            let is_replaying = report.position.is_some() && !report.is_final_for(record);
-            if report.state == State::Starting || is_replaying {
-                let seen = election::seen_by_others(record, reports, node);
-                report.position = report.position.max(seen).max(Some(record.floor));
-            }
-        }
-
-        let is_hopeless = election::winner(record, &expected, |_, _| true).is_err();
-        if is_hopeless && now >= self.promotion.began + ABSENCE_TIME {
-            return self.fail(obstacle.to_string());
-        }
-        Next::Wait(format!("the promotion waits: {obstacle}"))
-    }
-
-    fn catch_up(&mut self, view: View<'_>, node: &str, reports: &Reports, own: Position) -> Next {
-        if !reports.get(node).is_some_and(|report| report.continues(own)) {
-            return self
-                .fail(format!("this node has diverged from {node}, which has later commits"));
-        }
-
-        let advanced_at = match self.promotion.catching_up {
-            Some((position, since)) if position == own => since,
-            _ => view.now,
-        };
-        self.promotion.catching_up = Some((own, advanced_at));
-
-        if view.local.upstream.as_deref() != Some(node) {
-            return Next::Do(Action::Follow(Some(node.to_owned())));
-        }
-        if view.now >= advanced_at + STALL_TIME {
-            return self.fail(format!("the latest commits cannot be fetched from {node}"));
-        }
-        Next::Wait(format!("the promotion fetches the latest commits from {node}"))
     }
 
     /// The record of a timeline that forks at `floor`, with this member as its primary.
@@ -361,17 +367,17 @@ impl Member {
     fn finish_promotion(&mut self, view: View<'_>) -> Next {
         let server = &view.local.server;
         if *server == Server::Down {
-            return self.fail(format!("the server exited: {}", self.starts.reason));
+            return Next::Fail(format!("the server exited: {}", self.retries.starts.reason()));
         }
         let Server::Primary { log, enforced, .. } = server else { return wait_for("the server") };
-        let Some(written) = &self.written else { return wait_for("the server") };
+        let Some(written) = self.office.written() else { return wait_for("the server") };
 
         // The server picks a higher number if it finds that timeline's history in an archive.
         let timeline = log.position.timeline;
         if timeline != written.timeline {
             let visible = view.shared.and_then(|shared| shared.record.as_ref());
             if visible != Some(written) || timeline < written.timeline {
-                return self.fail("the new timeline could not be recorded".to_owned());
+                return Next::Fail("the new timeline could not be recorded".to_owned());
             }
             let serial = written.serial + 1;
             return Next::Do(Action::Write(Record { serial, timeline, ..written.clone() }));
@@ -381,18 +387,57 @@ impl Member {
             return Next::Do(Action::Enforce(written.quorum.clone()));
         }
 
-        // This log is now the reference, so what the member knew of a longer one no longer applies.
-        self.progress = Progress {
-            system: written.system.clone(),
-            reached: if log.position.is_record_end() { log.position } else { written.floor },
-            acknowledged: self.progress.acknowledged.filter(|at| log.history.contains(*at)),
-            led: Some(written.timeline),
-            ..Progress::default()
-        };
-        self.term = Some(Term::default());
-        self.starts = Attempts::default();
+        self.evidence.lead(written, log);
+        self.office.begin_term();
+        self.retries.starts.reset();
         self.voters = Voters::default();
         self.standby = Standby::default();
         self.be_primary(view)
     }
+}
+
+/// Fails after a short timeout unless the missing positions are about to be reported.
+fn await_members(
+    now: Duration,
+    promotion: &Promotion,
+    record: &Record,
+    reports: &Reports,
+    obstacle: &Obstacle,
+) -> Next {
+    // Assume that every recovering server finds all of its log. This decides only whether to wait.
+    let mut expected = reports.clone();
+    for (node, report) in &mut expected {
+        let is_replaying = report.position.is_some() && !report.is_final_for(record);
+        if report.state == State::Starting || is_replaying {
+            let seen = election::seen_by_others(record, reports, node);
+            report.position = report.position.max(seen).max(Some(record.floor));
+        }
+    }
+
+    let is_hopeless = election::winner(record, &expected, |_, _| true).is_err();
+    if is_hopeless && promotion.has_lasted(now, ABSENCE_TIME) {
+        return Next::Fail(obstacle.to_string());
+    }
+    Next::Wait(format!("the promotion waits: {obstacle}"))
+}
+
+fn catch_up(
+    view: View<'_>,
+    promotion: &mut Promotion,
+    node: &str,
+    reports: &Reports,
+    own: Position,
+) -> Next {
+    if !reports.get(node).is_some_and(|report| report.continues(own)) {
+        return Next::Fail(format!("this node has diverged from {node}, which has later commits"));
+    }
+
+    promotion.catch_up(view.now, own);
+    if view.local.upstream.as_deref() != Some(node) {
+        return Next::Do(Action::Follow(Some(node.to_owned())));
+    }
+    if promotion.has_stalled(view.now, own, STALL_TIME) {
+        return Next::Fail(format!("the latest commits cannot be fetched from {node}"));
+    }
+    Next::Wait(format!("the promotion fetches the latest commits from {node}"))
 }

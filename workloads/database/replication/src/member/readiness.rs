@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::{Member, View};
-use crate::Role;
 use crate::stopwatch::Stopwatch;
 
 /// The members check their profiles at different times, so a change of all of them shows as a difference for a while.
@@ -12,15 +11,20 @@ const DIFFERENCE_TIME: Duration = Duration::from_secs(12);
 #[derive(Clone, Default)]
 pub(super) struct Readiness {
     differing: Stopwatch,
+    shortfall: Option<String>,
+}
+
+impl Readiness {
     /// See [`Report::unready`](crate::Report::unready).
-    pub(super) shortfall: Option<String>,
+    pub(super) fn shortfall(&self) -> Option<&String> {
+        self.shortfall.as_ref()
+    }
 }
 
 impl Member {
     /// The verdict stays while there is nothing to compare with, because that is when a successor is chosen.
     pub(super) fn track_readiness(&mut self, view: View<'_>) {
-        let is_primary = self.wanted == Role::Primary && self.term.is_some();
-        if is_primary || !self.policy.members.may_lead(&self.name) {
+        if self.office.is_leading() || !self.policy.members.may_lead(&self.name) {
             self.readiness = Readiness::default();
             return;
         }

@@ -76,7 +76,7 @@ impl Member {
 
     /// See [`Report::read_score`](crate::Report::read_score).
     pub(super) fn read_score(&self) -> Option<u32> {
-        if self.wanted == Role::Primary {
+        if self.office.wanted() == Role::Primary {
             return Some(PRIMARY);
         }
         if self.reads.verdict != Verdict::Current {

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::term::{Recovery, Term};
 use super::{Action, Member, Next, Shared, View};
 use crate::{Answer, Job, JobError, Local, Position, Record, Role, Server, State};
 
@@ -15,35 +16,13 @@ const DAEMON_TIME: Duration = Duration::from_secs(2);
 /// How long the standbys may take to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
-#[derive(Clone, Copy, Default)]
-pub(super) enum Recovery {
-    /// The server has not crashed since its log was verified.
-    #[default]
-    Verified,
-    Asking {
-        since: Duration,
-    },
-    Verifying,
-}
-
-impl Recovery {
-    /// Gives the standbys the full time to answer, and discards their earlier answers.
-    pub(super) fn restart_inquiry(&mut self, now: Duration) {
-        if let Recovery::Asking { since } = self {
-            *since = now;
-        }
-    }
-}
-
 impl Member {
-    /// The next step of a primary whose server is down. `linked` are its last known standbys.
-    pub(super) fn resume(
-        &mut self,
-        view: View<'_>,
-        record: &Record,
-        linked: &BTreeSet<String>,
-    ) -> Next {
-        let since = match self.recovery {
+    /// The next step of a primary whose server is down.
+    pub(super) fn resume(&mut self, view: View<'_>, record: &Record) -> Next {
+        let Some(term) = self.office.term() else {
+            return Next::Fail("its term has ended".to_owned());
+        };
+        let since = match term.recovery() {
             Recovery::Verified => return Next::Do(Action::Start(Role::Primary)),
             Recovery::Asking { since } if view.local.job.is_none() => since,
             _ => return Next::Wait("the primary's WAL is being verified".to_owned()),
@@ -51,19 +30,22 @@ impl Member {
         let waited = view.now.saturating_sub(since);
 
         let received = match view.shared {
-            Some(shared) => self.received_by_standbys(shared, linked),
+            Some(shared) => self.received_by_standbys(shared, term.linked()),
             // Without the daemon there is no failover either, so the member's own knowledge has to do.
             None if waited >= DAEMON_TIME => Ok(0),
             None => Err("the cluster daemon".to_owned()),
         };
         match received {
             Ok(offset) => {
-                self.recovery = Recovery::Verifying;
-                let end = self.progress.reached.max(Position { timeline: record.timeline, offset });
+                if let Some(term) = self.office.term_mut() {
+                    term.begin_verification();
+                }
+                let end =
+                    self.progress().reached.max(Position { timeline: record.timeline, offset });
                 Next::Do(Action::Begin(Job::Verify(end)))
             }
             // An election begins a new timeline, which is safe whatever that node has.
-            Err(node) if waited >= ANSWER_TIME => self.fail(format!(
+            Err(node) if waited >= ANSWER_TIME => Next::Fail(format!(
                 "the server crashed, and {node} does not report how much WAL it has received"
             )),
             Err(node) => Next::Wait(format!("crash recovery waits for {node}")),
@@ -97,21 +79,23 @@ impl Member {
 
     /// A failure does not mark the data as damaged. The server's own recovery as a standby decides that.
     pub(super) fn verification_ended(&mut self, result: Result<(), JobError>) {
-        if !matches!(self.recovery, Recovery::Verifying) {
+        // The server may have been started and have crashed again meanwhile, or the term may have ended.
+        let Some(term) = self.office.term_mut() else { return };
+        if term.recovery() != Recovery::Verifying {
             return;
         }
         match result {
-            Ok(()) => self.recovery = Recovery::Verified,
+            Ok(()) => term.verified(),
             Err(error) => {
-                self.failure =
-                    Some(format!("the server crashed, and may have lost WAL: {}", error.reason()));
+                let reason = error.reason();
+                self.office.fail(format!("the server crashed, and may have lost WAL: {reason}"));
             }
         }
     }
 
     pub(super) fn inquiry(&self) -> Option<u32> {
-        match self.recovery {
-            Recovery::Asking { since } => Some(self.stamp(since)),
+        match self.office.term().map(Term::recovery) {
+            Some(Recovery::Asking { since }) => Some(self.stamp(since)),
             _ => None,
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{Member, Shared, View};
 use crate::stopwatch::Stopwatch;
-use crate::{Durability, Members, Record, Report, Reports, Role, Server, State, election};
+use crate::{Durability, Members, Record, Report, Reports, Server, State, election};
 
 /// How long a standby must have failed to reconnect.
 const DETACHED_TIME: Duration = Duration::from_secs(2);
@@ -28,13 +28,17 @@ pub(super) struct Relief {
     /// The last primary that this member knew was blocked, and may have been this member.
     follows_blocked: bool,
     /// When this member was relieved, until it streams or leads again.
-    pub(super) relieved_at: Option<Duration>,
+    relieved_at: Option<Duration>,
 }
 
 impl Relief {
     pub(super) fn step_down(&mut self, now: Duration) {
         self.relieved_at = Some(now);
         self.follows_blocked = true;
+    }
+
+    pub(super) fn was_relieved(&self) -> bool {
+        self.relieved_at.is_some()
     }
 
     pub(super) fn abstains(&self, now: Duration) -> bool {
@@ -46,10 +50,10 @@ impl Member {
     pub(super) fn track_relief(&mut self, view: View<'_>) {
         let View { now, local, .. } = view;
         let relief = &mut self.relief;
-        let is_leading = self.term.is_some() && self.wanted == Role::Primary;
+        let is_leading = self.office.is_leading();
         relief.leading.observe(now, is_leading);
         relief.is_proven =
-            is_leading && (relief.is_proven || self.flow.committing.elapsed >= PROOF_TIME);
+            is_leading && (relief.is_proven || self.flow.committing_for() >= PROOF_TIME);
 
         let is_streaming = matches!(local.server, Server::Standby { is_streaming: true, .. });
         relief.detached.observe(now, !is_streaming && local.upstream.is_some());
@@ -63,7 +67,9 @@ impl Member {
 
     /// Under any other durability, the primary goes on without its standbys.
     pub(super) fn is_blocked(&self) -> bool {
-        self.term.is_some() && self.flow.is_blocked && self.policy.durability == Durability::Strict
+        self.office.has_term()
+            && self.flow.is_blocked()
+            && self.policy.durability == Durability::Strict
     }
 
     pub(super) fn wants_relief(&self) -> bool {
@@ -93,7 +99,7 @@ impl Member {
         // A standby with a backlog does not even try to connect, so the primary is not at fault.
         primary.wants_relief
             && self.relief.detached.elapsed >= DETACHED_TIME
-            && !self.stalls.is_lagging
+            && !self.stalls.is_lagging()
             && could_commit(&self.policy.members, record, reports, &self.name)
     }
 

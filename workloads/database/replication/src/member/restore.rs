@@ -16,10 +16,19 @@ const REPLACES_MAX: usize = 4;
 /// The latest order to restore.
 #[derive(Clone)]
 pub(super) struct Restore {
-    pub(super) id: u64,
+    id: u64,
     phase: Phase,
-    /// Its job has begun. Until then, a job or staged data belongs to an earlier order.
-    has_begun: bool,
+}
+
+impl Restore {
+    /// Whether its job has begun. Until then, a job or staged data belongs to an earlier order.
+    fn has_begun(&self) -> bool {
+        match self.phase {
+            Phase::Ordered => false,
+            Phase::Running(_) | Phase::Done => true,
+            Phase::Failed { has_begun, .. } => has_begun,
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -27,7 +36,10 @@ enum Phase {
     Ordered,
     /// With the record that the restored database is to replace.
     Running(Box<Record>),
-    Failed(String),
+    Failed {
+        reason: String,
+        has_begun: bool,
+    },
     Done,
 }
 
@@ -38,9 +50,9 @@ impl Member {
             return;
         }
 
-        self.restore = Some(Restore { id, phase: Phase::Ordered, has_begun: false });
+        self.restore = Some(Restore { id, phase: Phase::Ordered });
         self.reset_backoff();
-        if self.wanted == Role::Primary || self.is_hands_off {
+        if self.office.wanted() == Role::Primary || self.is_hands_off {
             self.fail_restore("the instance is promoted or paused");
         } else if !self.policy.members.may_lead(&self.name) {
             // Only this member would have the data, so none could be promoted.
@@ -52,12 +64,13 @@ impl Member {
         if let Some(restore) = &mut self.restore
             && matches!(restore.phase, Phase::Ordered | Phase::Running(_))
         {
-            restore.phase = Phase::Failed(reason.to_owned());
+            restore.phase =
+                Phase::Failed { reason: reason.to_owned(), has_begun: restore.has_begun() };
         }
     }
 
     pub(super) fn restore_job_ended(&mut self, result: Result<(), JobError>) {
-        let is_of_latest_order = self.restore.as_ref().is_some_and(|restore| restore.has_begun);
+        let is_of_latest_order = self.restore.as_ref().is_some_and(Restore::has_begun);
         if is_of_latest_order && let Err(error) = result {
             self.fail_restore(error.reason());
         }
@@ -72,11 +85,11 @@ impl Member {
     pub(super) fn restore_outcome(&self, is_staged: bool) -> Option<(u64, Outcome)> {
         let restore = self.restore.as_ref()?;
         let outcome = match &restore.phase {
-            Phase::Failed(reason) if !is_staged => Outcome::Failed(reason.clone()),
-            Phase::Failed(reason) if restore.has_begun && self.undos.failures > 1 => {
+            Phase::Failed { reason, .. } if !is_staged => Outcome::Failed(reason.clone()),
+            Phase::Failed { reason, has_begun: true } if self.retries.undos.failures() > 1 => {
                 Outcome::Failed(format!(
                     "{reason}; its former data cannot be put back: {}",
-                    self.undos.reason
+                    self.retries.undos.reason()
                 ))
             }
             Phase::Done if !is_staged => Outcome::Succeeded,
@@ -121,7 +134,7 @@ impl Member {
     fn fail_outdated_restore(&mut self, local: &Local, shared: &Shared) {
         let Some(restore) = &self.restore else { return };
         let record = shared.record.as_ref();
-        if restore.has_begun && has_taken_effect(local, record) {
+        if restore.has_begun() && has_taken_effect(local, record) {
             return;
         }
 
@@ -145,7 +158,6 @@ impl Member {
         }
 
         restore.phase = Phase::Running(Box::new(record.clone()));
-        restore.has_begun = true;
         Some(Next::Do(Action::Begin(Job::Restore { id: restore.id, serial: record.serial })))
     }
 
@@ -158,7 +170,7 @@ impl Member {
     ) -> Next {
         if has_taken_effect(view.local, record) {
             if let Some(restore) = &mut self.restore
-                && restore.has_begun
+                && restore.has_begun()
             {
                 restore.phase = Phase::Done;
             }
@@ -166,10 +178,11 @@ impl Member {
         }
 
         if let Some(Restore { phase: Phase::Running(base), .. }) = &self.restore {
-            if self.starts.failures == 0 {
+            if self.retries.starts.failures() == 0 {
                 return self.commit_restore(view, base, reports);
             }
-            let reason = format!("the restored server does not start: {}", self.starts.reason);
+            let reason =
+                format!("the restored server does not start: {}", self.retries.starts.reason());
             self.fail_restore(&reason);
         }
         self.roll_back(view, staged, record)
@@ -214,10 +227,10 @@ impl Member {
         if view.local.server != Server::Down {
             return Next::Do(Action::Stop);
         }
-        if view.now < self.undos.next {
+        if !self.retries.undos.is_due(view.now) {
             return Next::Wait(format!(
                 "its former data cannot be put back: {}",
-                self.undos.reason
+                self.retries.undos.reason()
             ));
         }
         Next::Do(Action::Begin(Job::UndoRestore))

@@ -24,23 +24,74 @@ const GRACE: Duration = Duration::from_secs(5);
 /// Without a primary, the positions no longer move, so a smaller distance between standbys counts.
 const FETCH_BYTES_MAX: u64 = 1 << 20;
 
-impl Member {
+/// How long an operator's request stays valid. A procedure that takes longer renews it.
+const REQUEST_TIME: Duration = Duration::from_secs(60);
+
+/// A member's score, and its claims to a promotion. Only a standby has claims, and a promotion uses them up.
+#[derive(Clone, Default)]
+pub(super) struct Candidacy {
+    /// An operator's request, and its expiry time.
+    bid: Option<(Request, Duration)>,
+    /// The last result of [`Member::is_best_survivor`].
+    is_best_survivor: bool,
+    /// As of the last step.
+    score: Option<u32>,
+}
+
+impl Candidacy {
+    pub(super) fn score(&self) -> Option<u32> {
+        self.score
+    }
+
     /// See [`Report::is_requested`](crate::Report::is_requested).
     pub(super) fn is_requested(&self) -> bool {
         self.score == Some(REQUESTED)
     }
 
+    pub(super) fn has_claim(&self) -> bool {
+        self.bid.is_some() || self.is_best_survivor
+    }
+
+    pub(super) fn bids(&self, now: Duration, request: Request) -> bool {
+        self.bid.is_some_and(|(own, end)| own == request && now < end)
+    }
+
+    /// Whether an operator has agreed that a promotion of this member loses commits.
+    pub(super) fn accepts_loss(&self, now: Duration) -> bool {
+        self.is_best_survivor || self.bids(now, Request::AcceptDataLoss)
+    }
+
+    pub(super) fn bid(&mut self, now: Duration, request: Request) {
+        debug_assert!(matches!(request, Request::Switchover | Request::AcceptDataLoss));
+        self.bid = Some((request, now + REQUEST_TIME));
+    }
+
+    pub(super) fn set_best_survivor(&mut self, is_best_survivor: bool) {
+        self.is_best_survivor = is_best_survivor;
+    }
+
+    pub(super) fn set_score(&mut self, score: Option<u32>) {
+        self.score = score;
+    }
+
+    pub(super) fn use_up_claims(&mut self) {
+        self.bid = None;
+        self.is_best_survivor = false;
+    }
+}
+
+impl Member {
     pub(super) fn score(&self, view: View<'_>) -> Option<u32> {
         let View { now, local, shared } = view;
-        if self.wanted == Role::Primary {
-            let is_sound = self.failure.is_none() && self.resignation.is_none();
+        if self.office.wanted() == Role::Primary {
+            let is_sound = self.office.reason_to_replace().is_none();
             return if is_sound { Some(PRIMARY) } else { None };
         }
 
         if self.hand_back.is_final() || local.staged.is_some() {
             return None;
         }
-        let Some(Shared { record, reports }) = shared else { return self.score };
+        let Some(Shared { record, reports }) = shared else { return self.candidacy.score };
         let record = record.as_ref()?;
         let own = reports.get(&self.name)?;
         if local.server.role() != Some(Role::Standby) || !own.has_data_of(record) {
@@ -49,7 +100,7 @@ impl Member {
 
         // A forced promotion needs only a server that answers.
         let primary = election::running_primary(record, reports);
-        if self.accepts_loss(now) && primary.is_none() {
+        if self.candidacy.accepts_loss(now) && primary.is_none() {
             return if local.server.log().is_some() { Some(REQUESTED) } else { None };
         }
 
@@ -57,7 +108,7 @@ impl Member {
         if !self.policy.members.may_lead(&self.name) {
             return None;
         }
-        if !local.has_room || self.progress.has_lost_log || position < self.progress.reached {
+        if !local.has_room || self.progress().has_lost_log || position < self.progress().reached {
             return None;
         }
         // All servers may reject the agent's connections, and still serve their clients.
@@ -66,7 +117,7 @@ impl Member {
         }
 
         // The standbys of a blocked primary miss no acknowledged commit.
-        let is_detached = self.waiting_since.is_some_and(|since| now >= since + GRACE);
+        let is_detached = self.waiting.has_lasted(now, GRACE);
         if let Some(primary) = primary
             && ((is_detached && !primary.is_blocked) || !primary.continues(position))
         {
@@ -74,7 +125,7 @@ impl Member {
         }
 
         // The former primary reports its position after a switchover, so no quorum of voters is needed.
-        if self.bids(now, Request::Switchover) && reports.contains_key(&record.primary) {
+        if self.candidacy.bids(now, Request::Switchover) && reports.contains_key(&record.primary) {
             return Some(REQUESTED);
         }
 
@@ -88,7 +139,7 @@ impl Member {
         if self.offers_relief(view) {
             return Some(RELIEF);
         }
-        if own.is_impaired || self.stalls.is_lagging || own.unready.is_some() {
+        if own.is_impaired || self.stalls.is_lagging() || own.unready.is_some() {
             return Some(LAST_RESORT);
         }
 

@@ -21,7 +21,7 @@ pub(super) struct Stalls {
     received: u64,
     /// An offset that replay has yet to reach, and when it had been received.
     backlog: Option<(u64, Duration)>,
-    pub(super) is_lagging: bool,
+    is_lagging: bool,
     replay: Stopwatch,
     receiver: Stopwatch,
     log_writes: Stopwatch,
@@ -34,6 +34,11 @@ pub(super) struct Stalls {
 }
 
 impl Stalls {
+    /// Whether replay is more than [`LAG_TIME`] behind.
+    pub(super) fn is_lagging(&self) -> bool {
+        self.is_lagging
+    }
+
     fn track_backlog(&mut self, now: Duration, log: &Log, is_settled: bool) {
         if let Some((goal, since)) = self.backlog {
             let is_late = now >= since + LAG_TIME;
@@ -135,7 +140,7 @@ impl Member {
         if let Some(stall) = &local.symptoms.storage_stall {
             return Some(stall.clone());
         }
-        if self.wanted == Role::Standby && self.stalls.rejection.elapsed > Duration::ZERO {
+        if self.office.wanted() == Role::Standby && self.stalls.rejection.elapsed > Duration::ZERO {
             return Some(format!(
                 "its server cannot be used: if its data is the cause, run {}",
                 self.rebuild_command()
@@ -152,21 +157,21 @@ impl Member {
         if is_running && view.local.symptoms.silence.is_some_and(Silence::is_hung) {
             return Some(Next::Do(Action::Kill));
         }
-        if self.failure.is_some() {
+        if self.office.failure().is_some() {
             return None;
         }
-        let is_leading = self.wanted == Role::Primary && self.term.is_some();
+        let is_leading = self.office.is_leading();
 
         // This usually hits all nodes at once, so there is no successor to resign for.
         let rejection = view.local.symptoms.rejection.as_ref();
         if is_running && rejection.is_some_and(|rejection| rejection.needs_restart) {
-            self.wants_restart = true;
+            self.runs.order_restart();
         }
 
         if let Some(part) = self.stalled_part(self.policy.response_timeout.max(STALL_TIME)) {
-            return Some(match self.wanted {
+            return Some(match self.office.wanted() {
                 Role::Primary if is_leading => Next::Do(Action::Kill),
-                Role::Primary => self.fail(part.to_owned()),
+                Role::Primary => Next::Fail(part.to_owned()),
                 Role::Standby => Next::Do(Action::Stop),
             });
         }
@@ -175,14 +180,15 @@ impl Member {
         }
 
         if is_running && view.local.symptoms.has_hung_restore_command {
-            return Some(match self.wanted {
-                Role::Primary => self.fail("its restore_command does not end".to_owned()),
+            return Some(match self.office.wanted() {
+                Role::Primary => Next::Fail("its restore_command does not end".to_owned()),
                 Role::Standby => Next::Do(Action::Stop),
             });
         }
 
         let is_standby = matches!(view.local.server, Server::Standby { .. });
-        if view.local.symptoms.has_low_limits && is_standby && self.wanted == Role::Standby {
+        if view.local.symptoms.has_low_limits && is_standby && self.office.wanted() == Role::Standby
+        {
             return Some(Next::Do(Action::Stop));
         }
 
@@ -210,9 +216,16 @@ impl Member {
         is_due
     }
 
+    pub(super) fn track_resignation(&mut self, local: &Local) {
+        let reason = self.reason_to_resign(local);
+        if let Some(term) = self.office.term_mut() {
+            term.set_resignation(reason);
+        }
+    }
+
     /// A primary that serves no new client still serves the connected ones, so it only resigns for a better one.
-    pub(super) fn reason_to_resign(&self, local: &Local) -> Option<String> {
-        if self.wanted != Role::Primary || self.term.is_none() || self.is_hands_off {
+    fn reason_to_resign(&self, local: &Local) -> Option<String> {
+        if self.is_hands_off {
             return None;
         }
         // When a fault of all servers is repaired, a standby may notice that first.

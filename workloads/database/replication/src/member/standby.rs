@@ -10,15 +10,11 @@ use common_text::{CommandLine, command};
 
 use super::{Action, Member, Next, Shared, View};
 use crate::election::{self, Obstacle};
-use crate::{
-    Data, Files, Job, Local, Position, Progress, Record, Rejoin, Repair, Report, Reports, Request,
-};
+use crate::{Data, Files, Job, Local, Position, Record, Rejoin, Repair, Report, Reports, Request};
 use crate::{Replay, Role, Server, State};
 
 /// How long a demotion waits for its checkpoint, during which clients are still served.
 const CHECKPOINT_TIME: Duration = Duration::from_secs(20);
-/// How long a demoted member waits for the order to stop, which follows at once unless the cluster is overloaded.
-const REST_TIME: Duration = Duration::from_secs(3);
 /// How long the creation of a database waits for all instances to report that they have no data.
 const CENSUS_TIME: Duration = Duration::from_secs(10);
 /// How long a standby may make no progress before the member looks for the cause.
@@ -34,19 +30,22 @@ const DETOUR_TIME: Duration = Duration::from_secs(60);
 /// Data is copied after this many rewinds or starts that did not succeed because of the data.
 const TRIES_MAX: u32 = 3;
 
+/// The attempts to make this data follow a primary. They are forgotten once it streams, or has been copied.
 #[derive(Clone, Default)]
 pub(super) struct Standby {
     /// An operator requested a rebuild.
-    pub(super) is_condemned: bool,
+    is_condemned: bool,
     /// The repair for which the server was stopped, and the timeline of the primary at that time.
     needs: Option<(Repair, u32)>,
     /// Rewinds since the standby last streamed, including those that the data did not allow.
     rewinds: u32,
     /// How often the server has rejected the data since then.
     refused_starts: u32,
-    pub(super) started_at: Duration,
+    /// When the server was last started.
+    started_at: Duration,
     stall: Option<Stall>,
-    pub(super) has_restarted: bool,
+    /// The server has been restarted to end a stall, which is tried only once.
+    has_restarted: bool,
     /// Until then, the preferred upstream is not used.
     detour_until: Duration,
 }
@@ -63,6 +62,18 @@ struct Stall {
 }
 
 impl Standby {
+    pub(super) fn is_condemned(&self) -> bool {
+        self.is_condemned
+    }
+
+    pub(super) fn has_restarted(&self) -> bool {
+        self.has_restarted
+    }
+
+    pub(super) fn started(&mut self, now: Duration) {
+        self.started_at = now;
+    }
+
     pub(super) fn rebuild(&mut self) {
         self.is_condemned = true;
     }
@@ -154,8 +165,9 @@ impl Member {
         if local.server.role() == Some(Role::Primary) {
             return self.demote(view);
         }
-        if self.term.take().is_some() {
-            self.rests_until = Some(view.now + REST_TIME);
+        if self.office.is_demoting() {
+            self.office.end_term();
+            self.runs.demoted(view.now);
         }
 
         if let Some(next) = self.hand_back(view).or_else(|| self.restore(view)) {
@@ -194,7 +206,7 @@ impl Member {
         if let Some(own) = self.stored(local)
             && record.as_ref().is_none_or(|known| own.supersedes(known))
             && primary.is_none()
-            && !self.progress.is_kept
+            && !self.progress().is_kept
         {
             let serial = own.serial.max(record.as_ref().map_or(0, |known| known.serial)) + 1;
             return Next::Do(Action::Write(Record { serial, is_restored: true, ..own.clone() }));
@@ -216,7 +228,7 @@ impl Member {
 
         // This comes first: a repair would destroy such commits, and storing the record the evidence of them.
         if primary.is_some_and(|primary| self.has_unique_commits(local, record, primary)) {
-            self.progress.is_kept = true;
+            self.evidence.keep();
         }
         if files.is_some()
             && self.has_other_history(local, Some(record))
@@ -250,12 +262,12 @@ impl Member {
             if self.expects_stop(now, record, reports) {
                 return Next::Wait("it has just been demoted".to_owned());
             }
-            if now < self.starts.next {
+            if !self.retries.starts.is_due(now) {
                 return Next::Wait(self.failed_start());
             }
             return Next::Do(Action::Start(Role::Standby));
         }
-        if self.wants_restart {
+        if self.runs.wants_restart() {
             return self.stop_standby(view);
         }
 
@@ -286,13 +298,13 @@ impl Member {
             || reports.values().any(|report| report.is_requested || report.is_promoted);
         // The other site needs the final position of a database that is about to follow it.
         let is_awaited = has_successor || self.policy.follows_outside;
-        !is_awaited && self.rests_until.is_some_and(|until| now < until)
+        !is_awaited && self.runs.may_stay_down(now)
     }
 
     /// Why a standby's server does not start, and the remedy.
     fn failed_start(&self) -> String {
-        let reason = &self.starts.reason;
-        if self.starts.is_port_taken {
+        let reason = self.retries.starts.reason();
+        if self.retries.starts.is_port_taken() {
             return format!(
                 "the server does not start, because another program has its port ({reason}); stop that program, \
                  and keep it from starting at boot"
@@ -305,8 +317,10 @@ impl Member {
     /// Runs the server without an upstream, so that an operator can read the commits that only it has.
     fn keep(&self, View { now, local, .. }: View<'_>, record: &Record) -> Next {
         match local.server {
-            Server::Down if now >= self.starts.next => Next::Do(Action::Start(Role::Standby)),
-            Server::Standby { .. } if self.wants_restart => Next::Do(Action::Stop),
+            Server::Down if self.retries.starts.is_due(now) => {
+                Next::Do(Action::Start(Role::Standby))
+            }
+            Server::Standby { .. } if self.runs.wants_restart() => Next::Do(Action::Stop),
             Server::Standby { .. } | Server::Starting(_) if local.upstream.is_some() => {
                 Next::Do(Action::Follow(None))
             }
@@ -331,19 +345,23 @@ impl Member {
             return Next::Do(Action::Kill);
         }
 
-        if is_serving && let Some(term) = &mut self.term {
-            if local.job.is_some() {
-                let since = *term.leaving_since.get_or_insert(now);
-                if now < since + CHECKPOINT_TIME {
-                    return Next::Wait("the demotion waits for a checkpoint".to_owned());
-                }
-            } else if term.leaving_since.is_none() {
-                term.leaving_since = Some(now);
+        if !is_serving || !self.office.is_demoting() {
+            return self.stop_if_primary(local);
+        }
+
+        // A primary's only long job is a checkpoint, so one that is already running will do.
+        if self.office.checkpoint_since().is_none() {
+            self.office.begin_checkpoint(now);
+            if local.job.is_none() {
                 return Next::Do(Action::Begin(Job::Checkpoint));
             }
-            return self.stop_serving(view);
         }
-        self.stop_if_primary(local)
+        let may_wait =
+            self.office.checkpoint_since().is_some_and(|since| now < since + CHECKPOINT_TIME);
+        if local.job.is_some() && may_wait {
+            return Next::Wait("the demotion waits for a checkpoint".to_owned());
+        }
+        self.stop_serving(view)
     }
 
     /// Writes the first record, for new or adopted data.
@@ -353,7 +371,8 @@ impl Member {
         }
 
         let is_initial = self.policy.initial_primary.as_ref() == Some(&self.name);
-        let is_forced = self.bids(now, Request::AcceptDataLoss) && local.files().is_some();
+        let is_forced =
+            self.candidacy.bids(now, Request::AcceptDataLoss) && local.files().is_some();
         if !is_initial && !is_forced {
             if let Some(node) = &self.policy.initial_primary {
                 return Next::Wait(format!("it waits for {node} to create the database"));
@@ -388,8 +407,8 @@ impl Member {
         match local.server {
             Server::Standby { .. } if local.upstream.is_some() => Next::Do(Action::Follow(None)),
             Server::Standby { .. } if !local.symptoms.has_receiver => {
-                let has_followed_outside = self.progress.has_followed_outside;
-                self.progress = Progress { has_followed_outside, ..Progress::default() };
+                let has_followed_outside = self.progress().has_followed_outside;
+                self.evidence.forget_positions();
 
                 // A timeline that another member has received from outside is not one that was begun by hand.
                 let mut timeline = files.newest_timeline;
@@ -408,9 +427,11 @@ impl Member {
                     ..Record::default()
                 }))
             }
-            Server::Down if now >= self.starts.next => Next::Do(Action::Start(Role::Standby)),
-            _ if self.starts.failures > 0 => {
-                Next::Wait(format!("the server does not start: {}", self.starts.reason))
+            Server::Down if self.retries.starts.is_due(now) => {
+                Next::Do(Action::Start(Role::Standby))
+            }
+            _ if self.retries.starts.failures() > 0 => {
+                Next::Wait(format!("the server does not start: {}", self.retries.starts.reason()))
             }
             _ => Next::Wait("the server is starting".to_owned()),
         }
@@ -429,8 +450,11 @@ impl Member {
             return Next::Stuck(text.to_owned());
         }
 
-        if now < self.jobs.next {
-            return Next::Wait(format!("the database cannot be created: {}", self.jobs.reason));
+        if !self.retries.jobs.is_due(now) {
+            return Next::Wait(format!(
+                "the database cannot be created: {}",
+                self.retries.jobs.reason()
+            ));
         }
         Next::Do(Action::Begin(Job::Initialize))
     }
@@ -460,7 +484,7 @@ impl Member {
         // If a copy was just made, another one would be rejected too.
         let is_rejected =
             self.standby.refused_starts >= TRIES_MAX && files.unfinished != Some(Repair::Copy);
-        if is_ambiguous || is_rejected || self.progress.is_inconsistent() {
+        if is_ambiguous || is_rejected || self.progress().is_inconsistent() {
             return Some(Repair::Copy);
         }
 
@@ -510,7 +534,7 @@ impl Member {
         let is_down = local.server == Server::Down;
         if repair == Repair::Rewind {
             // A rewind needs a clean shutdown, so crashed data has to be recovered first.
-            if is_down && self.standby.needs.is_none() && self.starts.failures == 0 {
+            if is_down && self.standby.needs.is_none() && self.retries.starts.failures() == 0 {
                 return Next::Do(Action::Start(Role::Standby));
             }
             let is_recovering = matches!(
@@ -532,10 +556,10 @@ impl Member {
             self.standby.needs = Some((repair, record.timeline));
             return self.stop_standby(view);
         }
-        if now < self.jobs.next {
+        if !self.retries.jobs.is_due(now) {
             return Next::Wait(format!(
                 "its data cannot be repaired: {}; this is retried, and {} makes a new copy",
-                self.jobs.reason,
+                self.retries.jobs.reason(),
                 self.rebuild_command()
             ));
         }
@@ -559,7 +583,7 @@ impl Member {
 
     /// Keeps data that needs a repair readable, unless its server has rejected it.
     pub(super) fn spare(&self, View { now, local, .. }: View<'_>, reason: &str) -> Next {
-        let may_start = now >= self.starts.next && self.standby.may_retry_start();
+        let may_start = self.retries.starts.is_due(now) && self.standby.may_retry_start();
         if local.server == Server::Down && may_start && self.policy.rejoin != Rejoin::Manual {
             return Next::Do(Action::Start(Role::Standby));
         }
@@ -688,11 +712,11 @@ impl Member {
 
         // A server whose log is damaged before its point of consistency never opens by itself.
         let own_log_time =
-            if self.progress.led.is_some() { OWN_LOG_TIME_AFTER_LEADING } else { OWN_LOG_TIME };
+            if self.progress().led.is_some() { OWN_LOG_TIME_AFTER_LEADING } else { OWN_LOG_TIME };
         let is_overdue = matches!(local.server, Server::Starting(_))
             && now >= self.standby.started_at + own_log_time;
         let needs_log =
-            is_overdue && source.report.continues(files.reached.max(self.progress.reached));
+            is_overdue && source.report.continues(files.reached.max(self.progress().reached));
 
         // A server that has not replayed its own log yet may turn out to have diverged.
         let is_ready = matches!(local.server, Server::Standby { is_settled: true, .. })
