@@ -4,6 +4,8 @@
 //! Each step of the loop reads the state that the members share through the cluster, observes the local server, steps
 //! the member, executes the member's action, and publishes the member's report.
 //!
+//! The [`Supervisor`] consists of parts, each of which keeps its fields private and states its invariants in its module.
+//!
 //! While nothing happens, most steps are saved: see [`doze`].
 //!
 //! Only the loop changes the member. Other threads run slow jobs and receive the agent's orders, and send an [`Event`]
@@ -13,28 +15,35 @@ mod configure;
 mod doze;
 mod duties;
 mod effects;
+mod kept_data;
+mod notes;
+mod observation;
 mod report;
+mod running;
+mod schedule;
 mod setup;
 mod stalls;
 mod upkeep;
+mod workshop;
 
-use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, bail};
 use common_fs::shortage;
-use database_replication::login::Refusal;
 use database_replication::monitor::{Faults, Monitor, Publication};
-use database_replication::restore_command::Deadline;
 use database_replication::shutdown::Shutdown;
-use database_replication::{Data, Decision, Job, Local, Member, Position, Report};
-use database_replication::{Request, Role, Server, Shared, State};
+use database_replication::{Decision, Job, Member, Position, Report, Request, Role, Shared, State};
 
-use self::configure::Starts;
-use self::doze::Calm;
+use self::configure::{Acceptance, Reloads};
+use self::doze::Tempo;
+use self::kept_data::KeptData;
+use self::notes::Notes;
+use self::running::Running;
+use self::schedule::Schedule;
+use self::stalls::StreamWatch;
+use self::workshop::Workshop;
 use super::archive::Archive;
 use super::census::Census;
 use super::cluster::{self, Cluster};
@@ -42,50 +51,31 @@ use super::config::Config;
 use super::control::{self, Order, Status};
 use super::corrections::Corrections;
 use super::directory::{Control, Directory, system};
-use super::histories::Comparison;
 use super::inspection::Inspection;
 use super::installation::Installation;
-use super::jobs::Signals;
 use super::journal::Journal;
 use super::logins::Logins;
 use super::losses::Losses;
 use super::maintenance::Checked;
-use super::observe::{Known, Observer, QUERY_TIME};
-use super::outside::Evidence;
+use super::observe::Observer;
 use super::password::PasswordFile;
 use super::peers::Peers;
 use super::poolers::Poolers;
 use super::progress::{ProgressFiles, ProgressWriter};
 use super::self_test::SelfTest;
-use super::server::{Others, Postmaster};
-use super::server_log::Refusals;
-use super::sessions::Sessions;
+use super::server::Others;
 use super::settings::{self, Replication};
 use super::slots::Slots;
-use super::sql::Connection;
 use super::watchdog::Watchdog;
-use super::{METADATA, diagnosis, jobs, processes, room};
+use super::{METADATA, diagnosis, jobs, processes};
 use resource_agents_agents::ocf::Context;
 
-/// The pause between steps while the member is not steady and something has changed within [`BUSY_TIME`].
-const SHORT_PAUSE: Duration = Duration::from_millis(10);
-/// The pause if the member is steady or nothing has changed, but not both; also after an error, and during a stop.
-const MEDIUM_PAUSE: Duration = Duration::from_millis(100);
-/// The pause once the member is steady and nothing has changed for [`BUSY_TIME`].
-const LONG_PAUSE: Duration = Duration::from_millis(500);
 /// The pause after a step that has executed an action.
 const PAUSE_AFTER_ACTION: Duration = Duration::from_millis(1);
+/// The pause after an error, and during a stop. No step can be expected to succeed sooner.
+const PAUSE_WITHOUT_STEP: Duration = Duration::from_millis(100);
 /// The capacity of the event queue, and the number of queued events that are handled before a step.
 const EVENTS_MAX: usize = 64;
-/// The longest pause of a primary, which bounds the age of what it remembers as acknowledged.
-const PRIMARY_PAUSE: Duration = Duration::from_millis(200);
-/// How long after a change the pauses stay shorter.
-const BUSY_TIME: Duration = Duration::from_secs(2);
-/// The interval of the periodic work in [`upkeep`].
-const UPKEEP_EVERY: Duration = Duration::from_secs(1);
-/// Settings are checked this often, and in each maintenance run for some time after a reload.
-const CHECK_EVERY: Duration = Duration::from_secs(10);
-const PROMOTED_BY_HAND: &str = "it was promoted by hand, and is being converted back to a standby";
 
 /// A message from another thread to the loop.
 enum Event {
@@ -124,86 +114,64 @@ struct Supervisor {
     /// The name of this node.
     node: String,
     journal: Journal,
+
+    // The loop.
     events: SyncSender<Event>,
     monitor: SharedMonitor,
+    tempo: Tempo,
+    schedule: Schedule,
+    notes: Notes,
+    is_stopping: bool,
 
-    /// The state machine that makes all decisions.
+    // The state machine that makes all decisions, and where its results go.
     member: Member,
     progress: ProgressWriter,
     cluster: Cluster,
+    /// The report of the previous step.
+    last_report: Report,
+
+    // The data.
     directory: Directory,
-    watchdog: Watchdog,
-    archive: Archive,
-    peers: Peers,
-    passwords: PasswordFile,
-    poolers: Poolers,
-    slots: Slots,
-    losses: Losses,
-    corrections: Corrections,
-    inspection: Inspection,
-    census: Census,
-    logins: Logins,
-
-    /// The server's main process, from its start until its exit has been handled.
-    postmaster: Option<Postmaster>,
-    /// The supervisor's own session with the server.
-    sql: Option<Connection>,
-    observer: Observer,
-    /// The WAL receiver whose exit a thread waits for.
-    awaited_receiver: Option<i32>,
-    refusals: Refusals,
-    restore_deadline: Deadline,
-    self_test: SelfTest,
-    outside: Evidence,
-    comparison: Comparison,
-    /// The data comes from `copy_command`, and has not streamed yet.
-    has_unproven_copy: bool,
-    replication: Replication,
-    /// The synchronous quorum has changed. Waiting commits may satisfy the new one, but PostgreSQL releases them only
-    /// when a standby replies.
-    needs_replies: bool,
-    /// The node from which the server is configured to stream.
-    upstream: Option<String>,
-
-    /// The job that runs in another thread.
-    job: Option<(Job, Arc<Signals>)>,
-    /// The shell command of the latest order to restore.
-    restore_command: String,
-    /// The directories that restores and rebuilds have moved aside.
-    kept_data: Vec<PathBuf>,
-    /// The thread that deletes data which was moved aside.
-    deletion: Option<JoinHandle<anyhow::Result<()>>>,
+    workshop: Workshop,
+    kept_data: KeptData,
     /// The end of the WAL when the server last responded.
     wal_end: Option<Position>,
 
-    checked: Checked,
-    settings_refusal: Option<Refusal>,
-    starts: Starts,
-    /// The number of requests to reload, and why the latest has failed.
-    reloads: u32,
-    reload_error: Option<String>,
-    /// Why a scratch server does not start with the present files, since a request to reload has shown that.
-    unusable_files: Option<String>,
+    // The server, and what is known about it.
+    server: Running,
+    latest_run: LatestRun,
+    watchdog: Watchdog,
+    stream: StreamWatch,
+    self_test: SelfTest,
+    peers: Peers,
+
+    // Its configuration.
+    acceptance: Acceptance,
+    reloads: Reloads,
+    replication: Replication,
+    logins: Logins,
+    passwords: PasswordFile,
     /// The password hash that this supervisor gave the replication role, unless that has to be done again.
     role_hash: Option<String>,
-    /// When the periodic work last ran.
-    upkeep_at: Option<Instant>,
-    /// When the server's settings were last checked.
-    checked_at: Option<Instant>,
-    /// When the server's settings were last written and reloaded.
-    reloaded_at: Instant,
+    /// The synchronous quorum has changed. Waiting commits may satisfy the new one, but PostgreSQL releases them only
+    /// when a standby replies.
+    needs_replies: bool,
 
-    /// The last failure of the driver itself, until a step succeeds.
-    error: Option<(String, Instant)>,
-    /// A manual change that was reverted.
-    notice: Option<(String, Instant)>,
-    /// The report of the previous step.
-    last_report: Report,
-    /// The time of the latest event, or change of the record or the report. It determines the pause between steps.
-    changed_at: Instant,
-    calm: Option<Calm>,
-    sessions: Sessions,
-    is_stopping: bool,
+    // The duties beside the member.
+    archive: Archive,
+    slots: Slots,
+    losses: Losses,
+    poolers: Poolers,
+    corrections: Corrections,
+}
+
+/// What has been found out about one run of the server. It outlasts that run, and is replaced as a whole at the next start.
+#[derive(Default)]
+struct LatestRun {
+    observer: Observer,
+    checked: Checked,
+    inspection: Inspection,
+    census: Census,
 }
 
 fn context_of(environment: std::collections::BTreeMap<String, String>) -> Context {
@@ -238,56 +206,36 @@ pub(super) fn run() -> anyhow::Result<()> {
         cluster: Cluster::open(&config.place.id, move || _ = wake.try_send(Event::Wake))?,
         directory: Directory::open(&config.place)?,
         watchdog: Watchdog::start(&config, journal.clone())?,
-        archive: Archive::default(),
-        peers: Peers::default(),
         passwords: PasswordFile::open(&config),
-        poolers: Poolers::default(),
         slots: Slots::open(&config),
         losses: Losses::open(&config),
-        corrections: Corrections::default(),
-        inspection: Inspection::default(),
-        census: Census::default(),
-        logins: Logins::default(),
-        monitor: SharedMonitor { monitor: Arc::default(), began: Instant::now() },
         config,
         node,
         journal,
         events,
-        postmaster: None,
-        sql: None,
-        observer: Observer::default(),
-        awaited_receiver: None,
-        refusals: Refusals::default(),
-        restore_deadline: Deadline::default(),
-        self_test: SelfTest::default(),
-        outside: Evidence::default(),
-        comparison: Comparison::default(),
-        has_unproven_copy: false,
-        replication: Replication::default(),
-        needs_replies: false,
-        upstream: None,
-        job: None,
-        restore_command: String::new(),
-        kept_data: Vec::new(),
-        deletion: None,
-        wal_end: None,
-        checked: Checked::default(),
-        settings_refusal: None,
-        starts: Starts::default(),
-        reloads: 0,
-        reload_error: None,
-        unusable_files: None,
-        role_hash: None,
-        upkeep_at: None,
-        checked_at: None,
-        reloaded_at: Instant::now(),
-        error: None,
-        notice: None,
-        last_report: Report::default(),
-        changed_at: Instant::now(),
-        calm: None,
-        sessions: Sessions::default(),
+        monitor: SharedMonitor { monitor: Arc::default(), began: Instant::now() },
+        tempo: Tempo::new(),
+        schedule: Schedule::new(),
+        notes: Notes::default(),
         is_stopping: false,
+        last_report: Report::default(),
+        workshop: Workshop::default(),
+        kept_data: KeptData::default(),
+        wal_end: None,
+        server: Running::default(),
+        latest_run: LatestRun::default(),
+        stream: StreamWatch::default(),
+        self_test: SelfTest::default(),
+        peers: Peers::default(),
+        acceptance: Acceptance::default(),
+        reloads: Reloads::default(),
+        replication: Replication::default(),
+        logins: Logins::default(),
+        role_hash: None,
+        needs_replies: false,
+        archive: Archive::default(),
+        poolers: Poolers::default(),
+        corrections: Corrections::default(),
     };
 
     // This thread answers the agent's actions, so that they do not wait for a step.
@@ -351,7 +299,7 @@ impl Supervisor {
         let mut pause = Duration::ZERO;
         loop {
             // A stop is complete once the server has exited and the archiving task has ended.
-            if self.is_stopping && self.postmaster.is_none() && self.archive.wind_down() {
+            if self.is_stopping && self.server.postmaster().is_none() && self.archive.wind_down() {
                 break;
             }
 
@@ -365,8 +313,8 @@ impl Supervisor {
             self.monitor.lock().step_begins(self.now());
             self.watch_shutdown();
             if self.is_stopping {
-                pause = MEDIUM_PAUSE;
-                if self.postmaster.as_ref().is_some_and(|server| !server.is_stopping()) {
+                pause = PAUSE_WITHOUT_STEP;
+                if self.server.is_up() {
                     self.stop_server();
                 }
                 continue;
@@ -376,8 +324,8 @@ impl Supervisor {
                 Ok(pause) => pause,
                 Err(error) => {
                     self.note_error(&error);
-                    self.calm = None;
-                    MEDIUM_PAUSE
+                    self.tempo.wake();
+                    PAUSE_WITHOUT_STEP
                 }
             };
         }
@@ -396,18 +344,20 @@ impl Supervisor {
 
     /// Requests a fast shutdown of the server.
     fn stop_server(&mut self) {
-        let Some(postmaster) = &mut self.postmaster else { return };
+        let Some(postmaster) = self.server.postmaster_mut() else { return };
         let policy = &self.config.policy;
 
-        let senders = self.observer.senders.iter();
+        let senders = self.latest_run.observer.senders.iter();
         let eligible = senders.filter(|(node, _)| policy.members.may_lead(node));
         let successors = eligible.map(|(_, pid)| *pid).collect();
-        postmaster
-            .stop(Shutdown::with_successors(successors).awaiting(self.observer.consumers.clone()));
+        postmaster.stop(
+            Shutdown::with_successors(successors)
+                .awaiting(self.latest_run.observer.consumers.clone()),
+        );
     }
 
     fn watch_shutdown(&mut self) {
-        let Some(postmaster) = &mut self.postmaster else { return };
+        let Some(postmaster) = self.server.postmaster_mut() else { return };
         let others = Others {
             own: &self.node,
             policy: &self.config.policy,
@@ -437,8 +387,8 @@ impl Supervisor {
     /// Waits for an event, or until the next step is due.
     fn await_event(&mut self, inbox: &Receiver<Event>, pause: Duration) -> Option<Event> {
         // The exit of the WAL receiver ends the wait, because a crashed primary waits for this standby's answer.
-        if let Some(pid) = self.observer.receiver_pid
-            && self.awaited_receiver.replace(pid) != Some(pid)
+        if let Some(pid) = self.latest_run.observer.receiver_pid
+            && self.server.await_receiver(pid)
         {
             let events = self.events.clone();
             shortage::thread(move || {
@@ -448,24 +398,20 @@ impl Supervisor {
             });
         }
 
-        if self.dozes_since().is_some() {
+        if self.tempo.dozes_since().is_some() {
             return self.doze(inbox, pause);
         }
         inbox.recv_timeout(pause).ok()
     }
 
-    /// Keeps an error for the member's report, and writes it to the journal unless it repeats the previous one.
+    /// Keeps an error for the member's report.
     fn note_error(&mut self, error: &anyhow::Error) {
-        let text = format!("{error:#}");
-        if self.error.as_ref().is_none_or(|(known, _)| *known != text) {
-            self.journal.note(&text);
-        }
-        self.error = Some((text, Instant::now()));
+        self.notes.add_error(&self.journal, error);
     }
 
     fn handle(&mut self, event: Event) {
         let now = self.now();
-        self.calm = None;
+        self.tempo.wake();
         match event {
             Event::Wake | Event::Order(Order::Status) => return,
             Event::Order(Order::Promote) => self.assign_role(now, Role::Primary),
@@ -478,19 +424,19 @@ impl Supervisor {
             }
             Event::Order(Order::Stop) => self.is_stopping = true,
             Event::Order(Order::Account(asked_ms)) => {
-                self.census.ask(asked_ms);
+                self.latest_run.census.ask(asked_ms);
                 // The upkeep lists the slots.
-                self.upkeep_at = None;
+                self.schedule.hasten_upkeep();
             }
             Event::RecordWritten(result) => self.record_written(now, result),
             Event::JobEnded(result) => {
-                let Some((job, _)) = self.job.take() else { return };
+                let Some(job) = self.workshop.end() else { return };
                 self.job_ended(now, &job, result);
             }
             Event::ServerEnded(reason) => self.server_ended(reason),
             Event::PoolersPaused => self.member.poolers_paused(now),
         }
-        self.changed_at = Instant::now();
+        self.tempo.note_change();
     }
 
     fn assign_role(&mut self, now: Duration, role: Role) {
@@ -549,7 +495,7 @@ impl Supervisor {
         if request == Request::Restore
             && let Some(order) = self.cluster.take_restore_order()?
         {
-            self.restore_command = order.command;
+            self.workshop.order_restore(order.command);
             self.member.order_restore(order.id);
         }
         if request == Request::Reload {
@@ -560,9 +506,8 @@ impl Supervisor {
     }
 
     fn server_ended(&mut self, reason: String) {
-        let was_asked = self.postmaster.take().is_some_and(|server| server.is_stopping());
-        self.sql = None;
-        self.upstream = None;
+        let was_asked = self.server.is_stopping();
+        self.server.ended();
         self.watchdog.watch(None);
         self.self_test = SelfTest::default();
         self.directory.reopen().unwrap_or_else(|error| self.note_error(&error));
@@ -636,7 +581,7 @@ impl Supervisor {
         }
         let publication = if is_published {
             Publication::Done
-        } else if let Some((reason, _)) = &self.error {
+        } else if let Some(reason) = self.notes.last_error() {
             Publication::Failed(reason.clone())
         } else {
             Publication::Pending
@@ -647,19 +592,19 @@ impl Supervisor {
         if local.is_replaced && matches!(report.state, State::Primary | State::Streaming) {
             self.directory.accept_files()?;
         }
-        Ok(if has_acted { PAUSE_AFTER_ACTION } else { self.idle_pause(report.state, is_steady) })
+        Ok(if has_acted { PAUSE_AFTER_ACTION } else { self.tempo.pause(report.state, is_steady) })
     }
 
     /// Reads the state that the members share, and passes the cluster's settings and requests to the member. Returns
     /// `None` if the cluster cannot be read.
     fn read_cluster(&mut self) -> Option<Shared> {
         let previous_record = self.cluster.record.clone();
-        let shared = self.cluster.read(self.dozes_since().is_some());
+        let shared = self.cluster.read(self.tempo.dozes_since().is_some());
         if let Err(error) = &shared {
             self.note_error(error);
         }
         if self.cluster.record != previous_record {
-            self.changed_at = Instant::now();
+            self.tempo.note_change();
         }
         let shared = shared.ok()?;
 
@@ -678,129 +623,13 @@ impl Supervisor {
             let problem =
                 report.problem.as_ref().map(|text| format!(": {text}")).unwrap_or_default();
             self.journal.note(&format!("{}{problem}", report.state.name()));
-            self.changed_at = Instant::now();
+            self.tempo.note_change();
         }
         self.last_report = report.clone();
     }
 
-    /// The pause after a step without an action.
-    fn idle_pause(&self, state: State, is_steady: bool) -> Duration {
-        let is_quiet = self.changed_at.elapsed() >= BUSY_TIME;
-        let pause = match (is_steady, is_quiet) {
-            (true, true) => LONG_PAUSE,
-            (true, false) | (false, true) => MEDIUM_PAUSE,
-            (false, false) => SHORT_PAUSE,
-        };
-        if state == State::Primary { pause.min(PRIMARY_PAUSE) } else { pause }
-    }
-
-    /// Collects the member's input about this node: its data directory, its server and its job.
-    fn observe(&mut self) -> Local {
-        let job = self.job.as_ref().map(|(job, _)| job.clone());
-        let data = match &job {
-            Some(job) if job.replaces_data() => Data::Unusable,
-            // Data that cannot be read must not be replaced.
-            _ => self.directory.observe(&self.installation).unwrap_or_else(|error| {
-                self.note_error(&error);
-                Data::Foreign
-            }),
-        };
-
-        let is_replaced = job.is_none() && self.directory.marker.is_replaced();
-        // Tainted data has WAL from a promotion that no member performed. Tell the operator here: the member may stop
-        // the server for that reason before `ask_server` has ever seen it as a primary.
-        if matches!(&data, Data::Present(files) if files.is_tainted) && !is_replaced {
-            self.notice(PROMOTED_BY_HAND);
-        }
-
-        let server = match &self.postmaster {
-            None => Server::Down,
-            Some(postmaster) if postmaster.is_stopping() => Server::Stopping(postmaster.role),
-            Some(Postmaster { role, .. }) => {
-                let starting = Server::Starting(*role);
-                self.ask_server().unwrap_or(starting)
-            }
-        };
-
-        self.wal_end = server.log().map(|log| log.position).or(self.wal_end);
-        let upstream = self.upstream.clone();
-        let stored = self.directory.stored();
-        self.watch_stream(&server);
-        let symptoms = self.symptoms(&data, &server);
-        Local {
-            symptoms,
-            data,
-            is_replaced,
-            server,
-            upstream,
-            job,
-            stored,
-            noted_serial: self.directory.marker.noted_serial,
-            staged: self.directory.staged.clone(),
-            has_room: room::has_room_for_primary(&self.config.place),
-        }
-    }
-
-    /// Queries the running server for its state. Returns `None` if it does not respond yet.
-    fn ask_server(&mut self) -> Option<Server> {
-        // Keep the connection open, in case clients use up all connection slots.
-        let open_session = self.sql.take().filter(|sql| !sql.is_closed());
-        let sql = match open_session {
-            Some(sql) => sql,
-            None if self.is_ready() => Connection::open(&self.config, QUERY_TIME).ok()?,
-            None => return None,
-        };
-
-        let known = Known {
-            installation: &self.installation,
-            data: &self.config.place.data,
-            segment_bytes: self.directory.segment_bytes(),
-            quorum: &self.replication.quorum,
-            has_upstream: self.upstream.is_some(),
-            nodes: &self.cluster.nodes,
-        };
-        let observed = self.observer.observe(&sql, &known);
-        self.sql = Some(sql);
-
-        // A signal may have stopped the backend of this session. The member needs the session to notice any other
-        // stall.
-        if let Err(error) = &observed
-            && matches!(error.downcast_ref(), Some(super::sql::Error::TimedOut))
-        {
-            self.observer.resume_session();
-        }
-
-        let server = observed.ok()?;
-        let role = server.role()?;
-        if let Some(postmaster) = &mut self.postmaster {
-            postmaster.role = role;
-        }
-        self.starts.succeeded();
-        if role == Role::Primary && !self.replication.is_primary {
-            self.notice(PROMOTED_BY_HAND);
-        }
-
-        // A server that answers queries has reached a consistent state after its copy or rewind.
-        let updated = self.directory.update(|marker| {
-            marker.is_copied = false;
-            marker.is_rewound = false;
-        });
-        updated.unwrap_or_else(|error| self.note_error(&error));
-        Some(server)
-    }
-
-    /// Whether the server accepts connections. This is checked first, because each refused connection would cost a
-    /// process and a line in the server's log.
-    fn is_ready(&self) -> bool {
-        processes::is_ready(&self.config.place.data)
-    }
-
-    /// Shows a notice in the member's report. A notice that keeps being repeated is written to the journal only once.
+    /// Shows a notice in the member's report.
     fn notice(&mut self, text: &str) {
-        if self.notice.as_ref().is_none_or(|(last, at)| last != text || at.elapsed() >= CHECK_EVERY)
-        {
-            self.journal.note(text);
-        }
-        self.notice = Some((text.to_owned(), Instant::now()));
+        self.notes.add_notice(&self.journal, text);
     }
 }

@@ -29,7 +29,7 @@ impl Supervisor {
     pub(super) fn track_losses(&mut self, shared: &Shared, state: State) -> anyhow::Result<()> {
         if state == State::Primary
             && let Some(record) = &shared.record
-            && let Some(sql) = &self.sql
+            && let Some(sql) = self.server.session()
         {
             self.losses.judge(record, sql, &self.config, self.installation.version)?;
         }
@@ -69,8 +69,8 @@ impl Supervisor {
             node: &self.node,
             place: &self.config.place,
             installation: &self.installation,
-            sql: self.sql.as_ref(),
-            postmaster: self.postmaster.as_ref().map(|postmaster| postmaster.pid),
+            sql: self.server.session(),
+            postmaster: self.server.postmaster().map(|postmaster| postmaster.pid),
             segment_bytes: self.directory.segment_bytes(),
             local,
             shared,

@@ -1,22 +1,14 @@
 //! Executes the member's actions.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Instant;
-
 use anyhow::Context;
 use common_fs::shortage;
 use database_replication::{Action, Job, OUTSIDE, Position, Quorum, Repair, Report, Role};
 use database_replication::{Record, Server, Shared};
 
-use super::{Event, Supervisor, setup};
-use crate::census::Census;
+use super::{Event, LatestRun, Supervisor, setup};
 use crate::directory::Marker;
-use crate::histories::Comparison;
-use crate::inspection::Inspection;
 use crate::jobs::Work;
-use crate::maintenance::Checked;
-use crate::observe::{Observer, QUERY_TIME};
+use crate::observe::QUERY_TIME;
 use crate::server::Postmaster;
 use crate::staging::Staging;
 use crate::{cluster, former, settings};
@@ -27,7 +19,7 @@ impl Supervisor {
         action: Action,
         shared: Option<&Shared>,
     ) -> anyhow::Result<()> {
-        self.changed_at = Instant::now();
+        self.tempo.note_change();
         let report = |node: &str| {
             shared.and_then(|shared| shared.reports.get(node)).cloned().unwrap_or_default()
         };
@@ -54,7 +46,7 @@ impl Supervisor {
             }
             Action::Forget => {
                 self.journal.note("the database follows an outside primary from now on");
-                self.comparison = Comparison::default();
+                self.stream.compare_anew();
                 self.directory.update(|marker| {
                     let record: Option<Record> =
                         marker.record.take().and_then(|text| text.parse().ok());
@@ -74,7 +66,7 @@ impl Supervisor {
             }
             Action::Kill => {
                 self.journal.note("killing the server, which makes no progress");
-                self.postmaster.iter().for_each(Postmaster::kill);
+                self.kill_server();
                 self.stop_server();
             }
             Action::ReleaseReplay => self.release_replay()?,
@@ -97,13 +89,12 @@ impl Supervisor {
                     }
                 };
                 self.write_settings(false)?;
-                self.upstream = node;
+                self.server.set_upstream(node);
             }
             Action::Promote(timeline) => {
                 self.journal.note(&format!("promoting the server onto timeline {timeline}"));
                 // The member fails the promotion when the server exits.
-                self.promote(timeline)
-                    .inspect_err(|_| self.postmaster.iter().for_each(Postmaster::kill))?;
+                self.promote(timeline).inspect_err(|_| self.kill_server())?;
             }
             Action::Enforce(quorum) => {
                 if quorum != self.replication.quorum {
@@ -125,17 +116,13 @@ impl Supervisor {
                 };
                 self.begin(job, source);
             }
-            Action::CancelJob => {
-                if let Some((_, signals)) = &self.job {
-                    signals.is_cancelled.store(true, Ordering::Relaxed);
-                }
-            }
+            Action::CancelJob => self.workshop.cancel(),
             Action::FinishRestore => {
                 self.journal.note("the restore has taken effect");
                 Staging::remove(&self.config.place)?;
                 self.directory.staged = None;
             }
-            Action::Discard => self.discard(),
+            Action::Discard => self.kept_data.discard(&self.config.place.data, &self.journal),
             Action::PausePoolers => {
                 let events = self.events.clone();
                 // If the queue is full, the member's own deadline ends its wait.
@@ -149,7 +136,7 @@ impl Supervisor {
     /// Completes [`Action::Enforce`]. PostgreSQL releases the commits that wait only when a standby replies, and
     /// without new WAL the next reply takes seconds. An empty transaction writes some.
     pub(super) fn prompt_replies(&mut self, server: &Server) -> anyhow::Result<()> {
-        let (Server::Primary { enforced, .. }, Some(sql)) = (server, &self.sql) else {
+        let (Server::Primary { enforced, .. }, Some(sql)) = (server, self.server.session()) else {
             return Ok(());
         };
         if self.needs_replies && *enforced == self.replication.quorum {
@@ -161,14 +148,20 @@ impl Supervisor {
 
     /// What a repair needs to know of the outside primary: its answer, or the history file that the server has fetched.
     fn outside_history(&self) -> Report {
-        if let Some(source) = self.comparison.diverged_source() {
+        if let Some(source) = self.stream.comparison().diverged_source() {
             return source;
         }
-        let Some((timeline, history)) = self.observer.fork.clone() else {
+        let Some((timeline, history)) = self.latest_run.observer.fork.clone() else {
             return Report::default();
         };
         let position = history.fork().map(|fork| Position { timeline, ..fork });
         Report { position, history, ..Report::default() }
+    }
+
+    fn kill_server(&self) {
+        if let Some(postmaster) = self.server.postmaster() {
+            postmaster.kill();
+        }
     }
 
     fn start_server(&mut self, role: Role) -> anyhow::Result<()> {
@@ -181,7 +174,7 @@ impl Supervisor {
         former::save(&self.config)?;
         settings::clean_auto_file(&self.config.place.data)?;
         settings::inherit_restore_command(&self.config)?;
-        self.comparison = Comparison::default();
+        self.stream.compare_anew();
         crate::mounts::remember(&self.config.place).unwrap_or_else(|error| self.note_error(&error));
         setup::integrate(&self.config, self.installation.version, &self.journal);
         if crate::socket::place(&self.config)? {
@@ -202,11 +195,9 @@ impl Supervisor {
             ended,
         )?;
         self.watchdog.watch(Some(postmaster.pid));
-        (self.postmaster, self.observer, self.checked) =
-            (Some(postmaster), Observer::default(), Checked::default());
-        (self.upkeep_at, self.checked_at) = (None, None);
-        self.inspection = Inspection::default();
-        self.census = Census::default();
+        self.server.started(postmaster);
+        self.latest_run = LatestRun::default();
+        self.schedule.server_started();
         self.slots.forget_errors();
         Ok(())
     }
@@ -217,7 +208,7 @@ impl Supervisor {
         wal.complete_first_segment()?;
         wal.skip_to(self.wal_end.unwrap_or_default().timeline, timeline)?;
         self.replication.is_primary = true;
-        let sql = self.sql.as_ref().context("the server is not responding")?;
+        let sql = self.server.session().context("the server is not responding")?;
         sql.query("select pg_promote(false)", QUERY_TIME).context("cannot promote the server")?;
         Ok(())
     }
@@ -226,11 +217,12 @@ impl Supervisor {
         let mut config = self.config.clone();
         if matches!(job, Job::Repair(Repair::Copy, _)) {
             let is_complete = Marker::read(&config.place).is_ok_and(|marker| !marker.is_unusable);
-            if self.has_unproven_copy && is_complete {
+            if config.copy_command.is_none() {
+                self.workshop.trust_data();
+            } else if !self.workshop.try_copy_command(is_complete) {
                 self.journal.note("the result of copy_command could not stream, so pg_basebackup is used this time");
                 config.copy_command = None;
             }
-            self.has_unproven_copy = config.copy_command.is_some();
         }
 
         let work = Work {
@@ -239,14 +231,14 @@ impl Supervisor {
             journal: self.journal.clone(),
             node: self.node.clone(),
             source,
-            diverges_at: self.comparison.lineage().diverges_at(),
+            diverges_at: self.stream.comparison().lineage().diverges_at(),
             end: self.wal_end,
-            restore_command: self.restore_command.clone(),
-            signals: Arc::default(),
+            restore_command: self.workshop.restore_command().to_owned(),
+            signals: self.workshop.begin(job.clone()),
         };
-        self.job = Some((job.clone(), Arc::clone(&work.signals)));
         // A repair needs the password file.
-        let (written, events) = (self.write_settings(false), self.events.clone());
+        let written = self.write_settings(false);
+        let events = self.events.clone();
         shortage::thread(move || {
             events.send(Event::JobEnded(written.and_then(|()| work.run(&job)))).is_ok()
         });

@@ -1,27 +1,19 @@
 //! Adds the driver's facts and problems to the member's report.
 
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
-
 use common_text::command;
-use database_replication::login::Refusal;
 use database_replication::stakes::{ITEMS_MAX, Listed, Stakes};
 use database_replication::{Details, Report, State};
 
-use super::{MEDIUM_PAUSE, Supervisor, UPKEEP_EVERY};
+use super::Supervisor;
 use crate::census::Findings;
 use crate::room;
-use crate::server::Postmaster;
 
-/// How long a manual change is reported.
-const NOTICE_TIME: Duration = Duration::from_secs(600);
 /// Stands among the settings that need a restart.
 const NEW_PROGRAM: &str = "new binaries";
 
 impl Supervisor {
     pub(super) fn complete(&self, report: &mut Report) {
-        let is_stopping = self.postmaster.as_ref().is_some_and(Postmaster::is_stopping);
-        let refusal = if is_stopping { None } else { self.watchdog.refusal() };
+        let refusal = if self.server.is_stopping() { None } else { self.watchdog.refusal() };
 
         report.slots.clone_from(&self.slots.report);
         report.details = self.details(report.state);
@@ -37,8 +29,7 @@ impl Supervisor {
     }
 
     fn details(&self, state: State) -> Details {
-        let postmaster = self.postmaster.as_ref();
-        let job = self.job.as_ref().filter(|_| state == State::Copying);
+        let postmaster = self.server.postmaster();
         let mut details = Details {
             host: self.config.address.clone().unwrap_or_else(|| self.cluster.address.clone()),
             port: self.config.port,
@@ -47,41 +38,44 @@ impl Supervisor {
                 .has_default_durability
                 .then_some(self.config.policy.durability),
             version: self.installation.version,
-            progress: job.map(|(_, signals)| signals.progress.load(Ordering::Relaxed)),
+            progress: if state == State::Copying { self.workshop.progress() } else { None },
             settings: self.config.settings.clone(),
             hba_digest: Some(cib_xml::digest::md5_hex(self.config.hba.as_bytes())),
-            settings_error: self.settings_refusal.as_ref().map(Refusal::reason),
-            reloads: self.reloads,
-            reload_error: self.reload_error.clone(),
-            overridden: self.checked.overridden.clone(),
+            settings_error: self.acceptance.refusal(),
+            reloads: self.reloads.count(),
+            reload_error: self.reloads.error().cloned(),
+            overridden: self.latest_run.checked.overridden.clone(),
             pending_restart: self.pending_restart(),
             started_ms: postmaster.map_or(0, |server| server.started_ms),
-            upstream: self.upstream.clone(),
-            replay_lag: self.observer.replay_lag.clone(),
-            upstream_lag: if state == State::Streaming { self.observer.upstream_lag } else { None },
-            is_replay_paused: self.observer.is_replay_paused,
+            upstream: self.server.upstream().map(str::to_owned),
+            replay_lag: self.latest_run.observer.replay_lag.clone(),
+            upstream_lag: if state == State::Streaming {
+                self.latest_run.observer.upstream_lag
+            } else {
+                None
+            },
+            is_replay_paused: self.latest_run.observer.is_replay_paused,
             is_storage_stalled: self.watchdog.storage_stall().is_some(),
             has_kept_commits: self.member.progress().is_kept,
-            kept_data: self.kept_data.iter().map(|path| path.display().to_string()).collect(),
+            kept_data: self.kept_data.paths(),
             is_hands_off: self.cluster.is_hands_off,
             slot_errors: self.slots.errors.clone(),
-            consumers: self.observer.consumers.len(),
-            subscribers_at: self.observer.subscribers_at,
-            outside_standbys: self.observer.outside_senders.len(),
+            consumers: self.latest_run.observer.consumers.len(),
+            subscribers_at: self.latest_run.observer.subscribers_at,
+            outside_standbys: self.latest_run.observer.outside_senders.len(),
             resigned_timeline: self.config.policy.resigned_timeline,
-            ends_in_shutdown: self.outside.ends_in_shutdown,
-            is_outside_running: self.outside.is_running,
-            certificate: self.checked.certificate.clone(),
+            ends_in_shutdown: self.stream.outside().ends_in_shutdown,
+            is_outside_running: self.stream.outside().is_running,
+            certificate: self.latest_run.checked.certificate.clone(),
             stakes: self.stakes(state),
             ..Details::default()
         };
         if state == State::Primary || self.cluster.record.is_none() {
-            details.access_rules.clone_from(&self.checked.access_rules);
+            details.access_rules.clone_from(&self.latest_run.checked.access_rules);
         }
 
         // Tools treat the settings as applied, so the server must have had time to process them.
-        let is_checked = self.checked_at.is_some_and(|at| at >= self.reloaded_at + MEDIUM_PAUSE);
-        if postmaster.is_some() && !is_checked {
+        if postmaster.is_some() && !self.schedule.are_settings_applied() {
             details.settings.clone_from(&self.last_report.details.settings);
             let earlier = self.last_report.details.hba_digest.clone();
             details.hba_digest = Some(earlier.unwrap_or_default());
@@ -91,11 +85,12 @@ impl Supervisor {
 
     fn stakes(&self, state: State) -> Stakes {
         let findings = if state == State::Primary {
-            self.census.findings.clone()
+            self.latest_run.census.findings.clone()
         } else {
             Findings::default()
         };
-        let exemptions = self.checked.exemptions.iter().cloned().chain(findings.exemptions);
+        let exemptions =
+            self.latest_run.checked.exemptions.iter().cloned().chain(findings.exemptions);
         Stakes {
             as_of: findings.as_of,
             asked_ms: findings.asked_ms,
@@ -106,8 +101,8 @@ impl Supervisor {
     }
 
     fn pending_restart(&self) -> Vec<String> {
-        let mut pending = self.checked.pending_restart.clone();
-        if let Some(postmaster) = &self.postmaster {
+        let mut pending = self.latest_run.checked.pending_restart.clone();
+        if let Some(postmaster) = self.server.postmaster() {
             // No restart lowers the limits of a standby that replays an outside or a much earlier primary's WAL.
             let follows_outside = self.config.outside.is_some() && self.cluster.record.is_none();
             if follows_outside || !self.delay().is_zero() {
@@ -126,24 +121,21 @@ impl Supervisor {
     }
 
     fn problem(&self, of_member: Option<String>, refusal: Option<String>) -> Option<String> {
-        let recent = |entry: &Option<(String, Instant)>, time: Duration| {
-            entry.clone().filter(|(_, at)| at.elapsed() < time).map(|(text, _)| text)
-        };
         let mut problems =
-            room::problems(&self.config.place, self.checked.log_directory.as_slice());
+            room::problems(&self.config.place, self.latest_run.checked.log_directory.as_slice());
 
         let is_troubled = of_member.is_some();
         problems.extend(of_member);
         let refuses_everyone = refusal.is_some();
         problems.extend(refusal.map(|reason| format!("it refuses new connections: {reason}")));
         if is_troubled {
-            problems.extend(recent(&self.error, 2 * UPKEEP_EVERY));
+            problems.extend(self.notes.recent_error());
         }
 
-        if let Some(refusal) = &self.settings_refusal {
-            problems.push(format!("its settings are not applied: {}", refusal.reason()));
+        if let Some(reason) = self.acceptance.refusal() {
+            problems.push(format!("its settings are not applied: {reason}"));
         }
-        if let Some(reason) = &self.unusable_files {
+        if let Some(reason) = self.reloads.unusable_files() {
             problems.push(format!(
                 "its server would not start with its present files: {reason}; repair them, and run {}",
                 command!("systole database reload {}", self.config.policy.id)
@@ -154,14 +146,14 @@ impl Supervisor {
             problems
                 .push("the parameter follow has no effect after a promotion: remove it".to_owned());
         }
-        problems.extend(self.checked.problem.clone());
-        problems.extend(self.checked.vacuum_problems.iter().cloned());
+        problems.extend(self.latest_run.checked.problem.clone());
+        problems.extend(self.latest_run.checked.vacuum_problems.iter().cloned());
         if !refuses_everyone {
             problems.extend(self.self_test.problem());
         }
         problems.extend(self.slots.problems());
         problems.extend(self.poolers.problem());
-        problems.extend(recent(&self.notice, NOTICE_TIME));
+        problems.extend(self.notes.recent_notice());
 
         if problems.is_empty() { None } else { Some(problems.join("; ")) }
     }

@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use database_replication::restore_command::Deadline;
 use database_replication::{Data, Log, Role, Server, Symptoms, restore_command};
 use nix::sys::signal::Signal;
 
 use super::{SharedMonitor, Supervisor};
 use crate::cluster::Amender;
+use crate::histories::Comparison;
 use crate::observe::QUERY_TIME;
 use crate::outside::Evidence;
+use crate::server_log::Refusals;
 use crate::watchdog::Watchdog;
 use crate::{diagnosis, processes, settings};
 
@@ -46,6 +49,31 @@ pub(super) fn report_for_hung_loop(
     }
 }
 
+/// The evidence on why a standby does not stream. Only [`Supervisor::watch_stream`] collects it, once in each step.
+#[derive(Default)]
+pub(super) struct StreamWatch {
+    refusals: Refusals,
+    restore_deadline: Deadline,
+    /// With the history of an outside primary.
+    comparison: Comparison,
+    outside: Evidence,
+}
+
+impl StreamWatch {
+    pub(super) fn comparison(&self) -> &Comparison {
+        &self.comparison
+    }
+
+    pub(super) fn outside(&self) -> &Evidence {
+        &self.outside
+    }
+
+    /// Call when the data, or the primary that it is to follow, may have changed.
+    pub(super) fn compare_anew(&mut self) {
+        self.comparison = Comparison::default();
+    }
+}
+
 impl Supervisor {
     /// Collects what explains why a standby does not stream.
     pub(super) fn watch_stream(&mut self, server: &Server) {
@@ -53,18 +81,18 @@ impl Supervisor {
             server,
             Server::Standby { is_streaming: false, .. } | Server::Starting(Role::Standby)
         );
-        if is_detached && self.upstream.is_some() {
-            self.refusals.update(&self.config.place);
+        if is_detached && self.server.upstream().is_some() {
+            self.stream.refusals.update(&self.config.place);
         } else {
-            self.refusals.pause();
+            self.stream.refusals.pause();
         }
 
         self.watch_restore_command(server, is_detached);
 
         if matches!(server, Server::Standby { is_streaming: true, .. }) {
-            self.has_unproven_copy = false;
+            self.workshop.trust_data();
         }
-        self.comparison.update(&self.config, &self.installation, server);
+        self.stream.comparison.update(&self.config, &self.installation, server);
 
         // A stream may come from a standby of the other site, so a quiet one is examined too.
         let follows = self.config.outside.is_some();
@@ -74,9 +102,14 @@ impl Supervisor {
                 if follows && log.received <= log.position.offset && is_quiet(log) =>
             {
                 let segment_bytes = self.directory.segment_bytes();
-                self.outside.update(&self.config, &self.installation, log.position, segment_bytes);
+                self.stream.outside.update(
+                    &self.config,
+                    &self.installation,
+                    log.position,
+                    segment_bytes,
+                );
             }
-            _ => self.outside = Evidence::default(),
+            _ => self.stream.outside = Evidence::default(),
         }
     }
 
@@ -85,30 +118,30 @@ impl Supervisor {
         let mut command = None;
         if is_detached
             && !self.replication.is_primary
-            && let Some(postmaster) = &self.postmaster
+            && let Some(postmaster) = self.server.postmaster()
         {
             let find = || {
                 let mut all = processes::children(postmaster.pid).into_iter();
                 all.find(|pid| processes::is_titled(*pid, "startup"))
             };
-            let startup = self.observer.startup_pid.or_else(find);
+            let startup = self.latest_run.observer.startup_pid.or_else(find);
             command = startup.and_then(|pid| processes::children(pid).first().copied());
         }
 
         let seen = restore_command::Observation {
             command,
             is_streaming: matches!(server, Server::Standby { is_streaming: true, .. }),
-            has_upstream: self.upstream.is_some(),
-            refusals: self.refusals.count,
+            has_upstream: self.server.upstream().is_some(),
+            refusals: self.stream.refusals.count,
         };
-        let was_overdue = self.restore_deadline.is_overdue();
-        self.restore_deadline.observe(self.monitor.now(), seen);
-        if self.restore_deadline.is_overdue() && !was_overdue {
+        let was_overdue = self.stream.restore_deadline.is_overdue();
+        self.stream.restore_deadline.observe(self.monitor.now(), seen);
+        if self.stream.restore_deadline.is_overdue() && !was_overdue {
             self.journal
                 .note("restore_command does not end, so the server is restarted without it");
         }
 
-        let bypasses_archive = self.restore_deadline.bypasses_archive();
+        let bypasses_archive = self.stream.restore_deadline.bypasses_archive();
         if std::mem::replace(&mut self.replication.bypasses_archive, bypasses_archive)
             != bypasses_archive
         {
@@ -121,26 +154,27 @@ impl Supervisor {
         if let Some(log) = server.log() {
             let is_primary = matches!(server, Server::Primary { .. });
             self.watchdog.note_flushed(if is_primary { log.position.offset } else { log.received });
-            symptoms.profile = self.checked.profile.clone();
+            symptoms.profile = self.latest_run.checked.profile.clone();
             if let Some(profile) = &mut symptoms.profile {
-                profile.defects = self.inspection.defects();
+                profile.defects = self.latest_run.inspection.defects();
                 profile.failover_slots.clone_from(&self.slots.for_failover);
             }
-            symptoms.replay = self.observer.replay;
-            symptoms.is_paused = self.observer.is_replay_paused;
-            symptoms.has_forked = self.observer.fork.is_some();
-            symptoms.has_low_limits = self.observer.has_low_limits;
-            symptoms.has_receiver = self.observer.receiver_pid.is_some();
-            symptoms.waiting_commits.clone_from(&self.observer.waiting_commits);
-            symptoms.awaits_log = is_primary && self.observer.awaits_wal;
+            symptoms.replay = self.latest_run.observer.replay;
+            symptoms.is_paused = self.latest_run.observer.is_replay_paused;
+            symptoms.has_forked = self.latest_run.observer.fork.is_some();
+            symptoms.has_low_limits = self.latest_run.observer.has_low_limits;
+            symptoms.has_receiver = self.latest_run.observer.receiver_pid.is_some();
+            symptoms.waiting_commits.clone_from(&self.latest_run.observer.waiting_commits);
+            symptoms.awaits_log = is_primary && self.latest_run.observer.awaits_wal;
         }
         if *data == Data::Foreign {
             symptoms.read_error = diagnosis::read_error(&self.config.place.data);
         }
 
-        symptoms.lineage = self.comparison.lineage();
-        symptoms.refusals = self.restore_deadline.counted_refusals(self.refusals.count);
-        symptoms.has_hung_restore_command = self.restore_deadline.is_overdue();
+        symptoms.lineage = self.stream.comparison.lineage();
+        symptoms.refusals =
+            self.stream.restore_deadline.counted_refusals(self.stream.refusals.count);
+        symptoms.has_hung_restore_command = self.stream.restore_deadline.is_overdue();
         symptoms.storage_stall = self.watchdog.storage_stall();
         symptoms.rejection = self.watchdog.rejection();
         symptoms.silence = self.watchdog.silence();
@@ -151,12 +185,12 @@ impl Supervisor {
     pub(super) fn release_replay(&self) -> anyhow::Result<()> {
         processes::resume_server(&self.config.place.data);
 
-        let Some(sql) = &self.sql else { return Ok(()) };
+        let Some(sql) = self.server.session() else { return Ok(()) };
         let ended = sql.query(END_CONFLICTS, QUERY_TIME)?.len();
         if ended > 0 {
             self.journal.note(&format!("sessions that held up replay were terminated: {ended}"));
         }
-        if self.observer.is_replay_paused {
+        if self.latest_run.observer.is_replay_paused {
             self.journal.note("resuming the paused replay");
             sql.query("select pg_wal_replay_resume()", QUERY_TIME)?;
         }
@@ -164,7 +198,7 @@ impl Supervisor {
     }
 
     pub(super) fn disconnect(&self, node: &str) -> anyhow::Result<()> {
-        let Some(sql) = &self.sql else { return Ok(()) };
+        let Some(sql) = self.server.session() else { return Ok(()) };
         self.journal
             .note(&format!("terminating the WAL sender for {node}, which acknowledges nothing"));
 
