@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use cib_xml::Doc;
 
 use crate::metadata::{AgentMetadata, AgentParameter};
+use crate::secret::{STORED, STORED_REVISION};
 
 /// The names of secret parameters, for agents that mark none.
 const SECRET: [&str; 3] = ["passwd", "password", "user"];
@@ -85,10 +86,15 @@ impl AgentTraits {
         params: &[(String, String)],
         interval_ms: u64,
     ) -> Option<ParameterDigest> {
-        let names = self.restart.as_ref()?;
+        let mut names = self.restart.clone()?;
+        // A stored password has the same placeholder for each value, so only the revision shows that it has changed.
+        if params.iter().any(|(name, value)| value == STORED && names.contains(name)) {
+            names.push(STORED_REVISION.to_owned());
+        }
+
         let mut kept = compared(params, interval_ms);
         kept.retain(|name, _| names.iter().any(|known| known == name));
-        Some(ParameterDigest { names: names.clone(), digest: digest(&kept) })
+        Some(ParameterDigest { names, digest: digest(&kept) })
     }
 
     /// The secret parameters, with the digest of all others; `None` if there are none.

@@ -33,7 +33,7 @@ fn changes_are_recorded_compared_and_undone() {
         assert_eq!(change(&cluster, node, "resource create"), made, "on {node}");
     }
     let list = cluster.must("node3", "history");
-    let line = list.lines().find(|line| line.contains("resource create")).unwrap();
+    let line = list.lines().rfind(|line| line.contains("resource create")).unwrap();
     assert!(line.contains("root by systole resource create on node2: + primitive one"), "{list}");
     let shown = cluster.must("node3", &format!("history show {made}"));
     assert!(shown.contains("passwd=****") && !shown.contains("s3cret"), "{shown}");

@@ -95,5 +95,11 @@ fn a_reloadable_parameter_is_changed_without_a_restart() {
     cluster.must("node1", "resource update r passwd=other");
     cluster.wait("the agent has the new value", || told("OCF_RESKEY_passwd=other"));
     cluster.settle();
-    assert_ne!(which(), first, "it was restarted");
+    let second = which();
+    assert_ne!(second, first, "it was restarted");
+
+    cluster.must("node1", "resource update r passwd=third");
+    cluster.wait("the agent has the new value", || told("OCF_RESKEY_passwd=third"));
+    cluster.settle();
+    assert_ne!(which(), second, "a stored password is not reloadable either");
 }
