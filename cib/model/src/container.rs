@@ -40,6 +40,8 @@ pub const DRAIN_PERIOD: &str = "drain_period";
 pub const STOP_TIMEOUT: &str = "stop_timeout";
 /// `USER:PASSWORD` for the registry of the image.
 pub const REGISTRY_CREDENTIALS: &str = "registry_credentials";
+/// Separates the ids that one build of an image has in different stores.
+pub const BUILD_SEPARATOR: &str = ",";
 /// The name of the secrets that hold a container's environment and files.
 pub const PAYLOAD: &str = "payload";
 /// The networks that a container joins, as JSON.

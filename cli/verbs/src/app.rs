@@ -77,7 +77,7 @@ pub(crate) enum Verb {
         #[command(flatten)]
         selection: Selection,
     },
-    /// Restart the services of an application, one replica at a time
+    /// Restart the services of an application in new containers, one replica at a time
     Restart {
         /// Name of the application
         name: String,
@@ -267,7 +267,11 @@ fn deploy(
     let read = |session: &mut Session| -> anyhow::Result<(Doc, ImportState)> {
         let cib = session.cib()?;
         let found = ImportState::in_cluster(&cib, session.info()?);
-        Ok((cib, admin_import::read(found, &file, Some(Format::Compose), &reading)?))
+        let mut found = admin_import::read(found, &file, Some(Format::Compose), &reading)?;
+        if let Some(source) = &mut found.application {
+            application::examine_nodes(session, source)?;
+        }
+        Ok((cib, found))
     };
     let (mut before, mut found) = read(session)?;
 
@@ -278,7 +282,7 @@ fn deploy(
     let mut options = options.clone();
     if !changes.is_empty() {
         ensure_data_is_kept(&before, &mut found, settings)?;
-        // Some of these notes are gone once a volume exists, such as the one on data that Compose has left.
+        // Some of these notes are gone once a volume exists.
         warned = std::mem::take(&mut found.notes);
         for note in &warned {
             session.warn(note);
@@ -315,9 +319,13 @@ fn ensure_data_is_kept(
 ) -> anyhow::Result<()> {
     let imported = found.finish(Some(before))?;
     let source = found.application.as_ref().context("the file defines no application")?;
-    let reasons = application::data_left_behind(before, &imported, source);
-    if reasons.is_empty() || settings.force {
+    if settings.force {
         return Ok(());
+    }
+
+    let reasons = application::data_left_behind(before, &imported, source);
+    if reasons.is_empty() {
+        return application::ensure_nothing_is_left_behind(source);
     }
     Err(ErrorKind::Refused.error(format!(
         "nothing was changed: {}. Name the present directory in the volume's x-systole.path, or copy the data \

@@ -159,17 +159,16 @@ pub(crate) fn run(session: &mut Session, args: &Args) -> anyhow::Result<i32> {
 
 fn notes_on_application(
     session: &mut Session,
-    source: Source,
+    mut source: Source,
     before: &Doc,
     after: &mut Doc,
 ) -> anyhow::Result<Notes> {
     application::ensure_supported(session)?;
     session.authority = Authority::OfApplication(source.name.clone());
 
-    if !source.left_behind.is_empty() && !session.force {
-        let reasons = source.left_behind.join("; ");
-        let reason = format!("nothing was changed: {reasons}. To go on without that, use --force");
-        return Err(admin_ops::ErrorKind::Refused.error(reason));
+    application::examine_nodes(session, &mut source)?;
+    if !session.force {
+        application::ensure_nothing_is_left_behind(&source)?;
     }
 
     let mut warnings = application::data_left_behind(before, after, &source);

@@ -99,6 +99,9 @@ pub struct CommandSettings {
     pub options: Vec<String>,
     /// Replaces both the entrypoint and the command of a new container.
     pub entrypoint: Option<String>,
+    /// The name of a [`Payload`] that has the `words` as its command, and the variables of `--env`. Both may contain
+    /// passwords.
+    pub stored: Option<String>,
     /// Whether a client waits at [`handover_socket`].
     pub is_attached: bool,
 }
@@ -148,6 +151,9 @@ impl Piece {
     }
 }
 
+/// Stands for a command in the [`Payload`]. It is no program, so nothing runs with a wrong password in its place.
+pub const STORED_COMMAND: &str = "/stored-with-the-environment";
+
 /// A container's environment and read-only files.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -155,6 +161,12 @@ pub struct Payload {
     pub environment: BTreeMap<String, String>,
     /// By their paths in the container. A directory precedes its contents.
     pub mounts: BTreeMap<String, Vec<File>>,
+    /// The container's command, if it contains a secret. The configuration then has [`STORED_COMMAND`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub command: Vec<String>,
+    /// The same for the command of its health check.
+    #[serde(skip_serializing_if = "is_default")]
+    pub health_command: Vec<String>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -186,7 +198,7 @@ impl Content {
 
 impl Payload {
     pub fn is_empty(&self) -> bool {
-        self.environment.is_empty() && self.mounts.is_empty()
+        *self == Payload::default()
     }
 
     /// The size that [`PAYLOAD_MAX`] limits.
@@ -239,6 +251,7 @@ mod tests {
         let payload = Payload {
             environment: [("KEY".to_owned(), "a\n b ".to_owned())].into(),
             mounts: [("/etc/blob".to_owned(), vec![file])].into(),
+            ..Payload::default()
         };
 
         let mut secrets: BTreeMap<String, String> = payload.to_secrets("p").into_iter().collect();

@@ -7,6 +7,7 @@ mod daily_work;
 mod differential;
 mod engines;
 mod image_data;
+mod kept_data;
 mod logs;
 mod neighbours;
 mod recovery;

@@ -245,7 +245,7 @@ configs: {motd: {content: hello}}
         )
         .unwrap();
 
-    let Payload { environment, mounts } = shop.warns(&[]).payload("a");
+    let Payload { environment, mounts, .. } = shop.warns(&[]).payload("a");
     let environment: Vec<String> =
         environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
     assert_eq!(environment, ["EMPTY=", "HERE=1", "KEY=geheim\ngeheim", "PLAIN=c", "QUOTED=a b"]);
@@ -600,4 +600,34 @@ fn a_port_keeps_its_address() {
         deployed(text).words("x-a", "options"),
         ["--publish=[::1]:81:80", "--publish=192.0.2.1::82"]
     );
+}
+
+#[test]
+fn a_command_with_a_password_is_stored_with_the_environment() {
+    let directory = Directory::with(&[(".env", "CACHE_PASSWORD=hunter22\n")]);
+    let shop = directory
+        .deploy(
+            "services:
+  cache:
+    image: x
+    command: [serve, '${CACHE_PASSWORD}']
+    healthcheck: {test: [CMD, ping, '${CACHE_PASSWORD}']}
+  web: {image: x, command: [serve, --verbose]}",
+        )
+        .unwrap();
+
+    assert!(!shop.xml().contains("hunter22") && !shop.source.file.to_string().contains("hunter22"));
+    assert_eq!(shop.payload("cache").command, ["serve", "hunter22"]);
+    assert_eq!(shop.payload("cache").health_command, ["ping", "hunter22"]);
+    assert_eq!(shop.words("web", "run-command"), ["serve", "--verbose"]);
+}
+
+#[test]
+fn logs_mask_long_keys_and_salts() {
+    let shop = deployed(
+        "services: {web: {image: x, environment: {APP_KEY: Zq7vKm2xRt, AUTH_SALT: p3pp3rc0rn, SORT_KEY: name}}}",
+    );
+    let masks = shop.source.secrets.iter().filter(|one| one.place.parameter().contains(".mask"));
+    let values = Vec::from_iter(masks.map(|mask| mask.value.as_ref().unwrap().expose()));
+    assert_eq!(values, ["Zq7vKm2xRt", "p3pp3rc0rn"]);
 }

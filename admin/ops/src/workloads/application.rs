@@ -10,6 +10,7 @@ mod preview;
 mod revive;
 mod start_stop;
 mod state;
+mod survey;
 mod values;
 
 use std::collections::BTreeSet;
@@ -32,11 +33,12 @@ pub use application_workload::application::{containing, names};
 pub use self::command::{Command, Ended, Stream, Streams, Target, node_of_command, run_command};
 pub use self::files::{compose_file, ineffective_changes};
 pub use self::new_data::order_imported_data;
-pub use self::plan::{Plan, Settings};
+pub use self::plan::{Plan, Settings, ensure_nothing_is_left_behind};
 pub use self::start_stop::{start, stop};
 pub use self::state::{
     Application, Replica, Revision, ServiceState, Volume, add_usage, list, of_bundle, show,
 };
+pub use self::survey::examine_nodes;
 pub use self::values::{
     Stored, is_payload_part, payload_name, put_into_cib, remove_unused, stored_secret,
 };
@@ -425,6 +427,7 @@ pub fn restart(
         )));
     }
 
+    on_step("Each service gets a new container, so only the files in its volumes are kept");
     for service in &selected {
         let id = &service.id;
         let context = || format!("the restart of {name} stopped at {id}");

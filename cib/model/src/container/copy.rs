@@ -26,12 +26,14 @@ pub struct Transfer {
     /// The paths in it that are mounted by themselves too, relative to it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inner_mounts: Vec<String>,
-    /// Whether [`Step::Retire`] takes the origin out of service. It gets the suffix [`ORIGINAL_SUFFIX`].
+    /// Whether [`Step::Retire`] takes the origin out of service. It is kept in [`ORIGINALS`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sets_origin_aside: bool,
 }
 
-pub const ORIGINAL_SUFFIX: &str = ".before-systole";
+/// Where the originals are kept. On another file system, they are in [`ORIGINALS_ELSEWHERE`] at the top of that.
+pub const ORIGINALS: &str = "/var/lib/systole-originals";
+pub const ORIGINALS_ELSEWHERE: &str = ".systole-originals";
 
 /// The link that replaces an origin leads to this prefix, followed by the path of the copy. Nothing can be created in
 /// `/proc`, so no engine can start a container on an empty directory in its place.

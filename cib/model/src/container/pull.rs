@@ -5,13 +5,16 @@ use std::fmt;
 /// Nodes of the previous release write and read the same line.
 const SEPARATOR: &str = " ; ";
 const VOLUME: &str = "volume=";
+const CONTENT: &str = "content=";
 
-/// As text, this is `ID DIGEST… ; volume=PATH ; WARNING`.
+/// As text, this is `ID DIGEST… ; content=DIGEST ; volume=PATH ; WARNING`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pulled {
     pub id: String,
     /// Empty if the image is in no registry. The preferred one is first.
     pub digests: Vec<String>,
+    /// For an image that is in no registry, a digest that is the same in every kind of store.
+    pub content: Option<String>,
     /// The paths of the image's volumes on which its service mounts nothing.
     pub volumes: Vec<String>,
     pub warnings: Vec<String>,
@@ -25,9 +28,12 @@ impl Pulled {
 
         let mut pulled = Pulled { id, digests: identity.collect(), ..Pulled::default() };
         for part in parts {
-            match part.strip_prefix(VOLUME) {
-                Some(path) => pulled.volumes.push(path.to_owned()),
-                None => pulled.warnings.push(part.to_owned()),
+            if let Some(path) = part.strip_prefix(VOLUME) {
+                pulled.volumes.push(path.to_owned());
+            } else if let Some(digest) = part.strip_prefix(CONTENT) {
+                pulled.content = Some(digest.to_owned());
+            } else {
+                pulled.warnings.push(part.to_owned());
             }
         }
         pulled
@@ -39,6 +45,9 @@ impl fmt::Display for Pulled {
         f.write_str(&self.id)?;
         for digest in &self.digests {
             write!(f, " {digest}")?;
+        }
+        if let Some(digest) = &self.content {
+            write!(f, "{SEPARATOR}{CONTENT}{digest}")?;
         }
         for path in &self.volumes {
             write!(f, "{SEPARATOR}{VOLUME}{path}")?;

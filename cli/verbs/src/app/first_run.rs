@@ -58,7 +58,7 @@ pub(super) fn provide(
 
     let found = ImportState::in_cluster(&before, session.info()?);
     let mut found = admin_import::read(found, file, Some(Format::Compose), &reading)?;
-    let source = found.application.clone().context("the file defines no application")?;
+    let mut source = found.application.clone().context("the file defines no application")?;
     if source.name != name {
         return Err(ErrorKind::NotFound.error(format!(
             "there is no application {name}, and {} defines {}; use that name, or --project {name}",
@@ -72,6 +72,7 @@ pub(super) fn provide(
         return Err(ErrorKind::Refused.error(reason));
     }
 
+    application::examine_nodes(session, &mut source)?;
     let imported = found.finish(Some(&before))?;
     let settings = Settings { force: session.force, ..Settings::default() };
     let plan = Plan::deployment(&before, &imported, source, &settings)?;

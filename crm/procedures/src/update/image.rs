@@ -118,10 +118,11 @@ impl Image {
         pulls.get(&(self.nodes.first()?.clone(), key.to_owned()))
     }
 
-    /// Once the pulls are done: the id of the image, unless no node was asked.
-    pub fn id<'a>(&self, key: &str, pulls: &'a Pulls) -> Option<&'a str> {
-        let result = self.first_result(key, pulls)?;
-        result.matches(&Pulled::parse(result).id).next().filter(|id| !id.is_empty())
+    /// Once the pulls are done: the id of the image on each node that was asked.
+    pub fn ids<'a>(&self, key: &str, pulls: &'a Pulls) -> Vec<&'a str> {
+        let results =
+            self.nodes.iter().filter_map(|node| pulls.get(&(node.clone(), key.to_owned())));
+        results.filter_map(|result| result.split_whitespace().next()).collect()
     }
 
     /// Once the pulls are done: the volumes of the image on which its service mounts nothing.
@@ -158,7 +159,12 @@ impl Image {
         if let Some(digest) = first.digests.iter().find(is_common) {
             return Progress::Done(Some(digest.clone()));
         }
-        match found.iter().find(|(_, own)| own.id != first.id) {
+
+        // Docker's two image stores give one image different ids.
+        let is_same = |own: &Pulled| {
+            own.id == first.id || (own.content.is_some() && own.content == first.content)
+        };
+        match found.iter().find(|(_, own)| !is_same(own)) {
             None => Progress::Done(None),
             Some((other, _)) => Progress::Failed(format!(
                 "{name} is a different image on {one} and {other}; use a registry, or load the same \

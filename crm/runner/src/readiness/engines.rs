@@ -20,6 +20,19 @@ const FREE_PERCENT_MIN: u64 = 10;
 /// A large disk has enough room with this much, whatever its share.
 const FREE_BYTES_ENOUGH: u64 = 10 << 30;
 
+/// A call of an engine that has failed.
+struct Failed {
+    message: String,
+    /// It has done a part of its work.
+    has_printed: bool,
+}
+
+impl Failed {
+    fn with(message: String) -> Failed {
+        Failed { message, has_printed: false }
+    }
+}
+
 /// The program of an engine.
 struct Program(PathBuf);
 
@@ -36,12 +49,12 @@ impl Program {
         self.0.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Returns its output, or its error message. `None` if the check was cancelled.
+    /// Returns its output. `None` if the check was cancelled.
     async fn ask(
         &self,
         arguments: &[&str],
         kill: oneshot::Receiver<()>,
-    ) -> Option<Result<String, String>> {
+    ) -> Option<Result<String, Failed>> {
         let mut command = Command::new(&self.0);
         command.args(arguments).current_dir("/");
         let is_cancelled = async {
@@ -53,10 +66,14 @@ impl Program {
 
         Some(match kill_on(is_cancelled, |kill| process::run(command, Vec::new(), kill)).await {
             (_, Some(true)) => return None,
-            (_, Some(false)) => Err(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs())),
+            (_, Some(false)) => {
+                Err(Failed::with(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs())))
+            }
             (Ok(ended), None) if ended.status.success() => Ok(ended.stdout),
-            (Ok(ended), None) => Err(ended.stderr),
-            (Err(error), None) => Err(error.to_string()),
+            (Ok(ended), None) => {
+                Err(Failed { message: ended.stderr, has_printed: !ended.stdout.trim().is_empty() })
+            }
+            (Err(error), None) => Err(Failed::with(error.to_string())),
         })
     }
 }
@@ -74,9 +91,11 @@ pub(super) async fn answers(runtime: &str, kill: oneshot::Receiver<()>) -> Verdi
     match engine.ask(&["ps", "--quiet", "--last", "1"], kill).await {
         None => super::cancelled(),
         Some(Ok(_)) => Verdict::Passed,
-        Some(Err(error)) => {
-            Verdict::Failed(format!("{} does not work: {}", engine.name(), last_line(&error)))
-        }
+        Some(Err(error)) => Verdict::Failed(format!(
+            "{} does not work: {}",
+            engine.name(),
+            last_line(&error.message)
+        )),
     }
 }
 
@@ -90,10 +109,15 @@ pub(super) async fn has_image(
         Ok(engine) => engine,
         Err(reason) => return Verdict::Failed(reason),
     };
-    let error = match engine.ask(&["image", "inspect", "--", image], kill).await {
+
+    // A build has an id for each kind of store. The engine prints those that it has, but fails unless it has all.
+    let mut arguments = vec!["image", "inspect", "--format", "{{.Id}}", "--"];
+    arguments.extend(image.split(cib_model::container::BUILD_SEPARATOR));
+    let error = match engine.ask(&arguments, kill).await {
         None => return super::cancelled(),
         Some(Ok(_)) => return Verdict::Passed,
-        Some(Err(error)) => error,
+        Some(Err(failed)) if failed.has_printed => return Verdict::Passed,
+        Some(Err(failed)) => failed.message,
     };
 
     if !Engine::NO_IMAGE.iter().any(|text| error.to_ascii_lowercase().contains(text)) {
@@ -159,7 +183,7 @@ async fn store_of(runtime: &str, kill: oneshot::Receiver<()>) -> Result<Vec<Path
         .ask(&["info", "--format", "{{json .}}"], kill)
         .await
         .ok_or("the check was cancelled")?;
-    let output = answer.map_err(|error| last_line(&error).to_owned())?;
+    let output = answer.map_err(|error| last_line(&error.message).to_owned())?;
 
     let info: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
     let directory =

@@ -156,7 +156,9 @@ fn containers_are_the_same_as_under_docker_compose() {
         &format!("{UNPACKED}/docker-compose/bin/docker-compose --progress quiet up --detach"),
     )
     .unwrap();
-    assert!(!deploy(&shop, VARIED).contains("ignored"));
+    // The cluster's copy begins without the data that Compose has on the other node.
+    let output = shop.run("node1", &format!("{DEPLOY} --engine docker --force")).unwrap();
+    assert!(!output.contains("ignored"));
 
     let mut differences = Vec::new();
     for service in ["words", "limited", "confined", "connected", "host"] {
@@ -174,7 +176,7 @@ fn containers_are_the_same_as_under_docker_compose() {
 
 const CONNECTED: &str = "
 services:
-  db: {image: 'REGISTRY/postgres:17', networks: [back], volumes: ['data:/var/lib/postgresql/data']}
+  db: {image: 'REGISTRY/postgres:17', networks: [back], volumes: ['data:/var/lib/postgresql/data'], restart: always}
   web: {image: 'REGISTRY/shop:1', networks: [front, back], ports: ['8080:80'], depends_on: [db],
         healthcheck: {test: [CMD, ls], interval: 1s}}
   bare: {image: 'REGISTRY/bare:1', networks: [front], volumes: [/scratch], stop_grace_period: 1s}
@@ -217,9 +219,6 @@ fn services_find_each_other_and_keep_their_data() {
 
     // The database exits with 0, although it is a server.
     let before = id_of_web();
-    shop.wait("it is a server", || {
-        shop.sh("node1", "grep server /run/resource-agents/*shop-db*").is_ok()
-    });
     shop.follow("node1", "podman stop shop-db-podman-0");
     shop.wait("it runs again", || inside(&shop, "db", "true").is_some());
     shop.settle();

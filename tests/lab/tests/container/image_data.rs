@@ -77,3 +77,22 @@ fn a_running_container_with_an_anonymous_volume_keeps_that() {
     assert_keeps_data(&cluster, "node2");
     groups.note(&cluster);
 }
+
+#[test]
+#[ignore = "needs root and packages"]
+fn a_bundle_with_one_replica_stays_with_its_images_volume() {
+    let directory = tempfile::tempdir().unwrap();
+    let groups = ControlGroups::default();
+    let cluster = start_with_volume(directory.path());
+
+    cluster.must(
+        "node1",
+        "resource bundle create db podman image=web:1 network=none params health_cmd=true --wait=120",
+    );
+    let home = node_of(&cluster, "db-podman-0").unwrap();
+    groups.note(&cluster);
+
+    cluster.must("node1", &format!("node standby {home} --force --wait=120"));
+    groups.note(&cluster);
+    assert_eq!(node_of(&cluster, "db-podman-0"), None);
+}

@@ -86,10 +86,12 @@ fn moved_data_stays_in_use_through_an_undo_a_rollback_and_a_failover() {
     shop.run("node1", "kill $(cat writer)").unwrap();
     append(&shop, IN_SERVICE, "before");
 
-    assert!(deploy(&shop, "broken-2", FAILING).unwrap_err().contains("rolled back"));
+    assert!(deploy(&shop, "broken-2", FAILING).unwrap_err().contains("shop-web stays"));
     append(&shop, IN_SERVICE, "after");
     shop.run("node1", "cat files/row").unwrap_err();
-    assert_eq!(shop.run("node1", "cat files.before-systole/row").unwrap(), "before\n");
+    assert_eq!(shop.run("node1", "find . -name row").unwrap(), "");
+    let original = shop.run("node1", "cat /run/.systole-originals/*/run/shop/files/row");
+    assert_eq!(original.unwrap(), "before\n");
     let owner = shop.run("node1", "stat -c '%u %g %a' /srv/disk/shop.data/files/files");
     assert_eq!(owner.unwrap(), "70 71 750\n");
 
@@ -234,5 +236,5 @@ fn a_slow_migration_finishes_and_a_failed_one_is_reported() {
     assert_eq!(log, "begin 1\nend 1\nbegin 2\nend 2\n");
 
     let failure = deploy(&shop, "3", "").unwrap_err();
-    assert!(failure.contains("may have migrated it in part"), "{failure}");
+    assert!(failure.contains("may have migrated the data"), "{failure}");
 }

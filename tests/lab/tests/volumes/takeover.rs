@@ -117,7 +117,7 @@ fn postgresql_is_taken_over_from_a_plain_container_and_loses_no_write() {
         assert!(output.contains("shop would survive the loss of any one node"));
         client.wait_for_writes(servers);
         client.assert_nothing_lost(rows);
-        servers.run("node1", "test -f /root/shop/data.before-systole/PG_VERSION; sync");
+        servers.run("node1", "! grep -r --include=PG_VERSION . /root/shop; sync");
         wait_healthy(servers);
 
         fail_over(servers, client, VOLUME);

@@ -107,10 +107,12 @@ pub fn translate(
 
     let (mut services, is_incomplete) = read::services::read(&project, listed, notes)?;
     let relocator = plan::decide(&project, &mut services, options, &mut source, notes)?;
+    source.has_stored_commands = masked::store_secret_commands(&project, &mut services);
     let mut definition = cib::bundle::define(&project, &services, &mut source, notes)?;
     if let Some(relocator) = relocator {
         relocator.finish(&services, &mut definition, &mut source, notes)?;
     }
+    plan::beginnings::complete(&project, &services, &mut source);
     source.outsiders = plan::outsiders::describe(&project, &services, source.relocation.as_ref());
     source.services = definition.ids();
     plan::images::keep(&project, &services, &definition, &mut source, notes);

@@ -10,10 +10,11 @@ use std::path::Path;
 
 use anyhow::bail;
 use cib_model::{HIDDEN, redaction};
-use resource_agents_agents::container_spec::Payload;
+use resource_agents_agents::container_spec::{Payload, STORED_COMMAND};
 use serde_json::{Map, Value};
 
-use self::secrets::{in_arguments, in_variable, is_secret, is_secret_option};
+pub(crate) use self::secrets::in_variable;
+use self::secrets::{in_arguments, is_secret, is_secret_option};
 use crate::document::paths::absolute;
 use crate::document::values::MASK;
 use crate::document::yaml::YamlNode;
@@ -26,13 +27,8 @@ const SIZE_MAX: usize = 64 << 10;
 /// Keys of a service that have had their effect.
 const RESOLVED: [&str; 3] = ["env_file", "environment", "profiles"];
 
-/// The merged file with the services that run; null if it is too large.
-pub(crate) fn file(project: &Project<'_>, services: &[Service]) -> Value {
-    let mut root = project.root.to_json();
-    let listed = root["services"].take();
-    let Some(top) = root.as_object_mut() else { return Value::Null };
-    top.retain(|key, _| ["configs", "networks", "secrets", "volumes"].contains(&key.as_str()));
-
+/// The secrets in the variables and files of a project.
+fn known_secrets(project: &Project<'_>, services: &[Service]) -> Vec<String> {
     let mut secrets = Vec::new();
     let variables = services.iter().flat_map(|service| &service.payload.environment);
     for (name, value) in variables.chain(&project.variables.known) {
@@ -44,6 +40,47 @@ pub(crate) fn file(project: &Project<'_>, services: &[Service]) -> Value {
     for text in services.iter().flat_map(|service| &service.secrets) {
         secrets.extend(redaction::secrets_in("secret", text.trim()));
     }
+    secrets
+}
+
+/// Moves each command and health check that contains a secret into its service's payload. Returns whether there is one.
+pub(crate) fn store_secret_commands(project: &Project<'_>, services: &mut [Service]) -> bool {
+    let secrets = known_secrets(project, services);
+    let mut has_any = false;
+
+    for service in services {
+        let mut commands = vec![(&mut service.command, &mut service.payload.command)];
+        if let Some(check) = &mut service.health {
+            commands.push((&mut check.command, &mut service.payload.health_command));
+        }
+
+        for (words, stored) in commands {
+            let written = Value::from(words.clone());
+            let mut shown = written.clone();
+            mask("", &mut shown, &secrets);
+            if shown == written {
+                continue;
+            }
+
+            // The logs must mask these too.
+            let line = words.join(" ");
+            service.secrets.extend(in_arguments(&line));
+            service.secrets.extend(secrets.iter().filter(|secret| line.contains(*secret)).cloned());
+            *stored = std::mem::replace(words, vec![STORED_COMMAND.to_owned()]);
+            has_any = true;
+        }
+    }
+    has_any
+}
+
+/// The merged file with the services that run; null if it is too large.
+pub(crate) fn file(project: &Project<'_>, services: &[Service]) -> Value {
+    let mut root = project.root.to_json();
+    let listed = root["services"].take();
+    let Some(top) = root.as_object_mut() else { return Value::Null };
+    top.retain(|key, _| ["configs", "networks", "secrets", "volumes"].contains(&key.as_str()));
+
+    let secrets = known_secrets(project, services);
     for (_, section) in top {
         mask("", section, &secrets);
     }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use application_workload::application::Definition;
 use application_workload::application::history::ProjectFiles;
 use application_workload::application::relocation::Relocation;
+use application_workload::remnants::Beginnings;
 use crm_api::secret::Change;
 use volume_workload::request::New;
 
@@ -36,14 +37,18 @@ pub struct Source {
     pub refreshed: BTreeSet<String>,
     /// For each of those, whether the registry has another image than the one in use, if that is known.
     pub has_new_image: BTreeMap<String, bool>,
-    /// The images that services take over from Compose, each as `ID NAME@DIGEST…`.
+    /// The images that services take over from Compose, each as a [`Pulled`](cib_model::container::Pulled).
     pub kept: BTreeMap<String, String>,
-    /// The builds that services without a digest had when they were removed, each as the image's id.
+    /// The builds that services without a digest had when they were removed, each as the image's ids.
     pub removed_builds: BTreeMap<String, String>,
     /// Describes the containers of Compose that go on writing to data which a service would write to as well.
     pub second_writers: Vec<String>,
     /// Describes the data and settings of Compose that a deployment would not carry over, each with a remedy.
     pub left_behind: Vec<String>,
+    /// The data that is new to the application. Only the nodes know whether Compose has some for it.
+    pub beginnings: Beginnings,
+    /// A service has a command among its secrets.
+    pub has_stored_commands: bool,
     /// Describes the containers that share a network with the services, but would not follow them to another node.
     pub outsiders: Vec<String>,
     /// The merged Compose file, as a revision keeps it.

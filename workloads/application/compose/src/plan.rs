@@ -7,6 +7,7 @@
 //! Two things are read only here, because the plan decides whether they matter: the top-level definition of a volume,
 //! and the files behind a read-only mount.
 
+pub(crate) mod beginnings;
 mod data;
 mod dependencies;
 pub(crate) mod images;
@@ -24,6 +25,7 @@ mod storage;
 mod storage_ties;
 mod together;
 mod volumes;
+mod writable_layer;
 
 use self::relocation::Relocator;
 use crate::input::Options;
@@ -47,8 +49,6 @@ pub(crate) fn decide<'a>(
     let mut relocator = replicated.map(|storage| Relocator::new(project, storage, services));
     storage::place(project, services, relocator.as_mut(), source, notes)?;
 
-    let left_behind = services.iter().flat_map(|service| service.left_behind.iter().cloned());
-    source.left_behind.extend(std::collections::BTreeSet::from_iter(left_behind));
     origins::note_remaining_containers(project, services, source, notes);
 
     for service in services.iter_mut() {

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use application_workload::build;
 use cib_model::container::{
     APPLICATION, DRAIN_PERIOD, NETWORKS, RunOptions, STOP_TIMEOUT, VOLUMES,
 };
@@ -18,13 +19,14 @@ use super::health::Health;
 use super::login::Login;
 use super::parameters::{Completion, LOCAL_IMAGE, completion, configured};
 use super::runtime::Runtime;
-use super::{api, secrets};
+use super::{api, payload, secrets};
 
 #[derive(Default)]
 pub(super) struct Config {
     pub(super) image: String,
-    /// The build to run, whatever the name of the image stands for now.
-    pub(super) image_id: Option<String>,
+    /// The ids of the build to run, whatever the name of the image stands for now. Once the image is known to be on
+    /// this host, only the id that it has here.
+    pub(super) build: Vec<String>,
     pub(super) name: String,
     pub(super) run_opts: Vec<String>,
     pub(super) run_cmd: Vec<String>,
@@ -41,6 +43,8 @@ pub(super) struct Config {
     pub(super) login: Option<Login>,
     pub(super) reuse: bool,
     pub(super) drop_in_dependency: bool,
+    /// A container for one command leaves no volumes to a successor.
+    pub(super) is_one_off: bool,
     pub(super) is_service: bool,
     /// A client starts the container, so that it misses none of the output.
     pub(super) is_only_created: bool,
@@ -72,16 +76,21 @@ fn json_list<T: DeserializeOwned>(context: &Context, name: &str) -> Result<Vec<T
     })
 }
 
-/// The id does not apply once the operator has named another image.
-fn image_id(context: &Context, image: &str) -> Result<Option<String>, Failure> {
-    let Some(text) = context.parameter(LOCAL_IMAGE) else { return Ok(None) };
+/// The ids do not apply once the operator has named another image.
+fn build(context: &Context, image: &str) -> Result<Vec<String>, Failure> {
+    let Some(text) = context.parameter(LOCAL_IMAGE) else { return Ok(Vec::new()) };
+    let (name, list) = text.rsplit_once('=').unwrap_or_default();
+
     let is_id = |id: &str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let Some((name, id)) = text.rsplit_once('=').filter(|(_, id)| is_id(id)) else {
+    if !build::ids(list).all(is_id) {
         return Err(configured(format!(
             "{LOCAL_IMAGE}={text} is not valid; deploy the application again"
         )));
-    };
-    Ok((name == image).then(|| id.to_owned()))
+    }
+    if name != image {
+        return Ok(Vec::new());
+    }
+    Ok(build::ids(list).map(str::to_owned).collect())
 }
 
 fn grace_period(context: &Context) -> Result<Option<Duration>, Failure> {
@@ -117,11 +126,11 @@ impl Config {
             drain_period: drain_period(context)?,
             health: Health::of(context, &name)?,
             login: Login::of(context)?,
-            image_id: image_id(context, &image)?,
+            build: build(context, &image)?,
             image,
             floating_address: context.parsed("floating_address", "an IP address")?,
             run_opts: words(context, "run_opts")?,
-            run_cmd: words(context, "run_cmd")?,
+            run_cmd: payload::command(context, words(context, "run_cmd")?, |stored| stored.command),
             network: context.parameter("network").map(str::to_owned),
             networks: json_list(context, NETWORKS)?,
             volumes: json_list(context, VOLUMES)?,
@@ -183,7 +192,7 @@ impl Config {
     }
 
     pub(super) fn image_to_run(&self) -> &str {
-        self.image_id.as_deref().unwrap_or(&self.image)
+        self.build.first().unwrap_or(&self.image)
     }
 
     pub(super) fn command(&self) -> Result<Command, Failure> {

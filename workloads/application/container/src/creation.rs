@@ -14,17 +14,28 @@ use super::runtime::Runtime;
 use super::volumes::missing_sources;
 
 impl Command {
-    /// Pulls the image if it is missing, and if that is allowed.
-    pub(super) fn ensure_image(&self, config: &Config, timeout: Duration) -> Result<(), Failure> {
-        let image = &config.image;
-        if self.call(&["image", "inspect", config.image_to_run()])?.status.success() {
-            return Ok(());
+    /// Pulls the image if it is missing, and if that is allowed. Selects this host's id of a build.
+    pub(super) fn ensure_image(
+        &self,
+        config: &mut Config,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        for id in &config.build {
+            if self.has_image(id)? {
+                config.build = vec![id.clone()];
+                return Ok(());
+            }
         }
-        if let Some(id) = &config.image_id {
+
+        let image = &config.image;
+        if let Some(id) = config.build.first() {
             let reason = format!(
                 "The build of {image} that was deployed ({id:.12}) is not on this host; load it, or deploy again"
             );
             return Err(Failure::new(ExitCode::NotInstalled, reason));
+        }
+        if self.has_image(image)? {
+            return Ok(());
         }
         if !config.allow_pull {
             let reason =
@@ -33,6 +44,10 @@ impl Command {
         }
 
         self.pull(config, image, timeout)
+    }
+
+    fn has_image(&self, image: &str) -> Result<bool, Failure> {
+        Ok(self.call(&["image", "inspect", image])?.status.success())
     }
 
     pub(super) fn pull(

@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use cib_model::container::Engine;
-use cib_model::container::copy::{Job, Origin, PARAMETER, PlainContainer, Step};
+use cib_model::container::copy::{Job, ORIGINALS, Origin, PARAMETER, PlainContainer, Step};
 use common_fs::{bounded, durable, volatile};
 use common_text::command;
 use resource_agents_agents::ensure_self_contained;
@@ -31,8 +31,8 @@ pub(crate) fn act(context: &Context) -> Result<(), Failure> {
         Failure::generic(format!("the job cannot be read ({error}); upgrade this node"))
     })?;
 
-    let remark =
-        Copying { job: &job, marks: context.state_dir() }.run().map_err(Failure::generic)?;
+    let copying = Copying { job: &job, marks: context.state_dir(), originals: ORIGINALS.into() };
+    let remark = copying.run().map_err(Failure::generic)?;
     resource_agents_agents::print(&remark);
     Ok(())
 }
@@ -42,6 +42,8 @@ struct Copying<'a> {
     /// A directory that a reboot empties. After one, the containers may have written to the origins again, so no
     /// earlier copy counts.
     marks: PathBuf,
+    /// Where the origins are kept once they are outdated.
+    originals: PathBuf,
 }
 
 impl Copying<'_> {
@@ -263,7 +265,7 @@ impl Copying<'_> {
         for transfer in self.job.transfers.iter().filter(|one| one.sets_origin_aside) {
             let copy = Path::new(&transfer.destination);
             let outcome = path_of(&transfer.origin).and_then(|path| {
-                originals::set_aside(Path::new(&path), copy, &self.job.token)
+                originals::set_aside(Path::new(&path), copy, &self.originals, &self.job.token)
                     .map_err(|error| error.to_string())
             });
             match outcome {
@@ -387,6 +389,7 @@ mod tests {
     struct Host {
         own: tempfile::TempDir,
         storage: tempfile::TempDir,
+        originals: tempfile::TempDir,
     }
 
     impl Host {
@@ -398,7 +401,8 @@ mod tests {
             for name in ["data/row", "settings"] {
                 fs::write(own.path().join(name), "original").unwrap();
             }
-            Host { own, storage: tempfile::tempdir_in("/dev/shm").unwrap() }
+            let storage = tempfile::tempdir_in("/dev/shm").unwrap();
+            Host { own, storage, originals: tempfile::tempdir().unwrap() }
         }
 
         fn copy(&self, name: &str) -> PathBuf {
@@ -423,7 +427,8 @@ mod tests {
                 transfers: ["data", "settings"].map(transfer).into(),
                 containers: Vec::new(),
             };
-            Copying { job: &job, marks: self.own.path().join("marks") }.run()
+            let originals = self.originals.path().to_owned();
+            Copying { job: &job, marks: self.own.path().join("marks"), originals }.run()
         }
     }
 
@@ -479,17 +484,19 @@ mod tests {
     }
 
     #[test]
-    fn a_database_file_is_not_linked_to_its_copy_and_an_earlier_original_is_kept() {
+    fn a_backup_of_the_parent_directory_finds_no_outdated_data() {
         let host = Host::new();
-        let own = |name: &str| host.own.path().join(name);
-        fs::write(own("settings"), b"SQLite format 3\0").unwrap();
-        fs::write(own("settings.before-systole"), "earlier").unwrap();
+        let files_with_data = |directory: &Path| {
+            let mut grep = Command::new("grep");
+            grep.args(["--recursive", "--files-with-matches", "original"]).arg(directory);
+            grep.output().unwrap().stdout.iter().filter(|byte| **byte == b'\n').count()
+        };
         host.run(Step::Copy, "first").unwrap();
         host.run(Step::Retire, "first").unwrap();
 
-        fs::read(own("settings")).unwrap_err();
-        assert_eq!(fs::read_to_string(own("settings.before-systole")).unwrap(), "earlier");
-        assert!(own("settings.before-systole-first").is_file());
+        assert_eq!(files_with_data(host.own.path()), 0);
+        assert_eq!(files_with_data(host.originals.path()), 2);
+        assert_eq!(host.originals.path().join("first").metadata().unwrap().mode() & 0o077, 0);
     }
 
     #[test]

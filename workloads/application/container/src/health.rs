@@ -37,6 +37,7 @@ impl Health {
     pub(super) fn of(context: &Context, name: &str) -> Result<Option<Health>, Failure> {
         let command = command::split(context.parameter("health_cmd").unwrap_or(""))
             .ok_or_else(|| configured("health_cmd has an unterminated quote".to_owned()))?;
+        let command = super::payload::command(context, command, |stored| stored.health_command);
         let port = context.parsed("health_port", "a port number")?;
         let path = context.parameter("health_path");
         if let Some(path) = path {

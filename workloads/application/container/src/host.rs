@@ -12,7 +12,7 @@ use super::runtime::State;
 use super::volumes::missing_sources;
 
 /// Succeeds if the host is ready for a start. Pulls a missing image if the start would, and creates the networks.
-pub(super) fn check(context: &Context, config: &Config) -> Result<(), Failure> {
+pub(super) fn check(context: &Context, config: &mut Config) -> Result<(), Failure> {
     // Only the resource's own operations may change its record.
     if let Some(reason) = Instance::to_start(context, config).engine_fault() {
         return Err(Failure::generic(reason));

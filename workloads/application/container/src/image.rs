@@ -1,6 +1,7 @@
 //! The internal action `pull`, with which a node fetches the image of a rolling update or a deployment, or discards
 //! one that no revision needs.
 
+use application_workload::build;
 use application_workload::deployment::{DEPLOYED_BUILD, KEPT_IMAGE};
 use cib_model::container::{APPLICATION, BUNDLE, Pulled};
 use common_text::command;
@@ -51,18 +52,18 @@ pub(super) fn pull(context: &Context) -> Result<(), Failure> {
         Some(kept) => {
             let pulled = fetch_kept(context, &config, kept)?;
             // The name may stand for another image here, or for none.
-            config.image_id = Some(pulled.id.clone());
+            config.build = vec![pulled.id.clone()];
             pulled
         }
-        None => {
-            let mut identity = fetch(context, &config)?.into_iter();
-            let id = identity.next().unwrap_or_default();
-            Pulled { id, digests: identity.collect(), ..Pulled::default() }
-        }
+        None => fetch(context, &mut config)?,
     };
 
+    let command = config.command()?;
+    if pulled.digests.is_empty() {
+        pulled.content = content_of(&command, &pulled.id);
+    }
+
     if context.parameter(APPLICATION).is_some() {
-        let command = config.command()?;
         if pulled.digests.is_empty() {
             command.call_successfully(&[
                 "tag",
@@ -85,21 +86,24 @@ fn order<'a>(context: &'a Context, name: &str) -> Option<&'a str> {
     context.variable(&format!("OCF_RESKEY_{name}"))
 }
 
+/// An image that is known only by its id.
+fn local(id: &str) -> Pulled {
+    Pulled { id: id.to_owned(), ..Pulled::default() }
+}
+
 /// The build that a service without a digest goes on with. That is the deployed one, unless its name now stands for
 /// an image that was built or loaded on this host. One from a registry would be an upgrade that nobody has asked for.
 fn deployed_build(context: &Context, config: &Config) -> Result<Option<Pulled>, Failure> {
     let Some(deployed) = order(context, DEPLOYED_BUILD) else { return Ok(None) };
     let command = config.command()?;
 
-    let id = match inspect(&command, &config.image) {
-        Ok((id, names))
-            if id != deployed && in_registry(context, config, &command, &names).is_empty() =>
-        {
-            id
-        }
-        _ => deployed.to_owned(),
-    };
-    Ok(Some(Pulled { id, ..Pulled::default() }))
+    if let Ok(named) = inspect(&command, &config.image)
+        && !build::is_same(&named.id, deployed)
+        && in_registry(context, config, &command, &named.digests).is_empty()
+    {
+        return Ok(Some(local(&named.id)));
+    }
+    Ok(Some(local(deployed)))
 }
 
 /// Gets the image that a service runs already, whatever its name stands for now.
@@ -109,11 +113,16 @@ fn fetch_kept(context: &Context, config: &Config, kept: Pulled) -> Result<Pulled
 
     let digests = in_registry(context, config, &command, &kept.digests);
     if let Some(digest) = digests.first() {
-        let (id, _) = inspect(&command, &format!("{image}@{digest}"))?;
+        let id = inspect(&command, &format!("{image}@{digest}"))?.id;
         return Ok(Pulled { id, digests, ..Pulled::default() });
     }
-    if inspect(&command, &kept.id).is_ok() {
-        return Ok(Pulled { id: kept.id, ..Pulled::default() });
+    if let Some(id) = build::ids(&kept.id).find(|id| inspect(&command, id).is_ok()) {
+        return Ok(local(id));
+    }
+    if let Some(content) = &kept.content
+        && let Some(id) = find_by_content(&command, content)?
+    {
+        return Ok(local(&id));
     }
 
     let short_id = format!("{:.12}", kept.id);
@@ -123,6 +132,21 @@ fn fetch_kept(context: &Context, config: &Config, kept: Pulled) -> Result<Pulled
         command!("{} save -o image.tar {}", command.name(), short_id),
         command!("{} load -i image.tar", command.name())
     )))
+}
+
+/// See [`build::content`].
+fn content_of(command: &Command, id: &str) -> Option<String> {
+    let json = command.call_successfully(&["image", "inspect", id]).ok()?;
+    let images: Vec<serde_json::Value> = serde_json::from_str(&json).ok()?;
+    build::content(images.first()?)
+}
+
+/// The id that this host's store has given to an image which was loaded from another kind of store.
+fn find_by_content(command: &Command, content: &str) -> Result<Option<String>, Failure> {
+    let listed = command.call_successfully(&["image", "ls", "--quiet", "--no-trunc"])?;
+    let mut ids = listed.split_whitespace().map(|id| id.trim_start_matches("sha256:"));
+    let found = ids.find(|id| content_of(command, id).as_deref() == Some(content));
+    Ok(found.map(str::to_owned))
 }
 
 /// Pulls the service's image by each of these `NAME@DIGEST`, which moves no tag. Returns the digests that the registry
@@ -168,21 +192,21 @@ fn retaining_name(context: &Context, id: &str) -> String {
 /// container uses it. So an image that the operator has built or tagged stays.
 fn discard(context: &Context, config: &Config) -> Result<(), Failure> {
     let command = config.command()?;
-    if let Some(id) = &config.image_id {
+    for id in &config.build {
         let name = retaining_name(context, id);
         if inspect(&command, &name).is_ok() {
             command.call_successfully(&["rmi", &name])?;
         }
-        return Ok(());
     }
     let Some((name, _)) = config.image.split_once('@') else { return Ok(()) };
 
     // A failure is reported as an image that stays, but a node may never have had it.
-    let Ok((id, _)) = inspect(&command, &config.image) else { return Ok(()) };
+    let Ok(Stored { id, .. }) = inspect(&command, &config.image) else { return Ok(()) };
     let format = "{{range .RepoTags}}{{.}} {{end}}";
     let tags = command.call_successfully(&["image", "inspect", "--format", format, &id])?;
-    let has_name = inspect(&command, name).is_ok_and(|(named, _)| named == id);
-    if tags.split_whitespace().count() > usize::from(has_name) {
+    let has_name = inspect(&command, name).is_ok_and(|named| named.id == id);
+    let own_tags = if has_name { 1 } else { 0 };
+    if tags.split_whitespace().count() > own_tags {
         return Ok(());
     }
 
@@ -196,87 +220,96 @@ fn discard(context: &Context, config: &Config) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The id of an image on this host, and its names with digests.
-fn inspect(command: &Command, image: &str) -> Result<(String, Vec<String>), Failure> {
+/// An image on this host.
+struct Stored {
+    id: String,
+    /// Each as `NAME@DIGEST`.
+    digests: Vec<String>,
+}
+
+fn inspect(command: &Command, image: &str) -> Result<Stored, Failure> {
     let format = "{{.Id}}{{range .RepoDigests}} {{.}}{{end}}";
     let output = command.call_successfully(&["image", "inspect", "--format", format, image])?;
     let mut words = output.split_whitespace();
     let id = words.next().unwrap_or_default().trim_start_matches("sha256:");
-    Ok((id.to_owned(), words.map(str::to_owned).collect()))
+    Ok(Stored { id: id.to_owned(), digests: words.map(str::to_owned).collect() })
 }
 
-fn fetch(context: &Context, config: &Config) -> Result<Vec<String>, Failure> {
+/// Gets the image that the parameters name.
+fn fetch(context: &Context, config: &mut Config) -> Result<Pulled, Failure> {
     let command = config.command()?;
-    let image = &config.image;
-    if let Some(id) = &config.image_id {
+    if !config.build.is_empty() {
         command.ensure_image(config, context.timeout())?;
-        return Ok(vec![id.clone()]);
+        return Ok(local(config.image_to_run()));
     }
-    let local = inspect(&command, image);
 
+    let image = &config.image;
+    let stored = inspect(&command, image);
     if let Some((_, digest)) = image.split_once('@') {
-        if local.is_err() {
+        if stored.is_err() {
             command.pull(config, image, context.timeout())?;
         }
-        return Ok(vec![inspect(&command, image)?.0, digest.to_owned()]);
+        let id = inspect(&command, image)?.id;
+        return Ok(Pulled { id, digests: vec![digest.to_owned()], ..Pulled::default() });
     }
 
-    // Podman puts the images that were built or loaded on the host under `localhost`.
-    let is_built_here = local
-        .as_ref()
-        .is_ok_and(|(_, names)| names.iter().all(|name| name.starts_with("localhost/")));
-    if image.starts_with("localhost/") || is_built_here || context.variable(IS_LOCAL).is_some() {
-        return Ok(vec![local?.0]);
+    let must_be_here = image.starts_with("localhost/") || context.variable(IS_LOCAL).is_some();
+    if must_be_here || stored.as_ref().is_ok_and(is_built_here) {
+        return Ok(local(&stored?.id));
     }
 
-    // The pull would replace such a build with the registry's older one, which only `--pull` may do.
-    if let Ok((id, names)) = &local
-        && context.variable(IS_REPEATED).is_none()
-        && is_unpublished(context, config, &command, (id, names))
+    // Only the registry can answer `--pull`, so nothing on this host counts then.
+    let substitute = if context.variable(IS_REPEATED).is_some() { None } else { stored.ok() };
+
+    // The pull would replace such a build with the registry's older one.
+    if let Some(stored) = &substitute
+        && is_unpublished(context, config, &command, stored)
     {
-        return Ok(vec![id.clone()]);
+        return Ok(local(&stored.id));
     }
 
     if let Err(failure) = command.pull(config, image, context.timeout()) {
         // The operator may have loaded the image because the host cannot reach the registry.
-        let reason = failure.reason.as_deref().unwrap_or_default().to_lowercase();
-        let is_unreachable = UNREACHABLE.iter().any(|wording| reason.contains(wording));
-        let Some((id, _)) = local.ok().filter(|_| context.variable(IS_REPEATED).is_none()) else {
-            return Err(failure);
+        return match substitute {
+            Some(stored) if says_any(&failure, &UNREACHABLE) => Ok(local(&stored.id)),
+            _ => Err(failure),
         };
-
-        if is_unreachable {
-            return Ok(vec![id]);
-        }
-        return Err(failure);
     }
 
     // The image may also have digests in other repositories. A pull by digest excludes those, and keeps the
     // image available for a rollback after its tag has moved on.
-    let (id, names) = inspect(&command, image)?;
-    Ok([id].into_iter().chain(in_registry(context, config, &command, &names)).collect())
+    let Stored { id, digests } = inspect(&command, image)?;
+    let digests = in_registry(context, config, &command, &digests);
+    Ok(Pulled { id, digests, ..Pulled::default() })
+}
+
+/// Docker's classic store gives no digest to an image that was built or loaded on the host, and Podman puts it under
+/// `localhost`.
+fn is_built_here(image: &Stored) -> bool {
+    image.digests.iter().all(|name| name.starts_with("localhost/"))
 }
 
 /// Whether the registry lacks an image in Docker's containerd store. That store gives every image its id as a digest,
 /// also one that was built or loaded here.
-fn is_unpublished(
-    context: &Context,
-    config: &Config,
-    command: &Command,
-    (id, names): (&str, &[String]),
-) -> bool {
-    if !names.iter().all(|name| name.ends_with(id)) {
+fn is_unpublished(context: &Context, config: &Config, command: &Command, image: &Stored) -> bool {
+    if !image.digests.iter().all(|name| name.ends_with(&image.id)) {
         return false;
     }
 
-    let by_digest = format!("{}@sha256:{id}", repository(&config.image));
-    command.pull(config, &by_digest, context.timeout()).is_err_and(|failure| {
-        let reason = failure.reason.unwrap_or_default().to_lowercase();
-        UNKNOWN.iter().any(|wording| reason.contains(wording))
-    })
+    let by_digest = format!("{}@sha256:{}", repository(&config.image), image.id);
+    let result = command.pull(config, &by_digest, context.timeout());
+    result.is_err_and(|failure| says_any(&failure, &UNKNOWN))
+}
+
+fn says_any(failure: &Failure, wordings: &[&str]) -> bool {
+    let reason = failure.reason.as_deref().unwrap_or_default().to_lowercase();
+    wordings.iter().any(|wording| reason.contains(wording))
 }
 
 /// An image's name without its tag.
 fn repository(image: &str) -> &str {
-    image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(name, _)| name)
+    match image.rsplit_once(':') {
+        Some((name, tag)) if !tag.contains('/') => name,
+        _ => image,
+    }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use application_workload::remnants::is_anonymous;
 use cib_model::container::RunOptions;
 use cib_model::container::copy::image_volume_name;
 use common_fs::durable::Access;
@@ -79,8 +80,8 @@ fn adoption_record(name: &str) -> PathBuf {
 }
 
 /// Records the anonymous volumes of an existing container, so that its successors get their data. Returns whether it
-/// has any.
-pub(super) fn adopt_anonymous(config: &Config) -> Result<bool, Failure> {
+/// has any of those, or of the named ones that take their place.
+pub(super) fn adopt(config: &Config) -> Result<bool, Failure> {
     let format = r#"{{range .Mounts}}{{if eq .Type "volume"}}{{.Name}} {{println .Destination}}{{end}}{{end}}"#;
     let engine = config.command()?.within(INSPECTION_TIMEOUT);
     let mounts =
@@ -88,13 +89,14 @@ pub(super) fn adopt_anonymous(config: &Config) -> Result<bool, Failure> {
 
     let mut has_any = false;
     for (volume, path) in mounts.lines().filter_map(|line| line.split_once(' ')) {
-        // The engines name an anonymous volume with 32 random bytes.
-        if volume.len() != 64 || !volume.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        let name = image_volume_name(&config.name, &normal(path));
+        has_any |= volume == name;
+        if !is_anonymous(volume) {
             continue;
         }
         has_any = true;
 
-        let record = adoption_record(&image_volume_name(&config.name, &normal(path)));
+        let record = adoption_record(&name);
         common_fs::durable::create_directories(&record.with_file_name(""), 0o700)
             .and_then(|()| common_fs::durable::replace(&record, volume, Access::PRIVATE))
             .map_err(|error| {

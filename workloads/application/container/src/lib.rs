@@ -24,6 +24,7 @@ mod health;
 mod host;
 mod image;
 mod image_volumes;
+mod inheritance;
 mod instance;
 mod kernel;
 mod login;
@@ -43,6 +44,7 @@ mod scopes;
 mod secrets;
 mod startup;
 mod stop;
+mod survey;
 mod tools;
 mod trial;
 mod volumes;
@@ -72,7 +74,14 @@ const COMPLETED: &str = "completed";
 
 pub const AGENT: Agent = Agent {
     metadata: &METADATA,
-    internal: &[image::PULL, CHECK, cib_model::container::COMMAND, END_COMMANDS, copy::ACTION],
+    internal: &[
+        image::PULL,
+        CHECK,
+        cib_model::container::COMMAND,
+        END_COMMANDS,
+        copy::ACTION,
+        survey::SURVEY,
+    ],
     act,
 };
 
@@ -80,6 +89,7 @@ fn act(context: &Context, action: &str) -> Result<(), Failure> {
     match action {
         // These actions need no `Config`, or read their own. A copy of data concerns no single container.
         copy::ACTION => data_copy::act(context),
+        survey::SURVEY => survey::act(context),
         image::PULL => image::pull(context),
         cib_model::container::COMMAND => one_off::run(context),
         END_COMMANDS => dependents::end_all(context),
@@ -103,10 +113,10 @@ fn act(context: &Context, action: &str) -> Result<(), Failure> {
 
 /// Runs one of the actions that fail if a parameter is invalid.
 fn act_with_valid_config(context: &Context, action: &str) -> Result<(), Failure> {
-    let config = Config::of(context)?;
+    let mut config = Config::of(context)?;
     match action {
         "start" => start(context, config),
-        CHECK => host::check(context, &config),
+        CHECK => host::check(context, &mut config),
         "reload-agent" => monitor(context, &config),
         "validate-all" if context.check_level() >= 10 => host::validate(&config),
         // An unknown runtime is wrong on every host, a missing one only on this one.
@@ -145,10 +155,12 @@ fn start(context: &Context, mut config: Config) -> Result<(), Failure> {
         }
         State::Ended { .. } | State::Absent => {
             if state != State::Absent {
+                inheritance::record_volumes(&config);
                 runtime.remove(&config.name, AnonymousVolumes::Keep)?;
             }
             provide(context, &mut config)?;
             create(context, &mut config, &mut deadline)?;
+            inheritance::note_protected(&config);
         }
     }
 
@@ -225,10 +237,13 @@ fn create(context: &Context, config: &mut Config, deadline: &mut Deadline) -> Re
     }
     volumes::prepare(context.parameter(APPLICATION), &command, config)?;
 
-    let names = image_volumes::mount(&command, config)?;
-    lost_data::ensure_none_in_image(context, &command, &names)?;
-    placement::follow_data(context, !names.is_empty())?;
-    let has_data = !config.volumes.is_empty() || !names.is_empty();
+    let mut has_data = !config.volumes.is_empty();
+    if !config.is_one_off {
+        let names = image_volumes::mount(&command, config)?;
+        lost_data::ensure_none_in_image(context, &command, &names)?;
+        placement::follow_data(context, !names.is_empty())?;
+        has_data |= !names.is_empty();
+    }
 
     let _permit = config.floating_address.and_then(ports::permit_binding);
     let leases = Leases::inherit(&command, config);
@@ -271,6 +286,7 @@ fn mark_started(context: &Context, config: &Config, content: &str) -> Result<(),
 fn clean_up(context: &Context, config: &Config) {
     secrets::remove(context, &config.name);
     payload::remove(context, &config.name);
+    inheritance::forget(config);
     // The file is absent after a failed start.
     let _ = std::fs::remove_file(&config.started_mark);
 }
@@ -297,20 +313,6 @@ fn may_stay_exited(config: &Config) -> bool {
     config.started_mark.exists()
 }
 
-/// Protects the data of a container that was not started by this release, without a restart.
-fn protect_existing_data(context: &Context, config: &Config, state: &State) -> Result<(), Failure> {
-    if let Some(application) = context.parameter(APPLICATION) {
-        return volumes::restrict(application, &config.volumes);
-    }
-    if *state == State::Absent || !image_volumes::adopt_anonymous(config)? {
-        return Ok(());
-    }
-    match state {
-        State::Running { .. } => placement::follow_data(context, true),
-        _ => Ok(()),
-    }
-}
-
 /// The failure for a container that neither runs nor has ended, such as a paused one.
 fn unsettled(config: &Config, status: &str) -> Failure {
     Failure::generic(format!("Container {} is {status}", config.name))
@@ -325,12 +327,7 @@ fn monitor(context: &Context, config: &Config) -> Result<(), Failure> {
         other => other?,
     };
 
-    if context.is_probe()
-        && let Err(failure) = protect_existing_data(context, config, &state)
-    {
-        eprintln!("{WARNING}{}", failure.reason.unwrap_or_default());
-    }
-
+    inheritance::protect(context, config, &state);
     record_completion(config, &state);
     match state {
         _ if has_completed(config, &state) && may_stay_exited(config) => Ok(()),

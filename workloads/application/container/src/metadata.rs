@@ -220,8 +220,8 @@ pub(crate) const METADATA: Metadata = Metadata {
             Kind::Text,
             None,
             "Deployed build of the image",
-            "Set by a deployment for an image that is in no registry, as NAME=ID. While image is NAME, \
-             the image with this id runs.",
+            "Set by a deployment for an image that is in no registry, as NAME=ID[,ID]. While image is NAME, \
+             the image with one of these ids runs.",
         ),
         Parameter::new(
             "floating_address",

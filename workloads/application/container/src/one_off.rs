@@ -24,7 +24,7 @@ use super::config::Config;
 use super::dependents::{self, Entries};
 use super::handover;
 use super::parameters::configured;
-use super::payload::PROGRAMS;
+use super::payload::{self, PROGRAMS};
 use super::runtime::{Runtime, State};
 
 /// How often output is passed on. Writing less often keeps a chatty command within the lines of one reply.
@@ -39,8 +39,16 @@ pub(super) fn run(context: &Context) -> Result<(), Failure> {
     let id = variable(COMMAND_ID);
     let path =
         command_output(id).ok_or_else(|| configured(format!("{COMMAND_ID} is not valid")))?;
-    let settings: CommandSettings = serde_json::from_str(variable(COMMAND_SETTINGS))
+    let mut settings: CommandSettings = serde_json::from_str(variable(COMMAND_SETTINGS))
         .map_err(|_| configured(format!("{COMMAND_SETTINGS} is not valid")))?;
+    if let Some(name) = &settings.stored {
+        let stored = payload::read(context, name).ok_or_else(|| {
+            Failure::generic("The stored arguments of the command are incomplete")
+        })?;
+        settings.words = stored.command;
+        let variables = stored.environment.iter();
+        settings.options.extend(variables.map(|(name, value)| format!("--env={name}={value}")));
+    }
 
     let mut output = Output::create(Path::new(&path))
         .map_err(|error| Failure::generic(format!("Cannot write {path}: {error}")))?;
@@ -200,6 +208,7 @@ fn follow_new(
     super::provide(context, config)?;
     // Unlike a replica, it leaves neither volumes nor addresses to a successor.
     config.is_service = false;
+    config.is_one_off = true;
     super::create(
         context,
         config,

@@ -145,9 +145,11 @@ impl Stop<'_> {
         let Config { name, .. } = self.config;
         let result = match self.instance.engine_fault() {
             Some(fault) => Err(Failure::generic(fault)),
-            None => self
-                .instance
-                .request(available, |engine| engine.remove(name, AnonymousVolumes::Keep)),
+            None => {
+                super::inheritance::record_volumes(self.config);
+                self.instance
+                    .request(available, |engine| engine.remove(name, AnonymousVolumes::Keep))
+            }
         };
 
         if let Err(failure) = result {

@@ -8,3 +8,4 @@ mod engines;
 mod not_ready;
 mod sandbox;
 mod stopped;
+mod stores;

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use cib_model::container::COMMAND;
+use cib_model::container::{BUNDLE, COMMAND};
 use cib_xml::Doc;
 use crm_api::Request;
+use crm_api::secret::{MARK, Place};
 use crm_procedures::claims::Claims;
 use crm_procedures::kinds::Stored;
 use crm_procedures::observation::Observation;
@@ -164,5 +165,15 @@ impl Kind for Command {
 
     fn tasks(&self) -> Vec<Task> {
         Vec::from_iter((self.phase == Phase::Running).then(|| self.order.task()))
+    }
+
+    fn secrets(&self) -> Vec<Place> {
+        let params = &self.order.params;
+        let Some((_, owner)) = params.iter().find(|(name, _)| name == BUNDLE) else {
+            return Vec::new();
+        };
+
+        let marked = params.iter().filter(|(_, value)| value == MARK);
+        marked.filter_map(|(name, _)| Place::new(owner, name).ok()).collect()
     }
 }

@@ -6,10 +6,12 @@
 //! - no resource is deleted before the whole new definition is healthy, and no data ever is;
 //! - data is copied only while its users are stopped, and once the copy is in use, no service returns to the original;
 //! - an undo runs no job, and starts no service that the operator has disabled meanwhile;
+//! - an undo does not return a service to its earlier image once the new one may have migrated the data;
 //! - the result is "healthy" only if every service is, including those that have not changed.
 
 mod copying;
 mod images;
+mod migration;
 mod plan;
 mod recovery;
 mod task;
@@ -18,6 +20,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cib_xml::Doc;
+use common_text::command;
 use crm_api::Request;
 use crm_api::secret::Place;
 use crm_procedures::claims::Claims;
@@ -38,9 +41,10 @@ use crate::application::history::{self, History, ProjectFiles};
 use crate::application::relocation::Relocation;
 use crate::application::{self, Definition, Service, exits, new_data};
 
-/// A parameter of a pull: the image that a plain container runs, as `ID NAME@DIGEST…`. The service takes it over.
+/// A parameter of a pull: the image that a plain container runs, as a [`Pulled`](cib_model::container::Pulled).
+/// The service takes it over.
 pub const KEPT_IMAGE: &str = "CRM_meta_kept";
-/// A parameter of a pull: the id of the image that a service without a digest runs.
+/// A parameter of a pull: the ids of the build that a service without a digest runs.
 pub const DEPLOYED_BUILD: &str = "CRM_meta_deployed";
 /// A parameter of a pull: the addresses that the cluster moves between nodes, as a JSON list.
 pub const CLUSTER_ADDRESSES: &str = "CRM_meta_addresses";
@@ -73,9 +77,12 @@ pub struct Deployment {
     leftovers: Vec<String>,
     #[serde(default, skip_serializing_if = "Copying::is_unused")]
     copying: Copying,
-    /// The services with data that an undo returns to an earlier image, after the new one was started.
+    /// The services whose new version may migrate the application's data.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    migrating: BTreeSet<String>,
+    /// The services that the undo leaves with their new definition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    downgraded: Vec<String>,
+    kept: Vec<String>,
 }
 
 /// What the operator asks for.
@@ -155,7 +162,8 @@ impl Deployment {
             obsolete: Vec::new(),
             leftovers: Vec::new(),
             copying: Copying::default(),
-            downgraded: Vec::new(),
+            migrating: BTreeSet::new(),
+            kept: Vec::new(),
         }
     }
 
@@ -218,12 +226,12 @@ impl Deployment {
 
             // If no node was asked, the service keeps the digest or build that it has.
             let service = wanted.services.iter_mut().find(|service| service.id == image.target);
-            let Some((service, id)) = service.zip(image.id(&key, &seen.facts.pulls)) else {
-                continue;
-            };
+            let ids = image.ids(&key, &seen.facts.pulls);
+            let Some(service) = service.filter(|_| !ids.is_empty()) else { continue };
+
             let reference = image.reference();
-            let build = if reference.contains('@') { None } else { Some(id) };
-            *service = images::with_build(&service.with_image(&reference), build);
+            let build = images::build_of(image, &ids);
+            *service = images::with_build(&service.with_image(&reference), build.as_deref());
 
             let mut volumes = image.unmounted_volumes(&key, &seen.facts.pulls);
             if let Some(storage) =
@@ -258,6 +266,10 @@ impl Deployment {
         self.ensure_unchanged(&seen.facts.cib)?;
         let Order { application, purpose, previous, wanted, relocation, .. } = &self.order;
         self.tasks = plan(previous, wanted, *purpose);
+        if *purpose == Purpose::Deploy {
+            let history = History::read(&seen.facts.cib, application);
+            self.migrating = migration::candidates(previous, wanted, &history);
+        }
         if let Some(relocation) = self.order.copy() {
             let users = relocation.users(previous, wanted);
             let releases = plan::releases(&users);
@@ -396,8 +408,9 @@ impl Deployment {
         let is_undo = self.phase == Phase::Undoing;
         let [goal, other] = if is_undo { [previous, wanted] } else { [wanted, previous] };
         let service = if task.goal == Goal::Release { None } else { goal.get(&task.service) };
-        let context =
-            Context { seen, age, policy, task, service, other: other.get(&task.service), is_undo };
+        let other = other.get(&task.service);
+        let may_migrate = !is_undo && self.migrating.contains(&task.service);
+        let context = Context { seen, age, policy, task, service, other, is_undo, may_migrate };
 
         match self.work.advance(&context)? {
             Outcome::Act(action) => Ok(Step::Act(action)),
@@ -545,23 +558,11 @@ impl Deployment {
         Action::new("The nodes were asked to remove the images that no revision needs").into()
     }
 
-    fn downgrade_warning(&self) -> Option<String> {
-        if self.downgraded.is_empty() {
-            return None;
-        }
-        Some(format!(
-            "the new version of {} has run on the data, and may have migrated it in part; check the data, or restore \
-             a backup",
-            self.downgraded.join(", ")
-        ))
-    }
-
     fn done(&self, result: String) -> Step {
         let mut warnings = self.leftovers.clone();
         if !self.copying.remark.is_empty() {
             warnings.insert(0, self.copying.remark.clone());
         }
-        warnings.extend(self.downgrade_warning());
         if warnings.is_empty() {
             return Step::Done(result);
         }
@@ -738,36 +739,7 @@ impl Kind for Deployment {
                 Ok(Step::Done("nothing was changed".to_owned()))
             }
             Phase::Committed => Ok(Step::Done(format!("too late: {}", self.result(seen)))),
-            Phase::Changing | Phase::Watching => {
-                self.order.previous = self.order.previous.staying_with_data_of(&self.order.wanted);
-                let disabled = self.disabled_meanwhile(&seen.facts.cib);
-                for service in &mut self.order.previous.services {
-                    if disabled.contains(&service.id) {
-                        *service = service.enabled(false);
-                    }
-                }
-
-                let begun = self.tasks.len().min(self.position + 1);
-                self.downgraded = plan::downgrades(
-                    &self.tasks[..begun],
-                    &self.order.previous,
-                    &self.order.wanted,
-                );
-                self.tasks = plan::reverse(&self.tasks[..begun], &self.order.previous);
-                self.position = 0;
-                self.work = Work::default();
-                self.phase = Phase::Undoing;
-
-                let history = History::read(&seen.facts.cib, &application);
-                let change = edit(&seen.facts.cib, |cib| {
-                    self.pins.restore(cib, &history, &self.order.previous)
-                });
-                let mut note = format!("Returning {application} to its previous state");
-                if let Some(warning) = self.downgrade_warning() {
-                    note += &format!(". Warning: {warning}");
-                }
-                Ok(Action::new(note).edit(change).into())
-            }
+            Phase::Changing | Phase::Watching => Ok(self.begin_undo(seen)),
             Phase::Undoing => {
                 let Some(task) = self.tasks.get(self.position).cloned() else {
                     return Ok(self.finish_undo(seen));
@@ -784,6 +756,7 @@ impl Kind for Deployment {
                 })
             }
             Phase::Undone if !self.obsolete.is_empty() => Ok(self.await_pruning(seen, age)),
+            Phase::Undone if !self.kept.is_empty() => Ok(self.done(self.kept_result())),
             Phase::Undone if !self.problems.is_empty() => {
                 Ok(self
                     .done(format!("not everything could be undone: {}", self.problems.join("; "))))
@@ -831,6 +804,66 @@ impl Kind for Deployment {
 }
 
 impl Deployment {
+    fn begin_undo(&mut self, seen: &Observation<'_>) -> Step {
+        let disabled = self.disabled_meanwhile(&seen.facts.cib);
+        let Order { application, previous, wanted, .. } = &mut self.order;
+        let as_found = previous.clone();
+
+        let mut begun = Vec::from_iter(self.tasks.iter().take(self.position + 1).cloned());
+        // The replicas of a rolling update are not among these: the old ones have served on the data all along.
+        let started = self.position + usize::from(self.work.is_starting());
+        let started = &self.tasks[..started.min(self.tasks.len())];
+        self.kept = migration::kept(started, &self.migrating, previous);
+
+        *previous = previous.staying_with_data_of(wanted);
+        *previous = migration::with_kept(previous, wanted, &self.kept);
+        for service in &mut previous.services {
+            if disabled.contains(&service.id) {
+                *service = service.enabled(false);
+            }
+        }
+
+        begun.retain(|task| !self.kept.contains(&task.service));
+        self.tasks = plan::reverse(&begun, previous);
+        self.position = 0;
+        self.work = Work::default();
+        self.phase = Phase::Undoing;
+
+        let change = edit(&seen.facts.cib, |cib| {
+            let mut history = History::read(cib, application);
+            self.pins.restore(cib, &history, previous);
+            if !self.kept.is_empty() {
+                self.pins.of(&self.kept).commit(cib, &mut history, seen);
+                // An explicit rollback needs a revision to return to.
+                history.add(&as_found, "as found", seen.facts.now.seconds);
+                history.write(cib, application);
+            }
+        });
+
+        let mut note = format!("Returning {application} to its previous state");
+        if !self.kept.is_empty() {
+            note += &format!(", except for {}", self.kept.join(", "));
+        }
+        for id in self.kept.clone() {
+            self.skip_rivals_of(seen, &id);
+        }
+        Action::new(note).edit(change).into()
+    }
+
+    fn kept_result(&self) -> String {
+        let application = &self.order.application;
+        let mut result = format!(
+            "the new version of {} stays, because it may have migrated the data; deploy a corrected one, or run {} \
+             if the earlier version can use the data, or once you have restored that",
+            self.kept.join(", "),
+            command!("systole app rollback {}", application)
+        );
+        for problem in &self.problems {
+            result += &format!("; {problem}");
+        }
+        result
+    }
+
     /// A service that did not stop may still use its data, so no other one may start on it.
     fn skip_rivals_of(&mut self, seen: &Observation<'_>, id: &str) {
         let Order { previous, wanted, .. } = &self.order;

@@ -27,6 +27,10 @@ pub struct Quirks {
     pub has_insecure_registries_in_daemon: bool,
     /// Where it keeps its volumes by default.
     pub volume_directory: &'static str,
+    /// The same for a rootless engine, relative to the user's home directory.
+    pub rootless_volume_directory: &'static str,
+    /// The JSON file in which `data-root` can name another place for the volumes.
+    pub daemon_settings: Option<&'static str>,
     /// One of these exists on a host that has had its daemon. Empty for an engine without a daemon.
     pub daemon_paths: &'static [&'static str],
 }
@@ -41,6 +45,8 @@ const PODMAN: Quirks = Quirks {
     loses_ports_on_firewall_reload: true,
     has_insecure_registries_in_daemon: false,
     volume_directory: "/var/lib/containers/storage/volumes",
+    rootless_volume_directory: ".local/share/containers/storage/volumes",
+    daemon_settings: None,
     daemon_paths: &[],
 };
 
@@ -54,6 +60,8 @@ const DOCKER: Quirks = Quirks {
     loses_ports_on_firewall_reload: false,
     has_insecure_registries_in_daemon: true,
     volume_directory: "/var/lib/docker/volumes",
+    rootless_volume_directory: ".local/share/docker/volumes",
+    daemon_settings: Some("/etc/docker/daemon.json"),
     daemon_paths: &["/etc/docker/daemon.json", "/var/lib/docker", "/var/snap/docker"],
 };
 

@@ -5,10 +5,12 @@
 #![forbid(unsafe_code)]
 
 pub mod application;
+pub mod build;
 pub mod command;
 pub mod deployment;
 pub mod engine;
 pub mod needs;
+pub mod remnants;
 
 use cib_xml::Doc;
 use crm_api::secret::Place;

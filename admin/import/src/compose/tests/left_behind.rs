@@ -1,6 +1,6 @@
 //! Takeovers of projects that Compose has started in ways which the file does not show.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use admin_ops::workloads::application::{Plan, Settings};
 use serde_json::{Value, json};
@@ -10,6 +10,8 @@ use super::*;
 thread_local! {
     /// The containers and volumes of the host.
     static HOST: RefCell<[Vec<Value>; 2]> = RefCell::default();
+    /// The output of `diff` for each of those containers.
+    static CHANGES: Cell<&'static str> = const { Cell::new("") };
 }
 
 fn host(containers: &[Value], volumes: &[(&str, &str)]) -> Directory {
@@ -22,6 +24,7 @@ fn host(containers: &[Value], volumes: &[(&str, &str)]) -> Directory {
 
     let survey = || {
         let mut engines = Engines::default();
+        engines.diff = Some(|_| Ok(CHANGES.get().to_owned()));
         HOST.with_borrow(|[containers, volumes]| engines.add("docker", containers, volumes));
         engines
     };
@@ -165,14 +168,33 @@ fn a_proxy_outside_the_cluster_is_part_of_the_forecast() {
 }
 
 #[test]
-fn a_plain_deployment_does_not_begin_on_empty_volumes_beside_those_of_compose() {
-    let file = "name: shop\nservices: {db: {image: x, volumes: ['db:/db']}}\nvolumes: {db: }";
-    let plain = |volumes| Directory { replicated: None, ..host(&[], volumes) };
+fn data_in_the_writable_layer_is_not_dropped() {
+    let directory = host(&[], &[("shop", "shop_db")]);
+    start(&directory, container("shop", "db"), &["shop_db", "./data"]);
 
-    let reason = refusal(&plain(&[("shop", "shop_db")]), file);
-    assert!(
-        reason.contains("would begin empty, but Compose has its data in /volumes/shop_db"),
-        "{reason}"
+    CHANGES.set(
+        "A /db\nA /b\nC /run\nA /run/db.pid\nC /app\nA /app/__pycache__\nA /app/__pycache__/a.pyc\nD /app/old",
     );
-    assert_eq!(refusal(&plain(&[("blog", "blog_db")]), file), "");
+    assert_eq!(refusal(&directory, FILE), "");
+
+    CHANGES.set("C /app\nA /app/uploads\nA /app/uploads/1.png\nC /app/db.sqlite");
+    let reason = refusal(&directory, FILE);
+    assert!(reason.contains("has written /app/db.sqlite, /app/uploads/1.png outside"), "{reason}");
+}
+
+#[test]
+fn the_nodes_are_asked_about_data_only_while_it_is_new() {
+    let sources = |shop: &Deployed| {
+        let question = shop.source.beginnings.question();
+        Vec::from_iter(question.into_iter().flat_map(|question| question.sources))
+    };
+    let file = "services: {db: {image: x, volumes: ['db:/db']}}\nvolumes: {db: }";
+
+    let plain = Directory { replicated: None, ..host(&[], &[]) };
+    let first = plain.deploy(file).unwrap();
+    assert_eq!(sources(&first), ["/srv/shop/db", "shop_db"]);
+    assert_eq!(sources(&plain.deploy_onto(&first.cib, file).unwrap()), [""; 0]);
+
+    // A copy has data if its origin has.
+    assert_eq!(sources(&host(&[], &[("shop", "shop_db")]).deploy(file).unwrap()), ["shop_db"]);
 }

@@ -248,7 +248,7 @@ fn data_that_was_set_aside_is_not_taken_for_none() {
     std::os::unix::fs::symlink("/proc/moved-to/x", directory.path.path().join("data")).unwrap();
     let error =
         directory.deploy("services: {a: {image: x, volumes: ['./data:/d']}}").err().unwrap();
-    assert!(error.contains("data.before-systole"), "{error}");
+    assert!(error.contains("the older original"), "{error}");
 }
 
 #[test]

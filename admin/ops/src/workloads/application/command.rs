@@ -9,17 +9,19 @@ use application_workload::command::{self, EXIT_STATUS, Order, TIMEOUT_MAX_S};
 use cib_model::container::{COMMAND_ID, SECRET_PREFIX, bundle_of};
 use common_text::command;
 use crm_api::inquiry::Question;
+use crm_api::secret::{Change, MARK, Place, Secret};
 use crm_api::{LogLine, LogSelection, Request, Response};
 use crm_procedures::kinds::Work;
 use crm_scheduler::overview::{NodeSort, Overview};
 pub use resource_agents_agents::container_spec::Stream;
 use resource_agents_agents::container_spec::{
-    COMMAND_SETTINGS, CommandSettings, OUTPUT_MAX, Piece,
+    COMMAND_SETTINGS, CommandSettings, OUTPUT_MAX, Payload, Piece,
 };
 
 use super::handover::Handover;
 use super::plan::{container_params, eligible_nodes};
-use super::select;
+use super::survey::outdated_among;
+use super::{Source, Stored, can_store_secrets, payload_name, select};
 use crate::state::{procedure_list, status};
 use crate::writing::disruption::DisruptionPolicy;
 use crate::writing::procedure::{self, Follower};
@@ -54,9 +56,8 @@ pub enum Streams {
 
 impl Command<'_> {
     fn runtime_options(&self) -> Vec<String> {
-        let mut options: Vec<String> =
-            self.environment.iter().map(|variable| format!("--env={variable}")).collect();
-        options.extend(self.directory.map(|directory| format!("--workdir={directory}")));
+        let mut options =
+            Vec::from_iter(self.directory.map(|directory| format!("--workdir={directory}")));
         if let Streams::Attached { has_input, has_terminal } = self.streams {
             options.extend(has_input.then(|| "--interactive".to_owned()));
             options.extend(has_terminal.then(|| "--tty".to_owned()));
@@ -69,7 +70,7 @@ impl Command<'_> {
 /// If the command could not run now.
 pub fn node_of_command(cluster: &mut Cluster, command: &Command<'_>) -> anyhow::Result<String> {
     cluster.ensure_live()?;
-    Ok(order(cluster, command)?.node)
+    Ok(draft(cluster, command)?.order.node)
 }
 
 #[derive(Clone, Copy)]
@@ -97,7 +98,68 @@ pub fn run_command(
     on_output: &mut dyn FnMut(Stream, &[u8]),
 ) -> anyhow::Result<Ended> {
     cluster.ensure_live()?;
-    let mut reader = Reader { order: order(cluster, command)?, next: 0, missing: None };
+    let Draft { mut order, mut settings, service } = draft(cluster, command)?;
+
+    let mut secrets = Vec::new();
+    if must_store_arguments(cluster, command, &order.node)? {
+        let name = payload_name(true);
+        for (parameter, value) in arguments(command).to_secrets(&name) {
+            let place = Place::new(&service, &parameter).map_err(anyhow::Error::msg)?;
+            let value = Secret::new(value).map_err(anyhow::Error::msg)?;
+            secrets.push(Change { place, value: Some(value) });
+            order.params.push((parameter, MARK.to_owned()));
+        }
+        settings.stored = Some(name);
+    } else {
+        settings.words = command.words.to_vec();
+        settings
+            .options
+            .extend(command.environment.iter().map(|variable| format!("--env={variable}")));
+    }
+    order.params.push((COMMAND_SETTINGS.to_owned(), serde_json::to_string(&settings)?));
+
+    let stored = Stored::store(cluster, &Source { secrets, ..Source::default() })?;
+    let result = follow(cluster, command, order, policy, on_output);
+    stored.conclude(cluster, result.is_ok());
+    result
+}
+
+/// A procedure's record is in the CIB, and any argument may be a password that the user's shell has put there.
+fn must_store_arguments(
+    cluster: &mut Cluster,
+    command: &Command<'_>,
+    node: &String,
+) -> anyhow::Result<bool> {
+    if command.words.is_empty() && command.environment.is_empty() {
+        return Ok(false);
+    }
+    // Only root may store secrets, or list them.
+    if admin_base::secrets::names().is_err() {
+        return Ok(false);
+    }
+    // Fallback for 0.6.0: its agent finds the arguments only in the record.
+    Ok(can_store_secrets(cluster)?
+        && outdated_among(cluster, std::slice::from_ref(node))?.is_none())
+}
+
+fn arguments(command: &Command<'_>) -> Payload {
+    let variables = command.environment.iter().filter_map(|variable| variable.split_once('='));
+    Payload {
+        environment: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        command: command.words.to_vec(),
+        ..Payload::default()
+    }
+}
+
+/// Has the cluster carry out the order.
+fn follow(
+    cluster: &mut Cluster,
+    command: &Command<'_>,
+    order: Order,
+    policy: DisruptionPolicy,
+    on_output: &mut dyn FnMut(Stream, &[u8]),
+) -> anyhow::Result<Ended> {
+    let mut reader = Reader { order, next: 0, missing: None };
     let mut handover = None;
     if command.streams != Streams::Relayed {
         let node = &reader.order.node;
@@ -155,7 +217,15 @@ pub fn run_command(
     })
 }
 
-fn order(cluster: &mut Cluster, command: &Command<'_>) -> anyhow::Result<Order> {
+/// An order that still lacks its settings, and settings that still lack the arguments.
+struct Draft {
+    order: Order,
+    settings: CommandSettings,
+    /// The id of the bundle.
+    service: String,
+}
+
+fn draft(cluster: &mut Cluster, command: &Command<'_>) -> anyhow::Result<Draft> {
     let timeout_s = command.timeout.as_secs();
     if !(1..=TIMEOUT_MAX_S).contains(&timeout_s) {
         return Err(ErrorKind::Usage.error("the time limit must be from 1s to 24h"));
@@ -185,18 +255,18 @@ fn order(cluster: &mut Cluster, command: &Command<'_>) -> anyhow::Result<Order> 
     let id = format!("{}-{}", now_ms(), std::process::id());
     let settings = CommandSettings {
         container,
-        words: command.words.to_vec(),
         user: command.user.map(str::to_owned),
         timeout_s,
         needs: needed_primitives(&view, service),
         options: command.runtime_options(),
         entrypoint: command.entrypoint.map(str::to_owned),
         is_attached: command.streams != Streams::Relayed,
+        ..CommandSettings::default()
     };
     params.push((COMMAND_ID.to_owned(), id.clone()));
-    params.push((COMMAND_SETTINGS.to_owned(), serde_json::to_string(&settings)?));
     let title = format!("command{program} in {place}");
-    Ok(Order { id, title, node, claimed, timeout_s, params })
+    let order = Order { id, title, node, claimed, timeout_s, params };
+    Ok(Draft { order, settings, service: service.id.clone() })
 }
 
 /// The container and its node.

@@ -143,11 +143,8 @@ impl Plan {
             )));
         }
 
-        if !source.left_behind.is_empty() && !settings.force {
-            return Err(ErrorKind::Refused.error(format!(
-                "nothing was changed: {}. To go on without that, use --force",
-                source.left_behind.join("; ")
-            )));
+        if !settings.force {
+            ensure_nothing_is_left_behind(&source)?;
         }
         warnings.extend_from_slice(&source.left_behind);
 
@@ -230,6 +227,18 @@ impl Plan {
         let longest_ms = u64::from(longest_ms) + u64::from(self.order.policy.deadline_ms) * 2;
         Duration::from_millis(longest_ms).max(Duration::from_secs(copy_s))
     }
+}
+
+/// # Errors
+/// If the application would lack data or settings that it has under Compose.
+pub fn ensure_nothing_is_left_behind(source: &Source) -> anyhow::Result<()> {
+    if source.left_behind.is_empty() {
+        return Ok(());
+    }
+    Err(ErrorKind::Refused.error(format!(
+        "nothing was changed: {}. To go on without that, use --force",
+        source.left_behind.join("; ")
+    )))
 }
 
 fn has_new_files(before: &Doc, order: &Order) -> bool {

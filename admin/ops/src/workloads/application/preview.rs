@@ -7,7 +7,7 @@ use application_workload::application::history::History;
 use application_workload::application::relocation::Relocation;
 use application_workload::application::{Definition, HostPort, Service, image_volumes};
 use application_workload::deployment::{DEPLOYED_BUILD, Goal, KEPT_IMAGE, Order, Task};
-use cib_model::container::copy::{ORIGINAL_SUFFIX, PlainContainer};
+use cib_model::container::copy::PlainContainer;
 use cib_model::container::{Mount, PAYLOAD, SECRET_PREFIX, START_TIMEOUT, VOLUMES};
 use cib_model::redaction;
 use cib_xml::Doc;
@@ -216,7 +216,7 @@ fn copy_effects(order: &Order, relocation: &Relocation) -> Vec<String> {
     let set_aside = Vec::from_iter(set_aside.map(|transfer| transfer.origin.source()));
     if !set_aside.is_empty() {
         lines.push(format!(
-            "Keep the original of {} with the suffix {ORIGINAL_SUFFIX}, so that nothing reads outdated data",
+            "Move the original of {} out of the way, so that nothing reads outdated data",
             set_aside.join(", ")
         ));
     }

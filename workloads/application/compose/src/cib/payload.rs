@@ -8,6 +8,7 @@ use cib_model::redaction;
 use crm_api::secret::{Change, MARK, Place, Secret};
 use resource_agents_agents::container_spec::Payload;
 
+use crate::masked;
 use crate::model::project::Project;
 use crate::model::service::Service;
 use crate::output::Source;
@@ -61,15 +62,17 @@ pub(crate) fn parameters(
 
 /// The passwords in a payload, as further secrets. The agent does not read them, but logs then mask them.
 fn masks(service: &Service, payload: &str) -> Vec<(String, String)> {
-    let variables = service
-        .payload
-        .environment
-        .iter()
-        .flat_map(|(name, value)| redaction::secrets_in(name, value));
+    let environment = &service.payload.environment;
+    let variables = environment.iter().flat_map(|(name, value)| redaction::secrets_in(name, value));
     let files =
         service.secrets.iter().flat_map(|text| redaction::secrets_in("secret", text.trim()));
-    let values: BTreeSet<String> =
-        variables.chain(files).filter(|value| Secret::new(value.clone()).is_ok()).collect();
+    let passwords = BTreeSet::from_iter(variables.chain(files));
+
+    // Keys and salts come last, so that a payload which was stored without them keeps its numbers.
+    let all = environment.iter().flat_map(|(name, value)| masked::in_variable(name, value));
+    let keys = &BTreeSet::from_iter(all) - &passwords;
+    let mut values = Vec::from_iter(passwords.into_iter().chain(keys));
+    values.retain(|value| Secret::new(value.clone()).is_ok());
 
     let numbered = values.into_iter().take(MASKS_MAX).enumerate();
     numbered
@@ -81,6 +84,12 @@ fn masks(service: &Service, payload: &str) -> Vec<(String, String)> {
 fn differences(id: &str, old: &Payload, new: &Payload) -> Vec<String> {
     let mut lines = changed_keys(&old.environment, &new.environment, &format!("{id}: variable"));
     lines.extend(changed_keys(&old.mounts, &new.mounts, &format!("{id}: file")));
+    if old.command != new.command {
+        lines.push(format!("~ {id}: command"));
+    }
+    if old.health_command != new.health_command {
+        lines.push(format!("~ {id}: health check"));
+    }
     lines
 }
 

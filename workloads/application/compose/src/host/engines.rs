@@ -8,6 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 use application_workload::engine::{Engine, Quirks};
+use application_workload::{build, remnants};
 use cib_model::container::bundle_of;
 use cib_model::container::copy::PlainContainer;
 use serde_json::Value;
@@ -53,6 +54,8 @@ pub struct Engines {
     pub(crate) volumes: Vec<Volume>,
     /// Why the containers and volumes of an installed engine are not known.
     pub(crate) failures: Vec<String>,
+    /// Yields the output of `diff` for a container. That is slow, so only a takeover asks for it.
+    pub diff: Option<fn(&PlainContainer) -> anyhow::Result<String>>,
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +65,8 @@ pub(crate) struct Image {
     pub(crate) tags: Vec<String>,
     /// Each as `NAME@DIGEST`.
     pub(crate) digests: Vec<String>,
+    /// See [`build::content`].
+    pub(crate) content: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -77,6 +82,8 @@ pub(crate) struct Container {
     pub(crate) made_from: MadeFrom,
     pub(crate) is_removed_at_exit: bool,
     pub(crate) mounts: Vec<Mounted>,
+    /// The paths in it that have a tmpfs.
+    pub(crate) scratch: Vec<String>,
     pub(crate) networks: Vec<String>,
     pub(crate) environment: Environment,
 }
@@ -114,12 +121,8 @@ pub(crate) struct Mounted {
 }
 
 impl Mounted {
-    /// Both engines name such a volume with 64 hexadecimal digits. podman-compose puts `PROJECT_SERVICE_` before them.
     pub(crate) fn is_anonymous(&self) -> bool {
-        let digits = self.source.rsplit('_').next().unwrap_or_default();
-        !self.source.starts_with('/')
-            && digits.len() == 64
-            && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+        remnants::is_anonymous(&self.source)
     }
 }
 
@@ -139,7 +142,8 @@ pub(crate) struct Volume {
 
 impl Engines {
     pub fn of_this_host() -> Engines {
-        let mut engines = Engines::default();
+        let diff = |container: &PlainContainer| ask(&container.engine, &["diff", &container.name]);
+        let mut engines = Engines { diff: Some(diff), ..Engines::default() };
         for engine in Engine::ALL {
             let name = engine.name();
             let described = describe(name, "container", &["--all"])
@@ -195,6 +199,7 @@ impl Engines {
                 id: image_id(&json["Id"]),
                 tags: texts(&json["RepoTags"]),
                 digests: texts(&json["RepoDigests"]),
+                content: build::content(json),
             });
         }
     }
@@ -250,7 +255,12 @@ fn read_container(engine: &str, json: &Value) -> Container {
         target: text(&mount["Destination"]).trim_end_matches('/').to_owned(),
         is_read_only: mount["RW"] == false,
     };
-    let mounts = json["Mounts"].as_array().into_iter().flatten().map(mounted);
+    let listed = json["Mounts"].as_array().into_iter().flatten().map(mounted);
+    // A tmpfs has no source, and is listed only if it was given as a mount.
+    let (in_memory, mounts): (Vec<_>, Vec<_>) = listed.partition(|mount| mount.source.is_empty());
+    let mut scratch = Vec::from_iter(in_memory.into_iter().map(|mount| mount.target));
+    let of_options = json["HostConfig"]["Tmpfs"].as_object().into_iter().flatten();
+    scratch.extend(of_options.map(|(target, _)| target.clone()));
 
     let networks = json["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
     let variables = json["Config"]["Env"].as_array().into_iter().flatten();
@@ -273,8 +283,8 @@ fn read_container(engine: &str, json: &Value) -> Container {
         networks: networks.map(|(name, _)| name.clone()).collect(),
         environment: Environment(variables.collect()),
         is_removed_at_exit: json["HostConfig"]["AutoRemove"] == true,
-        // A tmpfs has no source.
-        mounts: mounts.filter(|mount| !mount.source.is_empty()).collect(),
+        mounts,
+        scratch,
     }
 }
 

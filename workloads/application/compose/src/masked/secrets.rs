@@ -66,7 +66,7 @@ pub(super) fn is_secret_option(before: &str, word: &str) -> bool {
 }
 
 /// The secrets in a variable that are to be masked wherever else they appear.
-pub(super) fn in_variable(name: &str, value: &str) -> Vec<String> {
+pub(crate) fn in_variable(name: &str, value: &str) -> Vec<String> {
     let mut found = redaction::secrets_in(name, value);
     if is_secret(name, value) && value.len() >= DISTINCT_MIN {
         found.push(value.to_owned());

@@ -40,7 +40,7 @@ pub(crate) struct Service {
     pub(crate) mounts: Vec<Mount>,
     pub(crate) mounts_engine_socket: bool,
     pub(crate) payload: Payload,
-    /// The contents of its secrets.
+    /// The contents of its secrets, and the passwords in its commands.
     pub(crate) secrets: Vec<String>,
     pub(crate) needs: Vec<Need>,
     pub(crate) prerequisites: Vec<Prerequisite>,
@@ -60,8 +60,6 @@ pub(crate) struct Service {
     pub(crate) is_pinned: bool,
     /// Those of its paths on one node that the file does not place there.
     pub(crate) stranded: Vec<String>,
-    /// Describes its volumes that would begin empty although Compose has data for them.
-    pub(crate) left_behind: Vec<String>,
     /// Set by `together`: the services on whose node it should run, and whether all its replicas do so.
     pub(crate) stays_with: BTreeSet<String>,
     pub(crate) is_gathered: bool,

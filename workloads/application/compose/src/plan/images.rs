@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use application_workload::application::Definition;
 use application_workload::engine::Engine;
+use cib_model::container::Pulled;
 use crm_procedures::update::image::without_digest;
 
 use crate::host::engines::Container;
@@ -64,9 +65,12 @@ pub(crate) fn keep(
             _ => continue,
         };
 
-        let known = engines.images.iter().filter(|image| image.id == *id);
-        let words = [id].into_iter().chain(known.flat_map(|image| &image.digests));
-        source.kept.insert(service.id.clone(), Vec::from_iter(words.cloned()).join(" "));
+        let mut kept = Pulled { id: id.clone(), ..Pulled::default() };
+        for image in engines.images.iter().filter(|image| image.id == *id) {
+            kept.digests.extend_from_slice(&image.digests);
+            kept.content.clone_from(&image.content);
+        }
+        source.kept.insert(service.id.clone(), kept.to_string());
     }
 }
 
@@ -81,7 +85,10 @@ pub(crate) fn preview_pulls(
     let mut answers = BTreeMap::new();
     for service in definition.services.iter().filter(|one| source.refreshed.contains(&one.id)) {
         let image = service.image();
-        let in_use = source.kept.get(&service.id).unwrap_or(&image);
+        let in_use = match source.kept.get(&service.id) {
+            Some(kept) => Pulled::parse(kept).digests.pop().unwrap_or_default(),
+            None => image.clone(),
+        };
         let Some((_, digest)) = in_use.rsplit_once('@') else { continue };
 
         let name = without_digest(&image);

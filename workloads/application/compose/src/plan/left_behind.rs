@@ -12,6 +12,7 @@ use cib_model::container::bundle_of;
 use super::images::is_same_name;
 use super::locations::{belongs_to_host, is_system};
 use super::origins::is_set_aside;
+use super::writable_layer;
 use crate::host::engines::{Container, Engines, Mounted, Volume};
 use crate::model::project::Project;
 use crate::model::service::Service;
@@ -58,6 +59,7 @@ impl Takeover<'_> {
                 }
                 (true, true, None) => {}
             }
+            losses.extend(writable_layer::loss(self.engines(), container));
         }
 
         if self.is_first {

@@ -8,7 +8,7 @@ use application_workload::application::image_volumes;
 use application_workload::application::relocation::overlap;
 use cib_model::container::bundle_of;
 use cib_model::container::copy::{
-    MOVED_PREFIX, ORIGINAL_SUFFIX, Origin, PlainContainer, Transfer, image_volume_name,
+    MOVED_PREFIX, Origin, PlainContainer, Transfer, image_volume_name,
 };
 use common_text::command;
 
@@ -92,7 +92,7 @@ impl<'a> Origins<'a> {
             }
             _ if is_set_aside(Path::new(path)) => bail!(
                 "an earlier deployment has moved the data of {path} to the place that this link names; replace the \
-                 link with that data, or with the older {path}{ORIGINAL_SUFFIX}"
+                 link with that data, or with the older original, whose place that deployment has printed"
             ),
             _ if Path::new(path).try_exists().is_ok_and(|exists| !exists) => Ok(None),
             _ => Ok(self.here(origin)),

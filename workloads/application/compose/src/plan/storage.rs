@@ -14,8 +14,8 @@ use resource_agents_agents::container_spec::Volume;
 use super::data::{Data, Movable, Named, host_data};
 use super::locations::{self, detected_home, is_of_host, use_storage};
 use super::relocation::{self, Relocator};
-use super::replicated;
 use super::volumes::{is_unplaced, named_volume, volume_path};
+use super::{beginnings, replicated};
 use crate::input::Purpose;
 use crate::model::extension::Home;
 use crate::model::mount::{Mount, Origin, Use};
@@ -261,6 +261,14 @@ fn add(
         home: home.clone(),
         writes: !mount.is_read_only(),
     });
+
+    source.beginnings.mounts.extend(beginnings::new_mount(
+        project,
+        service,
+        mount,
+        &volume,
+        home.as_ref(),
+    ));
 
     match home {
         Some(Home::Storage(id)) => use_storage(project, service, &path, &id)?,

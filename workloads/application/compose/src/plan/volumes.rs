@@ -6,8 +6,7 @@ use anyhow::{Context, ensure};
 use resource_agents_agents::container_spec::Volume;
 
 use super::data::{Data, Movable, Named, host_data};
-use super::locations::{SHARED, detected_home, file_systems, runtime_directory, storage};
-use super::origins::is_set_aside;
+use super::locations::{SHARED, detected_home, file_systems, storage};
 use crate::document::paths::absolute;
 use crate::document::values::{as_options, external_name, text};
 use crate::document::yaml::YamlNode;
@@ -42,6 +41,14 @@ pub(crate) fn volume_path(project: &Project<'_>, name: &str) -> String {
     sources.find(is_own).unwrap_or(format!("/srv{ending}"))
 }
 
+/// The name of the engine's volume that Compose creates for a volume of the file.
+pub(super) fn name_for_compose(project: &Project<'_>, name: &str) -> String {
+    match project.declared("volumes", name).and_then(|part| text(part, "name")) {
+        Some(own) => own.to_owned(),
+        None => format!("{}_{name}", project.compose_name),
+    }
+}
+
 pub(crate) fn named_volume(
     project: &Project<'_>,
     service: &mut Service,
@@ -59,7 +66,7 @@ pub(crate) fn named_volume(
     let mut extension =
         declared.map(|part| extension::of_volume(project, part)).transpose()?.unwrap_or_default();
     let usual_name = format!("{}_{name}", project.compose_name);
-    let runtime_name = declared.and_then(|part| text(part, "name")).unwrap_or(&usual_name);
+    let runtime_name = &*name_for_compose(project, name);
     ensure!(
         !runtime_name.contains("{{"),
         "the name of the volume {name} has a template, which only Swarm expands; write the name itself"
@@ -151,9 +158,6 @@ pub(crate) fn named_volume(
             declared.line
         ));
     }
-    if project.replicated.is_none() || matches!(movable, Movable::No) {
-        service.left_behind.extend(earlier_data(project, runtime_name, name, &path));
-    }
     if let Some(Home::Replicated(replicated)) = &mut extension.home {
         replicated.named = Some((name.to_owned(), path.trim_end_matches('/').to_owned()));
     }
@@ -198,30 +202,4 @@ fn runtime_volume(key: &str, name: &str, declared: &YamlNode, home: Option<Home>
     };
     let volume = Volume::Runtime { name: name.to_owned(), options, external: false, node: None };
     Some(Data { source: name.to_owned(), volume, home: home.or(implied), movable: Movable::No })
-}
-
-/// The reason to refuse a new volume that would begin without the data that Compose has for it on this host.
-fn earlier_data(
-    project: &Project<'_>,
-    runtime_name: &str,
-    name: &str,
-    path: &str,
-) -> Option<String> {
-    if may_have_data(project, path) {
-        return None;
-    }
-
-    // The engine may be stopped, or keep its volumes elsewhere.
-    let mut volumes = project.survey.engines().volumes.iter();
-    let listed = volumes.find(|volume| volume.name == runtime_name && volume.is_local);
-    let old = runtime_directory(runtime_name).or(listed.map(|volume| volume.directory.clone()))?;
-
-    let is_empty = Path::new(&old).read_dir().is_ok_and(|mut entries| entries.next().is_none());
-    if is_empty || is_set_aside(Path::new(&old)) {
-        return None;
-    }
-    Some(format!(
-        "the volume {name} would begin empty, but Compose has its data in {old}; let --replicated take the project \
-         over, or stop it and copy the data to {path}"
-    ))
 }

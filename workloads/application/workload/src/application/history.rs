@@ -152,7 +152,7 @@ impl History {
     }
 
     /// An application without data leaves no history behind.
-    fn has_data(&self) -> bool {
+    pub(crate) fn has_data(&self) -> bool {
         !self.data.is_empty() || self.replicated.is_some()
     }
 

@@ -231,7 +231,7 @@ impl Service {
     }
 
     /// The same service without its constraints on resources that `exists` does not accept.
-    pub(super) fn referring_only_to(&self, exists: impl Fn(&str) -> bool) -> Service {
+    pub(crate) fn referring_only_to(&self, exists: impl Fn(&str) -> bool) -> Service {
         let mut doc = self.doc();
         let constraints = doc.root().children().filter(is_constraint);
         let dangling: Vec<NodeId> = constraints

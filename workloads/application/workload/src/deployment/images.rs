@@ -13,8 +13,21 @@ use serde::{Deserialize, Serialize};
 use super::{DEPLOYED_BUILD, KEPT_IMAGE};
 use crate::application::history::{self, History};
 use crate::application::{Definition, LOCAL_IMAGE, Service, image_volumes};
+use crate::build;
 
-/// The same service, tied to the build with this id. An image from a registry has none: its name has a digest.
+/// The ids to which a pull ties its service. An image from a registry has none: its name has a digest.
+pub(super) fn build_of(image: &Image, found: &[&str]) -> Option<String> {
+    if image.reference().contains('@') {
+        return None;
+    }
+
+    // A rollback passes on the parameter of its revision.
+    let of_revision = parameter(image, LOCAL_IMAGE).and_then(|pin| pin.rsplit('=').next());
+    let deployed = parameter(image, DEPLOYED_BUILD).map(String::as_str);
+    Some(build::list(found, deployed.or(of_revision)))
+}
+
+/// The same service, tied to the build with these ids.
 pub(super) fn with_build(service: &Service, image_id: Option<&str>) -> Service {
     let value = image_id.map(|id| format!("{}={id}", service.image()));
     if service.parameter(LOCAL_IMAGE) == value || service.parameter(APPLICATION).is_none() {
@@ -172,6 +185,13 @@ impl Pins {
         }
     }
 
+    /// Those of these services.
+    pub(super) fn of(&self, services: &[String]) -> Pins {
+        let mut own = self.clone();
+        own.0.retain(|id, _| services.contains(id));
+        own
+    }
+
     /// Reverses [`Pins::prepare`].
     pub(super) fn restore(&self, cib: &mut Doc, history: &History, previous: &Definition) {
         for id in self
@@ -266,6 +286,23 @@ mod tests {
         assert_eq!(parameter(&images[1], KEPT_IMAGE).unwrap(), "01");
         assert_eq!(images.iter().filter_map(fallback_warning).count(), 1);
         assert!(!fall_back_to_deployed_builds(&mut images, "d", &results(1, ["02", "01"])));
+    }
+
+    #[test]
+    fn a_build_has_an_id_for_each_kind_of_store() {
+        let image = Image { nodes: vec!["a".into(), "b".into()], ..Image::default() };
+        let results = |lines: [&str; 2]| -> Pulls {
+            let places = ["a", "b"].map(|node| (node.to_owned(), "d".to_owned()));
+            places.into_iter().zip(lines.map(str::to_owned)).collect()
+        };
+
+        let mixed = results(["01 ; content=c1", "02 ; content=c1"]);
+        assert_eq!(image.progress("d", &mixed), Progress::Done(None));
+        assert_eq!(build_of(&image, &image.ids("d", &mixed)).unwrap(), "01,02");
+
+        for lines in [["01 ; content=c1", "02 ; content=c2"], ["01", "02"]] {
+            assert!(matches!(image.progress("d", &results(lines)), Progress::Failed(_)));
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::Purpose;
-use crate::application::{Definition, LOCAL_IMAGE, Service};
+use crate::application::{Definition, Service};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Task {
@@ -98,26 +98,6 @@ fn goal_at_rest(service: &Service) -> Goal {
     if service.is_job() || service.is_disabled() { Goal::Stop } else { Goal::Run }
 }
 
-/// The services among these tasks that an undo returns to another image, if the application has data. A service may
-/// keep its data in another one, such as a database.
-pub(super) fn downgrades(
-    begun: &[Task],
-    previous: &Definition,
-    wanted: &Definition,
-) -> Vec<String> {
-    if previous.services.iter().all(|service| service.data_sources().is_empty()) {
-        return Vec::new();
-    }
-
-    let build = |service: &Service| (service.image(), service.parameter(LOCAL_IMAGE));
-    let has_new_image = |task: &&Task| {
-        let versions = previous.get(&task.service).zip(wanted.get(&task.service));
-        versions.is_some_and(|(old, new)| build(old) != build(new))
-    };
-    let started = begun.iter().filter(|task| matches!(task.goal, Goal::Run | Goal::Complete));
-    started.filter(has_new_image).map(|task| task.service.clone()).collect()
-}
-
 /// The tasks that undo those that have been begun.
 pub(super) fn reverse(begun: &[Task], previous: &Definition) -> Vec<Task> {
     let undo = |task: &Task| {
@@ -182,20 +162,6 @@ mod tests {
         let tasks = plan(&previous, &wanted, Purpose::Deploy);
         assert_eq!(words(&tasks), "Complete job, Run web");
         assert_eq!(words(&reverse(&tasks, &previous)), "Run web, Stop job");
-    }
-
-    #[test]
-    fn a_return_to_another_image_counts_only_if_there_is_data() {
-        let wanted = definition(&["db:1:1", "web:2:3"]);
-        let stateless = definition(&["db:1:1", "web:1:3"]);
-        let tasks = plan(&stateless, &wanted, Purpose::Deploy);
-        assert_eq!(downgrades(&tasks, &stateless, &wanted), [""; 0]);
-
-        let mut with_data = stateless.clone();
-        let storage = cib_model::container::copy::Storage::default();
-        with_data.services[0] = with_data.services[0].with_image_volume(&storage, "/data");
-        assert_eq!(downgrades(&tasks, &with_data, &wanted), ["web"]);
-        assert_eq!(downgrades(&[], &with_data, &wanted), [""; 0]);
     }
 
     #[test]

@@ -33,6 +33,8 @@ pub(super) struct Context<'a> {
     pub(super) service: Option<&'a Service>,
     pub(super) other: Option<&'a Service>,
     pub(super) is_undo: bool,
+    /// The definition to reach has another image, which may migrate the data.
+    pub(super) may_migrate: bool,
 }
 
 pub(super) enum Outcome {
@@ -297,9 +299,10 @@ impl Work {
         if present.runtime() != service.runtime() || present.is_job() {
             return Ok(self.stop(cx));
         }
-        // An update changes the constraints first, so the old version would start on the new data.
+        // An update changes the constraints first, so the old version would start on the new data. If it fails, it
+        // starts the old version on migrated data.
         let has_other_data = present.parameter(VOLUMES) != service.parameter(VOLUMES);
-        if has_other_data && present.replicas().min(service.replicas()) == 1 {
+        if (has_other_data || cx.may_migrate) && present.replicas().min(service.replicas()) == 1 {
             return Ok(self.stop(cx));
         }
 
