@@ -66,7 +66,7 @@ struct Reader<'a> {
     waiting: Vec<Statement>,
 }
 
-/// `text` has been [repaired](super::repair::repaired).
+/// `text` is [without prompts](super::pasted::without_prompts).
 pub(super) fn read(found: &mut ImportState, text: &str, agents: &Agents) -> anyhow::Result<()> {
     let mut reader = Reader { agents, waiting: Vec::new() };
     let are_commands = text.lines().any(|line| {

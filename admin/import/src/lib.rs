@@ -12,9 +12,9 @@ mod agents;
 mod compose;
 mod crmsh;
 mod impact;
+mod pasted;
 mod pcs;
 mod pcs_config;
-mod repair;
 mod shell;
 mod state;
 #[cfg(test)]
@@ -45,8 +45,8 @@ pub enum Format {
 }
 
 impl Format {
-    /// `repaired` is the text without prompts.
-    fn of(text: &str, repaired: &str) -> Option<Format> {
+    /// `commands` is the text without prompts.
+    fn of(text: &str, commands: &str) -> Option<Format> {
         let begins_services = |line: &str| {
             let rest = line.trim_start_matches(['"', '\'']).strip_prefix("services");
             rest.is_some_and(|rest| rest.trim_start_matches(['"', '\'', ' ']).starts_with(':'))
@@ -65,16 +65,16 @@ impl Format {
             || text.lines().any(|line| line.starts_with("include:"));
         if is_json || (has_services && !is_script) {
             Some(Format::Compose)
-        } else if repaired.lines().any(creates) {
+        } else if commands.lines().any(creates) {
             Some(Format::Pcs)
         } else if !text.starts_with("#!") && text.lines().any(pcs_config::is_mark) {
             Some(Format::PcsConfig)
-        } else if repaired.lines().any(|line| line.starts_with("primitive ")) {
+        } else if commands.lines().any(|line| line.starts_with("primitive ")) {
             Some(Format::Crm)
-        } else if shell::mentions(repaired, "pcs") {
+        } else if shell::mentions(commands, "pcs") {
             Some(Format::Pcs)
         } else {
-            (shell::mentions(repaired, "crm") || repaired.lines().any(defines))
+            (shell::mentions(commands, "crm") || commands.lines().any(defines))
                 .then_some(Format::Crm)
         }
     }
@@ -106,18 +106,23 @@ pub fn read(
         "cannot read {shown}: the file is larger than {} MiB",
         SCRIPT_MAX >> 20
     );
-    let mut repairs = Vec::new();
-    let repaired = repair::repaired(&text, crmsh::is_statement, &mut repairs);
-    let format = format.or_else(|| Format::of(&text, &repaired)).with_context(|| {
+    let mut remarks = Vec::new();
+    let commands = pasted::without_prompts(&text, crmsh::is_statement, &mut remarks);
+    let format = format.or_else(|| Format::of(&text, &commands));
+
+    // Such a character may also be why the format is not recognized.
+    if matches!(format, Some(Format::Crm | Format::Pcs) | None) {
+        pasted::ensure_plain(&text).with_context(|| format!("cannot read {shown}"))?;
+        found.notes = remarks;
+    }
+    let format = format.with_context(|| {
         format!("{shown} is not an XML, Compose, crm or pcs file; specify its format with --format")
     })?;
-    if matches!(format, Format::Crm | Format::Pcs) {
-        found.notes = repairs;
-    }
+
     let done = match format {
         Format::Compose => compose::read(&mut found, &text, path, compose),
-        Format::Crm => crmsh::read(&mut found, &repaired, &Agents::installed()),
-        Format::Pcs => pcs::read(&mut found, &repaired, &mut Agents::installed()),
+        Format::Crm => crmsh::read(&mut found, &commands, &Agents::installed()),
+        Format::Pcs => pcs::read(&mut found, &commands, &mut Agents::installed()),
         Format::PcsConfig => pcs_config::read(&mut found, &text),
     };
     let verb =
@@ -150,12 +155,11 @@ mod tests {
             ("# pcs property set a=b\n", Some(Pcs)),
             ("# pcs config\nCluster Name: shop\n", Some(PcsConfig)),
             ("  Resources:\n   Clone: a\n", Some(PcsConfig)),
-            ("Cluster\u{a0}Name:\u{a0}shop\n", Some(PcsConfig)),
             ("echo 'Adding Constraints:'\ncrm configure order o a b\n", Some(Crm)),
             ("hello\n", None),
         ] {
-            let repaired = repair::repaired(text, crmsh::is_statement, &mut Vec::new());
-            assert_eq!(Format::of(text, &repaired), expected, "{text}");
+            let commands = pasted::without_prompts(text, crmsh::is_statement, &mut Vec::new());
+            assert_eq!(Format::of(text, &commands), expected, "{text}");
         }
     }
 }

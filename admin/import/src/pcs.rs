@@ -24,7 +24,7 @@ use super::words::{Words, is_pair, name_of, shown};
 use flags::Flags;
 pub(super) use resources::bundle;
 
-/// `text` has been [repaired](super::repair::repaired).
+/// `text` is [without prompts](super::pasted::without_prompts).
 pub(super) fn read(found: &mut ImportState, text: &str, agents: &mut Agents) -> anyhow::Result<()> {
     found.replaces = false;
     // The files that commands have edited with -f.

@@ -23,7 +23,7 @@ use common_text::command;
 use lines::{Line, id_at_end, pairs};
 
 use super::impact::Impact;
-use super::repair::is_command;
+use super::pasted::is_command;
 use super::state::{ImportState, role};
 use super::words::shown;
 

@@ -149,11 +149,11 @@ mod tests {
         assert!(read(&path).unwrap_err().or_create("write it").ends_with("; write it"));
         assert!(read_optional(directory.path()).is_err());
         std::fs::write(&path, b"# B\xfcro\r\nA=b\r\n").unwrap();
-        assert_eq!(read_optional(&path).unwrap().unwrap(), "# Büro\nA=b\n");
+        assert_eq!(read_optional(&path).unwrap().unwrap(), "# B\u{fffd}ro\nA=b\n");
         std::fs::write(&path, b"\nA=\xfc").unwrap();
         let error = read_optional(&path).unwrap_err().or_create("write it");
         assert!(
-            error.contains("sbd: line 2: the byte 0xfc") && !error.contains("write it"),
+            error.contains("sbd: line 2: the character in column 3") && !error.contains("write it"),
             "{error}"
         );
         assert_eq!(read_lossy(&path, SETTINGS_MAX).unwrap(), "\nA=\u{fffd}");

@@ -3,7 +3,6 @@
 
 #![forbid(unsafe_code)]
 
-mod charset;
 mod command_line;
 mod decode;
 pub mod environment;
@@ -18,7 +17,5 @@ pub use command_line::{CommandLine, for_shell};
 pub use decode::{decode, encode_like};
 pub use error::DecodeError;
 pub use escape::{escaped, shortened, single_line};
-pub use lookalike::{
-    DOUBLE_QUOTES, Lookalike, SINGLE_QUOTES, is_typographic_quote, is_unusual_space, lookalike,
-};
+pub use lookalike::{Lookalike, lookalike};
 pub use xml::without_doctype;

@@ -17,8 +17,12 @@ pub enum Lookalike {
 /// What kind of lookalike this is, if any.
 pub fn lookalike(c: char) -> Option<Lookalike> {
     match c {
-        '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{3000}' => Some(Lookalike::Space(c)),
-        '‘' | '’' | '‚' | '“' | '”' | '„' | '«' | '»' => Some(Lookalike::Quote(c)),
+        '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}' => {
+            Some(Lookalike::Space(c))
+        }
+        '‘' | '’' | '‚' | '“' | '”' | '„' | '′' | '″' | '«' | '»' => {
+            Some(Lookalike::Quote(c))
+        }
         '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2060}' | '\u{feff}' => {
             Some(Lookalike::Invisible(c))
         }
@@ -38,6 +42,11 @@ impl Lookalike {
         let is_odd = |found: &Lookalike| !matches!(found, Lookalike::Quote(_));
         let first = value.chars().next().and_then(lookalike);
         first.or_else(|| value.chars().filter_map(lookalike).find(is_odd))
+    }
+
+    /// The message for a line that is refused because of it.
+    pub fn in_line(self, line: impl fmt::Display) -> String {
+        format!("line {line} contains {self}; {}", self.remedy())
     }
 
     /// Advice for the user.
@@ -60,21 +69,6 @@ impl fmt::Display for Lookalike {
         };
         write!(f, "{kind} (U+{:04X})", u32::from(c))
     }
-}
-
-/// Typographic forms of `"`.
-pub const DOUBLE_QUOTES: [char; 4] = ['“', '”', '„', '″'];
-
-/// Typographic forms of `'`.
-pub const SINGLE_QUOTES: [char; 4] = ['‘', '’', '‚', '′'];
-
-pub fn is_typographic_quote(c: char) -> bool {
-    DOUBLE_QUOTES.contains(&c) || SINGLE_QUOTES.contains(&c)
-}
-
-/// Whether a character looks like a space, but does not separate words.
-pub fn is_unusual_space(c: char) -> bool {
-    c.is_whitespace() && !c.is_ascii()
 }
 
 #[cfg(test)]

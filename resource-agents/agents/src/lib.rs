@@ -22,6 +22,7 @@ pub mod client;
 pub mod container_spec;
 mod copy_links;
 mod dummy;
+pub mod http;
 pub mod metadata;
 pub mod ocf;
 pub mod overload;

@@ -46,10 +46,11 @@ const PURE: [&str; 35] = [
 ];
 
 /// External crates that pure crates may use: data and computation only.
-const DATA: [&str; 21] = [
+const DATA: [&str; 22] = [
     "aes-gcm-siv",
     "bitflags",
     "bytes",
+    "encoding_rs",
     "fixedbitset",
     "fnv",
     "md-5",

@@ -520,7 +520,7 @@ fn every_setting_is_used_or_reported() {
     deploy: {placement: {constraints: [a]}, restart_policy: {condition: any, delay: 5s}}
     volumes: [{type: volume, source: v, target: /v, volume: {subpath: db, nocopy: true}, other: 1}]
     user: !reset null
-    ports: [{target: 80, published: 8080, name: web}, “81:81”]
+    ports: [{target: 80, published: 8080, name: web}, '81:81']
     read_only: maybe
     cap_add: [{NET_ADMIN: yes}]
     restart: sometimes
@@ -531,7 +531,6 @@ services: {b: {image: y}}
     );
 
     shop.has(&["source-dir='/mnt/disk/shop/v/db'", "port='81'"]).warns(&[
-        "line 7: typographic quotes are read as ordinary quotes",
         "line 13: the YAML documents after the first are ignored",
         "cap_add is ignored in a (line 9)",
         "deploy.placement.constraints is ignored in a (line 4)",

@@ -1,10 +1,10 @@
 use crate::agents::Agents;
-use crate::repair::repaired;
+use crate::pasted::without_prompts;
 use crate::state::ImportState;
 use crate::testing::{Imported, no_word_is_dropped};
 
 fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
-    let text = repaired(text, super::is_statement, &mut found.notes);
+    let text = without_prompts(text, super::is_statement, &mut found.notes);
     super::read(found, &text, &Agents::default())
 }
 

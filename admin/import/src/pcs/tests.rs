@@ -1,5 +1,5 @@
 use crate::agents::Agents;
-use crate::repair::repaired;
+use crate::pasted::without_prompts;
 use crate::state::ImportState;
 use crate::testing::{Imported, no_word_is_dropped};
 
@@ -8,7 +8,7 @@ const METADATA: &str = r#"<resource-agent name="y"><actions><action name="start"
 <action name="meta-data" timeout="5s"/></actions></resource-agent>"#;
 
 fn read(found: &mut ImportState, text: &str) -> anyhow::Result<()> {
-    let text = repaired(text, |_| false, &mut found.notes);
+    let text = without_prompts(text, |_| false, &mut found.notes);
     super::read(found, &text, &mut Agents::with_metadata("ocf:x:y", METADATA))
 }
 
@@ -185,9 +185,9 @@ fn the_forms_of_old_versions_are_imported() {
 }
 
 #[test]
-fn pasted_commands_are_repaired_with_a_warning() {
-    alone("$ sudo pcs resource create a ocf:x:y \\ \r\n ip=“192.0.2.1”\r\n$ pcs constraint location a avoids n{1,2}\r\n")
-        .warns(&[(2, "typographic quotes"), (1, "after the backslash"), (3, "braces")])
+fn pasted_commands_are_read_with_a_warning() {
+    alone("$ sudo pcs resource create a ocf:x:y \\ \r\n ip=192.0.2.1\r\n$ pcs constraint location a avoids n{1,2}\r\n")
+        .warns(&[(1, "after the backslash"), (3, "braces")])
         .has(&["value='192.0.2.1'", "node='n1'", "node='n2'"]);
 }
 
@@ -232,7 +232,7 @@ fn skipped_placement_comes_before_the_noise_of_an_installer() {
     let noise = "echo 'pcs constraint order x then y'\nmkdir -p /srv/a\n".repeat(200);
     let script = format!(
         "#!/bin/bash\n{noise}pcs status\npcs cluster enable --all\n\
-         pcs\u{a0}property set a=1\n\
+         pcs property set a=1\n\
          pcs constraint order $FIRST then b\n\
          if true; then pcs -f cib resource group add g a; fi\n\
          ssh n1 'pcs resource ban a n1'\n\
@@ -246,7 +246,6 @@ fn skipped_placement_comes_before_the_noise_of_an_installer() {
         "line 407: 'ssh …' is skipped",
         "line 408: 'OUT= …' is skipped",
         "line 403: 'pcs cluster enable …' is skipped",
-        "line 404: a non-breaking",
         "401 commands that do not configure the cluster are skipped: \
          'echo' (lines 2, 4, 6, 8, 10 and 195 more), 'mkdir' (lines 3, 5, 7, 9, 11 and 195 more), \
          'pcs status' (line 402)",

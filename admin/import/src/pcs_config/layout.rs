@@ -1,14 +1,13 @@
 //! Builds the tree of lines from their indentation.
 //!
-//! The text may have passed through a web page, a mail or an editor, which replace spaces, change the width of
-//! the indentation and wrap lines. Every line ends up in the tree, or in the text of the line that it continues.
+//! The text may have passed through a web page, a mail or an editor, which change the width of the indentation
+//! and wrap lines. Every line ends up in the tree, or in the text of the line that it continues.
 
 use anyhow::ensure;
-use common_text::is_unusual_space;
 
 use super::lines::{Line, REST};
 use super::{RESOURCES, SECTIONS};
-use crate::repair::{INVISIBLE_REMOVED, Repairs, SPACE_REPLACED, is_command, is_invisible};
+use crate::pasted::{ensure_ordinary_spaces, is_command, note_on_lines};
 
 /// Maximum nesting depth. Without nested rules, pcs needs eight levels.
 const DEPTH_MAX: usize = 32;
@@ -48,11 +47,14 @@ struct Tree {
     /// The latest line, preceded by the lines that contain it.
     open: Vec<Line>,
     outermost: Vec<Line>,
-    repairs: Repairs,
+    /// The numbers of the lines without indentation that continue the previous one.
+    reflowed: Vec<usize>,
 }
 
-/// Parses the top-level lines. Warns about repairs, and about values that may have lost a space.
+/// Parses the top-level lines. Warns about values that may have lost a space.
 pub(super) fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Vec<Line>> {
+    ensure_ordinary_spaces(text)?;
+
     let mut tree = Tree::default();
     let mut follows_gap = false;
     for (number, raw) in (1..).zip(text.lines()) {
@@ -62,14 +64,6 @@ pub(super) fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Vec<L
             continue;
         }
 
-        let count = |text: &str, is_odd: fn(char) -> bool| text.matches(is_odd).count();
-        if count(&text, is_unusual_space) < count(raw, is_unusual_space) {
-            tree.repairs.add(number, SPACE_REPLACED);
-        }
-        if count(&text, is_invisible) < count(raw, is_invisible) {
-            tree.repairs.add(number, INVISIBLE_REMOVED);
-        }
-
         let is_constraint = tree.open.first().is_some_and(Line::is_constraint_section);
         let line = Line { number, indent: indent(raw), text, is_constraint, inner: Vec::new() };
         tree.add(line, follows_gap, notes)?;
@@ -77,29 +71,22 @@ pub(super) fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<Vec<L
     }
 
     tree.close(0);
-    tree.repairs.report(notes);
+    notes.extend(note_on_lines(&tree.reflowed, "the line is read as the rest of the previous one"));
     Ok(tree.outermost)
 }
 
-/// A line without its indentation, and with ordinary spaces. A quoted value keeps its unusual characters if
-/// the rest of the line has none, because then they were not added by copying.
+/// A line without its indentation, and with spaces for its tabs. A quoted value keeps those if the rest of the line has
+/// none, because then they were not added by copying.
 pub(super) fn plain(line: &str) -> String {
-    let is_odd = |c: char| (c.is_whitespace() && c != ' ') || is_invisible(c);
-    let text = line.trim_matches(|c: char| c == ' ' || is_odd(c));
-    let is_damaged = line.contains(is_unusual_space) && !line.contains(' ');
+    let text = line.trim();
     let mut unquoted = text.split('"').step_by(2);
-    if !is_damaged && !unquoted.any(|part| part.contains(is_odd)) {
-        return text.to_owned();
-    }
-
-    let visible = text.chars().filter(|c| !is_invisible(*c));
-    visible.map(|c| if c.is_whitespace() { ' ' } else { c }).collect()
+    if unquoted.any(|part| part.contains('\t')) { text.replace('\t', " ") } else { text.to_owned() }
 }
 
 /// The width of a line's indentation, in columns.
 fn indent(line: &str) -> usize {
     let mut width = 0;
-    for c in line.chars().filter(|c| !is_invisible(*c)) {
+    for c in line.chars() {
         match c {
             '\t' => width += TAB_WIDTH - width % TAB_WIDTH,
             c if c.is_whitespace() => width += 1,
@@ -168,7 +155,7 @@ impl Tree {
             self.close(0);
             self.open.push(Line { is_constraint, ..line });
         } else if let Some(last) = self.open.last_mut().filter(|last| is_reflowed(last, &line)) {
-            self.repairs.add(line.number, "the line is read as the rest of the previous one");
+            self.reflowed.push(line.number);
             last.add_rest(&line.text, notes);
         } else {
             // A pager's prompt or a remark does not end the section around it.

@@ -285,24 +285,22 @@ fn other_whitespace_gives_the_same_result() {
             text.lines().map(line).collect()
         };
 
-        for (name, changed, warnings) in [
-            ("no-break indentation", indented(&|width| "\u{a0}".repeat(width)), 1),
-            ("em spaces", indented(&|width| "\u{2003}".repeat(width)), 1),
-            ("only no-break spaces", text.replace(' ', "\u{a0}"), 1),
-            ("zero-width spaces", indented(&|width| format!("\u{200b}{}", " ".repeat(width))), 1),
-            ("tabs", indented(&|width| "\t".repeat(width / 2) + &" ".repeat(width % 2)), 0),
-            ("tab stops", indented(&|width| "\t".repeat(width / 8) + &" ".repeat(width % 8)), 0),
-            ("doubled", indented(&|width| " ".repeat(2 * width)), 0),
-            ("block quote", indented(&|width| " ".repeat(4 + width)).trim_start().to_owned(), 0),
-            ("empty lines", text.replace('\n', "\n\n"), 0),
-            ("trailing blanks", text.replace('\n', " \t\r\n"), 0),
+        let error = super::read(
+            &mut ImportState::without_cluster(),
+            &indented(&|width| "\u{a0}".repeat(width)),
+        );
+        assert!(error.unwrap_err().to_string().contains("contains a non-breaking space"));
+
+        for (name, changed) in [
+            ("tabs", indented(&|width| "\t".repeat(width / 2) + &" ".repeat(width % 2))),
+            ("tab stops", indented(&|width| "\t".repeat(width / 8) + &" ".repeat(width % 8))),
+            ("doubled", indented(&|width| " ".repeat(2 * width))),
+            ("block quote", indented(&|width| " ".repeat(4 + width)).trim_start().to_owned()),
+            ("empty lines", text.replace('\n', "\n\n")),
+            ("trailing blanks", text.replace('\n', " \t\r\n")),
         ] {
             let (got, notes) = xml(&changed);
-            assert_eq!(
-                notes.len(),
-                expected_notes.len() + warnings,
-                "{version}, {name}: {notes:#?}"
-            );
+            assert_eq!(notes.len(), expected_notes.len(), "{version}, {name}: {notes:#?}");
             assert_eq!(got, expected, "{version}, {name}");
         }
     }

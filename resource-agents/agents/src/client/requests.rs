@@ -154,7 +154,7 @@ fn get_page(stream: &mut TcpStream, address: SocketAddr) -> io::Result<u16> {
             .as_bytes(),
     )?;
 
-    let mut beginning = [0; "HTTP/1.1 200".len()];
+    let mut beginning = [0; crate::http::STATUS_BYTES];
     stream.read_exact(&mut beginning).map_err(|error| match error.kind() {
         ErrorKind::UnexpectedEof => io::Error::other("the connection is closed without an answer"),
         ErrorKind::WouldBlock => io::Error::other("the server does not answer"),
@@ -165,8 +165,7 @@ fn get_page(stream: &mut TcpStream, address: SocketAddr) -> io::Result<u16> {
     stream.set_read_timeout(Some(HANG_UP_TIME))?;
     let _ = io::copy(&mut stream.take(ANSWER_BYTES_MAX), &mut io::sink());
 
-    let beginning = String::from_utf8_lossy(&beginning);
-    Ok(beginning.split_once(' ').and_then(|(_, status)| status.parse().ok()).unwrap_or(0))
+    Ok(crate::http::parse(&beginning).map_or(0, |reply| reply.status))
 }
 
 fn run(script: &str) -> Result<(), String> {

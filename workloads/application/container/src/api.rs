@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
+use resource_agents_agents::http::{self, Reply};
 use resource_agents_agents::ocf::Failure;
 
 use super::runtime::{
@@ -48,7 +49,11 @@ impl Socket {
         )?;
         let mut bytes = Vec::new();
         stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut bytes)?;
-        parse(&bytes).ok_or_else(|| std::io::Error::other("the response is not HTTP"))
+
+        let Some(Reply { status, body: Some(body) }) = http::parse(&bytes) else {
+            return Err(std::io::Error::other("the response is not HTTP"));
+        };
+        Ok(HttpResponse { status, body: body.to_vec() })
     }
 
     /// A call that changes something. 2xx and "not modified" are success, and with `gone_is_fine`
@@ -66,16 +71,6 @@ impl Socket {
             }
         }
     }
-}
-
-fn parse(bytes: &[u8]) -> Option<HttpResponse> {
-    let end = bytes.windows(4).position(|window| window == b"\r\n\r\n")?;
-    Some(HttpResponse { status: status_of(&bytes[..end])?, body: bytes[end + 4..].to_vec() })
-}
-
-/// The status at the beginning of an HTTP response.
-pub(super) fn status_of(head: &[u8]) -> Option<u16> {
-    std::str::from_utf8(head).ok()?.strip_prefix("HTTP/1.")?.split(' ').nth(1)?.parse().ok()
 }
 
 impl Runtime for Socket {
@@ -143,18 +138,5 @@ impl Runtime for Socket {
 
     fn unpause(&self, name: &str) -> Result<(), Failure> {
         self.change("POST", &format!("/containers/{name}/unpause"), true)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::parse;
-
-    #[test]
-    fn answers() {
-        let answer = parse(b"HTTP/1.0 404 Not Found\r\nA: b\r\n\r\n{}").unwrap();
-        assert_eq!((answer.status, answer.body.as_slice()), (404, b"{}".as_slice()));
-        assert!(parse(b"HTTP/1.0 200 OK\r\nA: b\r\n").is_none());
-        assert!(parse(b"hello\r\n\r\n").is_none());
     }
 }

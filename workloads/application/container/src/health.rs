@@ -12,7 +12,7 @@ use cib_model::text::parse_ms;
 use common_fs::shortage;
 use nix::sched::{CloneFlags, setns};
 use resource_agents_agents::ocf::{Context, Failure};
-use resource_agents_agents::overload;
+use resource_agents_agents::{http, overload};
 
 use super::command::{self, Command};
 use super::parameters::configured;
@@ -199,8 +199,8 @@ fn request(port: u16, path: Option<&str>) -> io::Result<()> {
         format!("GET {path} HTTP/1.1\r\nHost: localhost:{port}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes())?;
     let mut head = Vec::new();
-    stream.take("HTTP/1.1 200".len() as u64).read_to_end(&mut head)?;
-    match super::api::status_of(&head) {
+    stream.take(http::STATUS_BYTES as u64).read_to_end(&mut head)?;
+    match http::parse(&head).map(|reply| reply.status) {
         Some(200..=399) => Ok(()),
         Some(status) => Err(io::Error::other(format!("HTTP status {status}"))),
         None => Err(io::Error::other("the response is not HTTP")),

@@ -50,8 +50,8 @@ pub(crate) fn parse(
         };
         if let Some(value) = value {
             variables.charge_bytes(value.len())?;
-            if value.starts_with(common_text::is_typographic_quote) {
-                notes.push(format!("{place}: typographic quotes are kept as part of the value"));
+            if let Some(odd) = value.chars().next().and_then(common_text::lookalike) {
+                notes.push(format!("{place}: {odd} is kept as part of the value"));
             }
             own.insert(name.to_owned(), value.clone());
             all.push((name.to_owned(), value));

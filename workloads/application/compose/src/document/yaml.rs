@@ -9,15 +9,13 @@ use std::fmt;
 use std::rc::Rc;
 
 use anyhow::{Context, bail, ensure};
-use common_text::{is_typographic_quote, is_unusual_space};
+use common_text::{Lookalike, lookalike};
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
 
 /// Maximum number of nodes in a file, after alias expansion.
 const PARTS_MAX: usize = 100_000;
 /// Maximum memory for nodes and anchor copies, in bytes.
 const BYTES_MAX: usize = 32 << 20;
-/// Maximum bytes reparsed after automatic corrections. Remaining problems are errors.
-const REPARSE_BYTES_MAX: usize = 32 << 20;
 /// Maximum nesting depth.
 const DEPTH_MAX: usize = 64;
 
@@ -519,62 +517,36 @@ impl OpenCollection {
 
 /// Reads the first document of a file.
 pub(crate) fn read(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
-    let mut text = with_ordinary_spaces(text, notes);
-    let mut budget = REPARSE_BYTES_MAX;
-    let known = notes.len();
-    loop {
-        let error = match parse(&text, notes) {
-            Ok(part) => return Ok(part),
-            Err(error) => error,
-        };
-        notes.truncate(known);
-
-        let Some(at) = outdented(&text, &error) else { return Err(error) };
-        let Some(left) = budget.checked_sub(text.len()) else { return Err(error) };
-        budget = left;
-        text.insert(at, ' ');
-    }
-}
-
-/// Replaces non-breaking spaces where YAML needs ordinary ones: in indentation, and after `-` and a key.
-fn with_ordinary_spaces(text: &str, notes: &mut Vec<String>) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut lines = Vec::new();
-    for (number, line) in (1..).zip(text.split_inclusive('\n')) {
-        let mut in_indent = true;
-        let mut in_key = true;
-        let mut previous = ' ';
-        for c in line.chars() {
-            let is_wrong = is_unusual_space(c) && (in_indent || (in_key && previous == ':'));
-            if is_wrong && lines.last() != Some(&number) {
-                lines.push(number);
-            }
-            in_indent &= c.is_whitespace() || c == '-';
-            in_key &= in_indent || !(c.is_whitespace() || matches!(c, '"' | '\'' | '#'));
-            previous = c;
-            out.push(if is_wrong { ' ' } else { c });
+    for (number, line) in (1..).zip(text.lines()) {
+        if let Some(odd) = odd_space_in_structure(line) {
+            bail!(odd.in_line(number));
         }
     }
-    if let [first, others @ ..] = &lines[..] {
-        let others = if others.is_empty() {
-            String::new()
-        } else {
-            format!(", and on {} more lines", others.len())
-        };
-        notes.push(format!("line {first}: a non-breaking or other Unicode space is read as an ordinary space{others}"));
-    }
-    out
+    parse(text, notes)
 }
 
-/// Offset of an under-indented continuation line in a flow collection. YAML and the parser reject this, but
-/// most other programs accept it, so it is common.
-fn outdented(text: &str, error: &anyhow::Error) -> Option<usize> {
-    let error = error.downcast_ref::<ScanError>()?;
-    let before = error.marker().line().checked_sub(1)?;
-    // The second error occurs for unquoted scalars.
-    let errors = ["invalid indentation", "invalid indentation in flow construct"];
-    let is_it = errors.contains(&error.info());
-    is_it.then(|| text.split_inclusive('\n').take(before).map(str::len).sum())
+/// What looks like the space in a line's indentation, or after its `-` or key. YAML would take it for text.
+fn odd_space_in_structure(line: &str) -> Option<Lookalike> {
+    let content = line.trim_start_matches([' ', '\t', '-']);
+    let after_key = match content.split_once(':') {
+        Some((key, value)) if !key.contains([' ', '"', '\'', '#']) => value,
+        _ => "",
+    };
+
+    let beginnings = [content, after_key].into_iter().filter_map(|part| part.chars().next());
+    beginnings.filter_map(lookalike).find(|odd| !matches!(odd, Lookalike::Quote(_)))
+}
+
+/// Some programs accept a line in brackets that is not indented further than its key, but YAML does not.
+fn explained(error: ScanError) -> anyhow::Error {
+    let line = error.marker().line();
+    if error.info().starts_with("invalid indentation") {
+        return anyhow::anyhow!(
+            "line {line} is not valid YAML: indent it further than the key that it belongs to, even if it only has \
+             a closing bracket"
+        );
+    }
+    anyhow::Error::new(error).context("the file is not valid YAML")
 }
 
 /// Warns about an application-specific tag, unless it is one of Compose's.
@@ -591,24 +563,18 @@ fn merge_of(tag: Option<&Tag>, line: usize, notes: &mut Vec<String>) -> Merge {
 }
 
 /// The value of a scalar without ASCII quotes.
-fn plain(text: &str, line: usize, notes: &mut Vec<String>) -> Value {
-    let inner = text
-        .strip_prefix(is_typographic_quote)
-        .and_then(|text| text.strip_suffix(is_typographic_quote));
-    let inner = inner.filter(|inner| !inner.contains(is_typographic_quote));
+fn plain(text: &str, line: usize, notes: &mut Vec<String>) -> anyhow::Result<Value> {
+    if let Some(odd) = text.chars().next().and_then(lookalike) {
+        bail!("{}. If it is intentional, put the value in straight quotes", odd.in_line(line));
+    }
+
     let mut words = text.split([' ', '=', ':']);
-    if inner.is_some() {
-        notes.push(format!("line {line}: typographic quotes are read as ordinary quotes"));
-    } else if words.any(|word| word.starts_with(is_typographic_quote)) {
-        notes.push(format!("line {line}: typographic quotes are kept as part of the value"));
-    } else if text.contains(is_unusual_space) {
-        notes.push(format!(
-            "line {line}: a non-breaking or other Unicode space is kept as part of the value"
-        ));
+    if let Some(odd) = words.find_map(Lookalike::in_value) {
+        notes.push(format!("line {line}: {odd} is kept as part of the value"));
     }
     match text {
-        "" | "~" | "null" | "Null" | "NULL" => Value::Nothing,
-        _ => Value::Text(inner.unwrap_or(text).to_owned()),
+        "" | "~" | "null" | "Null" | "NULL" => Ok(Value::Nothing),
+        _ => Ok(Value::Text(text.to_owned())),
     }
 }
 
@@ -619,7 +585,7 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
     let mut root: Option<YamlNode> = None;
 
     for event in Parser::new_from_str(text) {
-        let (event, span) = event.context("the file is not valid YAML")?;
+        let (event, span) = event.map_err(explained)?;
         let line = span.start.line();
         let too_deep =
             || format!("line {line}: lists and maps are nested more than {DEPTH_MAX} deep");
@@ -658,7 +624,7 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
                 total.add(line, 1, text.len() + size_of::<YamlNode>())?;
                 let is_string = tag.as_ref().is_some_and(|tag| tag.suffix == "str");
                 let value = match *style == ScalarStyle::Plain && !is_string {
-                    true => plain(text, line, notes),
+                    true => plain(text, line, notes)?,
                     false => Value::Text(text.to_string()),
                 };
                 (*anchor, YamlNode::new(line, value), merge_of(tag.as_deref(), line, notes))
@@ -712,13 +678,13 @@ mod tests {
 
     #[test]
     fn unusual_input_causes_a_warning() {
-        let text = "a:\n\u{a0}\u{a0}b:\u{a0}“1:2”\nc: 1\nc: !reset 2\nd: !own x=“y”\n---\ne: 3\n";
+        let text = "a:\n  b: '1:2'\nc: 1\nc: !reset 2\nd: !own x=“y”\n---\ne: 3\n";
         let mut notes = Vec::new();
         let root = super::read(text, &mut notes).unwrap();
         assert_eq!(root.get("a").unwrap().get("b").unwrap().text(), Some("1:2"));
         assert!(root.get("c").unwrap().is_null() && root.get("e").is_none());
         let lines: Vec<&str> = notes.iter().map(|note| &note[5..6]).collect();
-        assert_eq!(lines, ["2", "2", "4", "5", "5", "7"], "{notes:?}");
+        assert_eq!(lines, ["4", "5", "5", "7"], "{notes:?}");
         notes.clear();
         super::read("---\na: Bob’s\n---\n", &mut notes).unwrap();
         assert_eq!(notes, [""; 0]);
@@ -753,12 +719,18 @@ mod tests {
     }
 
     #[test]
-    fn accepts_under_indented_closing_brackets() {
-        let root = read("a:\n  b: [\n    'x',\n  ]\n  c: {\nd: 1,\nf: 3\n}\ne: 2\n").unwrap();
-        let a = root.get("a").unwrap();
-        assert_eq!(a.get("b").unwrap().items().len(), 1);
-        assert_eq!(a.get("c").unwrap().get("f").unwrap().text(), Some("3"));
-        assert_eq!(root.get("e").unwrap().line.number, 9);
+    fn pasted_or_misindented_text_is_refused_with_its_line() {
+        for (text, reason) in [
+            ("a:\n\u{a0}\u{a0}b: 1", "line 2 contains a non-breaking space (U+00A0)"),
+            ("a:\n  b:\u{a0}1", "line 2 contains a non-breaking space"),
+            ("a:\n  -\u{2003}1", "line 2 contains a typographic space (U+2003)"),
+            ("a:\n  b: [“1:2”]", "line 2 contains a typographic quote (U+201C)"),
+            ("a:\n  b: [\n    'x',\n  ]", "line 4 is not valid YAML: indent it further"),
+            ("a:\n  b: [\n'x']", "line 3 is not valid YAML: indent it further"),
+        ] {
+            let error = read(text).unwrap_err().to_string();
+            assert!(error.starts_with(reason), "{error}");
+        }
     }
 
     #[test]

@@ -13,74 +13,138 @@ use crate::model::project::Project;
 use crate::model::service::{Ending, Service};
 use crate::output::Source;
 
-/// `sets` has the set of each of the `services`, and then of each service of the other applications.
+/// The id of the storage resource that each one follows.
+type Ties = BTreeMap<String, String>;
+
+/// Services that must run on one node, because they share networks.
+#[derive(Default)]
+struct Neighbourhood<'a> {
+    /// The positions of this application's services among all of them.
+    own_positions: Vec<usize>,
+    /// The services of the other applications.
+    foreign: Vec<&'a Service>,
+}
+
+/// Gives services the ties of their storage. `sets` has a number for each of the `services`, and then for each service of
+/// the other applications. Those with the same number must run on one node.
 pub(crate) fn add(
     project: &Project<'_>,
     services: &mut [Service],
     sets: &[usize],
     source: &mut Source,
 ) {
-    let (own_sets, other_sets) = sets.split_at(services.len());
-    let (earlier, mut followed) = existing_ties(project);
+    // This deployment replaces the ties that the application has so far, so only the others count as given.
+    let ExistingTies { own: replaced_ties, foreign: mut ties } = ExistingTies::of(project);
 
-    for set in BTreeSet::from_iter(other_sets) {
-        let own = Vec::from_iter((0..services.len()).filter(|at| own_sets[*at] == *set));
-        let owners = own.iter().filter(|at| services[**at].ending != Ending::Job);
-        let Some(owner) = owners.min_by_key(|at| &services[**at].id) else { continue };
+    for neighbourhood in neighbourhoods(project, services.len(), sets) {
+        let Some(owner) = neighbourhood.owner_of_ties(services) else { continue };
 
-        let others = project.others.iter().zip(other_sets).filter(|(_, of)| *of == set);
-        let of_others = heads(project, &followed, others.map(|(other, _)| other));
-        let of_own = heads(project, &followed, own.iter().map(|at| &services[*at]));
+        let own_services = neighbourhood.own_positions.iter().map(|position| &services[*position]);
+        let own_storage = deciding_storage(project, &ties, own_services);
+        let foreign_storage = deciding_storage(project, &ties, neighbourhood.foreign);
+        let Some(leader) = choose_leader(&foreign_storage, &replaced_ties) else { continue };
 
-        // The applications that run already stay where they are.
-        let kept = of_others.iter().find(|id| earlier.values().any(|leader| leader == *id));
-        let Some(leader) = kept.or(of_others.first()) else { continue };
-        for follower in of_own.union(&of_others).filter(|id| *id != leader) {
-            if earlier.get(follower) != Some(leader) {
+        for follower in own_storage.union(&foreign_storage) {
+            if follower == leader {
+                continue;
+            }
+            if replaced_ties.get(follower) != Some(leader) {
                 source.changes.push(format!(
                     "keep {follower} on the node of {leader}, because their services share a network; if it is \
                      elsewhere, it moves with its services"
                 ));
             }
-            followed.insert(follower.clone(), leader.clone());
-            services[*owner].storage_ties.push((follower.clone(), leader.clone()));
+            ties.insert(follower.clone(), leader.clone());
+            services[owner].storage_ties.push((follower.clone(), leader.clone()));
         }
     }
 }
 
-/// What each storage resource follows.
-type Ties = BTreeMap<String, String>;
+/// Groups the services by their numbers in `sets`, whose first `own_count` are those of this application.
+fn neighbourhoods<'a>(
+    project: &'a Project<'_>,
+    own_count: usize,
+    sets: &[usize],
+) -> Vec<Neighbourhood<'a>> {
+    let (own_sets, foreign_sets) = sets.split_at(own_count);
 
-/// The ties of this application, and those of the others.
-fn existing_ties(project: &Project<'_>) -> (Ties, Ties) {
-    let mut own = Ties::new();
-    let mut others = Ties::new();
-    for (owner, tie) in storage_ties(project.cluster.cib) {
-        let follower = ties::follower_of(owner, tie);
-        let Some((follower, leader)) = follower.zip(tie.attr("with-rsc")) else { continue };
-
-        let ties = if project.previous.get(owner).is_some() { &mut own } else { &mut others };
-        ties.insert(follower.to_owned(), leader.to_owned());
+    let mut by_set: BTreeMap<usize, Neighbourhood<'a>> = BTreeMap::new();
+    for (position, set) in own_sets.iter().enumerate() {
+        by_set.entry(*set).or_default().own_positions.push(position);
     }
-    (own, others)
+    for (service, set) in project.others.iter().zip(foreign_sets) {
+        by_set.entry(*set).or_default().foreign.push(service);
+    }
+    by_set.into_values().collect()
 }
 
-/// The resources that decide the node of these services' storage. A clone is on all nodes anyway.
-fn heads<'a>(
+impl Neighbourhood<'_> {
+    /// The position of the service among whose constraints the ties are written. Each deployment chooses the same one.
+    fn owner_of_ties(&self, services: &[Service]) -> Option<usize> {
+        let positions = self.own_positions.iter().copied();
+        let lasting = positions.filter(|position| services[*position].ending != Ending::Job);
+        lasting.min_by_key(|position| &services[*position].id)
+    }
+}
+
+/// The storage that the rest follows. It is another application's, because those run already and stay where they are.
+/// One that this application has followed so far is preferred, so that nothing moves.
+fn choose_leader<'a>(
+    foreign_storage: &'a BTreeSet<String>,
+    replaced_ties: &Ties,
+) -> Option<&'a String> {
+    let has_led = |id: &&String| replaced_ties.values().any(|leader| leader == *id);
+    foreign_storage.iter().find(has_led).or(foreign_storage.first())
+}
+
+/// The ties in the cluster, by the application that has brought them.
+#[derive(Default)]
+struct ExistingTies {
+    own: Ties,
+    foreign: Ties,
+}
+
+impl ExistingTies {
+    fn of(project: &Project<'_>) -> ExistingTies {
+        let mut existing = ExistingTies::default();
+        for (owner, constraint) in storage_ties(project.cluster.cib) {
+            let Some(follower) = ties::follower_of(owner, constraint) else { continue };
+            let Some(leader) = constraint.attr("with-rsc") else { continue };
+
+            let is_own = project.previous.get(owner).is_some();
+            let ties = if is_own { &mut existing.own } else { &mut existing.foreign };
+            ties.insert(follower.to_owned(), leader.to_owned());
+        }
+        existing
+    }
+}
+
+/// The resources that decide the node of these services' storage, because they follow no other.
+fn deciding_storage<'a>(
     project: &Project<'_>,
-    followed: &Ties,
-    services: impl Iterator<Item = &'a Service>,
+    ties: &Ties,
+    services: impl IntoIterator<Item = &'a Service>,
 ) -> BTreeSet<String> {
-    let mut heads = BTreeSet::new();
-    for id in services.flat_map(|service| &service.storage) {
-        if project.resource(id).is_none_or(|resource| enclosing_clone(resource).is_some()) {
+    let mut deciding = BTreeSet::new();
+    for id in services.into_iter().flat_map(|service| &service.storage) {
+        let Some(resource) = project.resource(id) else { continue };
+        // A clone is on all nodes anyway.
+        if enclosing_clone(resource).is_some() {
             continue;
         }
 
-        let first = volume_workload::resources::leader(project.cluster.cib, id);
-        let chain = std::iter::successors(Some(first), |id| followed.get(*id).map(String::as_str));
-        // An operator could close a cycle.
-        heads.extend(chain.take(followed.len() + 1).last().map(str::to_owned));
+        // The replicated volumes of one application follow one of them.
+        let first_volume = volume_workload::resources::leader(project.cluster.cib, id);
+        deciding.insert(last_leader(ties, first_volume).to_owned());
     }
-    heads
+    deciding
+}
+
+/// Follows the ties from a resource to their end. The steps are limited, because an operator could close a cycle.
+fn last_leader<'a>(ties: &'a Ties, mut id: &'a str) -> &'a str {
+    for _ in 0..ties.len() {
+        let Some(leader) = ties.get(id) else { break };
+        id = leader;
+    }
+    id
 }
