@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, bail, ensure};
 use common_text::{Lookalike, lookalike};
-use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Tag};
+use granit_parser::{Event, Parser, ScalarStyle, Tag};
 
 /// Maximum number of nodes in a file, after alias expansion.
 const PARTS_MAX: usize = 100_000;
@@ -537,22 +537,10 @@ fn odd_space_in_structure(line: &str) -> Option<Lookalike> {
     beginnings.filter_map(lookalike).find(|odd| !matches!(odd, Lookalike::Quote(_)))
 }
 
-/// Some programs accept a line in brackets that is not indented further than its key, but YAML does not.
-fn explained(error: ScanError) -> anyhow::Error {
-    let line = error.marker().line();
-    if error.info().starts_with("invalid indentation") {
-        return anyhow::anyhow!(
-            "line {line} is not valid YAML: indent it further than the key that it belongs to, even if it only has \
-             a closing bracket"
-        );
-    }
-    anyhow::Error::new(error).context("the file is not valid YAML")
-}
-
 /// Warns about an application-specific tag, unless it is one of Compose's.
 fn merge_of(tag: Option<&Tag>, line: usize, notes: &mut Vec<String>) -> Merge {
     let Some(tag) = tag.filter(|tag| !tag.is_yaml_core_schema()) else { return Merge::Extend };
-    match tag.suffix.as_str() {
+    match tag.suffix() {
         "override" => Merge::Override,
         "reset" => Merge::Reset,
         other => {
@@ -585,14 +573,15 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
     let mut root: Option<YamlNode> = None;
 
     for event in Parser::new_from_str(text) {
-        let (event, span) = event.map_err(explained)?;
+        let (event, span) = event.context("the file is not valid YAML")?;
         let line = span.start.line();
         let too_deep =
             || format!("line {line}: lists and maps are nested more than {DEPTH_MAX} deep");
-        let is_empty = matches!(&event, Event::Scalar(text, ..) if text.is_empty() || text == "~");
+        let is_empty =
+            matches!(&event, Event::Scalar { value, .. } if value.is_empty() || value == "~");
         let (anchor, part, merge) = match &event {
-            Event::Scalar(..) if is_empty && open.is_empty() => continue,
-            Event::SequenceStart(..) | Event::MappingStart(..) | Event::Scalar(..)
+            Event::Scalar { .. } if is_empty && open.is_empty() => continue,
+            Event::SequenceStart { .. } | Event::MappingStart { .. } | Event::Scalar { .. }
                 if root.is_some() =>
             {
                 notes.push(format!(
@@ -601,10 +590,11 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
                 ));
                 break;
             }
-            Event::SequenceStart(anchor, tag) | Event::MappingStart(anchor, tag) => {
+            Event::SequenceStart { anchor_id: anchor, tag, .. }
+            | Event::MappingStart { anchor_id: anchor, tag, .. } => {
                 ensure!(open.len() < DEPTH_MAX, too_deep());
                 total.add(line, 1, size_of::<YamlNode>())?;
-                let is_list = matches!(event, Event::SequenceStart(..));
+                let is_list = matches!(event, Event::SequenceStart { .. });
                 let value = if is_list { Value::List(Vec::new()) } else { Value::Map(Vec::new()) };
                 open.push(OpenCollection {
                     anchor: *anchor,
@@ -616,20 +606,20 @@ fn parse(text: &str, notes: &mut Vec<String>) -> anyhow::Result<YamlNode> {
                 });
                 continue;
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 let done = open.pop().context("unexpected end of a list or map")?;
                 (done.anchor, done.part, done.merge)
             }
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
                 total.add(line, 1, text.len() + size_of::<YamlNode>())?;
-                let is_string = tag.as_ref().is_some_and(|tag| tag.suffix == "str");
-                let value = match *style == ScalarStyle::Plain && !is_string {
+                let is_string = tag.as_ref().is_some_and(|tag| tag.suffix() == "str");
+                let value = match matches!(style, ScalarStyle::Plain { .. }) && !is_string {
                     true => plain(text, line, notes)?,
                     false => Value::Text(text.to_string()),
                 };
                 (*anchor, YamlNode::new(line, value), merge_of(tag.as_deref(), line, notes))
             }
-            Event::Alias(anchor) => {
+            Event::Alias { anchor_id: anchor, .. } => {
                 let known = anchors.get(anchor);
                 let (part, size) =
                     known.with_context(|| format!("line {line}: an alias contains itself"))?;
@@ -719,14 +709,21 @@ mod tests {
     }
 
     #[test]
-    fn pasted_or_misindented_text_is_refused_with_its_line() {
+    fn lines_in_brackets_need_no_indentation_as_in_compose() {
+        let root = read("a:\n  b: [\n    'x',\n  ]\n  c: {\nd: 1,\nf: 3\n}\ne: 2\n").unwrap();
+        let a = root.get("a").unwrap();
+        assert_eq!(a.get("b").unwrap().items().len(), 1);
+        assert_eq!(a.get("c").unwrap().get("f").unwrap().text(), Some("3"));
+        assert_eq!(root.get("e").unwrap().line.number, 9);
+    }
+
+    #[test]
+    fn pasted_text_is_refused_with_its_line() {
         for (text, reason) in [
             ("a:\n\u{a0}\u{a0}b: 1", "line 2 contains a non-breaking space (U+00A0)"),
             ("a:\n  b:\u{a0}1", "line 2 contains a non-breaking space"),
             ("a:\n  -\u{2003}1", "line 2 contains a typographic space (U+2003)"),
             ("a:\n  b: [“1:2”]", "line 2 contains a typographic quote (U+201C)"),
-            ("a:\n  b: [\n    'x',\n  ]", "line 4 is not valid YAML: indent it further"),
-            ("a:\n  b: [\n'x']", "line 3 is not valid YAML: indent it further"),
         ] {
             let error = read(text).unwrap_err().to_string();
             assert!(error.starts_with(reason), "{error}");
