@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use admin_base::agents::Agent;
 use admin_base::rules::{Agents, Review};
 use admin_ops::configure::{property, resource};
+use admin_ops::writing::safe_values;
 use cib_xml::{Doc, Style};
 use clap::ArgMatches;
 use clap::error::ErrorKind;
@@ -136,8 +137,10 @@ fn refusals(command: &ArgMatches) -> anyhow::Result<Vec<String>> {
             ("<cib><configuration><resources>", "</resources></configuration></cib>");
         Doc::parse(&format!("{begin}{resources}{end}"))
     };
-    let after = cib(&primitive.root().to_xml(Style::Compact))?;
-    let review = Review::of(&cib("")?, &after, &Foreign);
+    let before = cib("")?;
+    let mut after = cib(&primitive.root().to_xml(Style::Compact))?;
+    safe_values::add(&before, &mut after)?;
+    let review = Review::of(&before, &after, &Foreign);
     Ok(review.refusals.iter().map(ToString::to_string).collect())
 }
 

@@ -193,8 +193,8 @@ mod tests {
                 "        link 1 (10.0.1.2): up, 0.25 ms round trip, 1.5 % loss, MTU 1450, \
                  backup",
                 "        link 2 (10.0.2.2): DOWN",
-                "    3 node3                member, suspected for 1.2 s",
-                "    4 node4                not a member, lost for 1.2 s",
+                "    3 node3                member, suspected for 1.3 s",
+                "    4 node4                not a member, lost for 1.3 s",
                 "    5 node5                NOT a member: its release is incompatible with this node's; \
                  see the log for the versions",
                 "Retransmitted since startup: 2 tokens, 0 messages",

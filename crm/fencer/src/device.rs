@@ -3,10 +3,10 @@
 //! Meaning and defaults of the `pcmk_*` parameters: `pacemaker-fenced(7)`, "Special Options
 //! Available for Fencing Resources".
 
-use cib_model::fence_obstacle;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cib_model::fence_obstacle;
 use cib_model::{
     FenceAgent, FenceDevice, FenceLevel as Level, FenceMonitor, FenceTarget as Target, Fencing,
     WATCHDOG_AGENT,

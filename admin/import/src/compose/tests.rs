@@ -603,7 +603,8 @@ fn a_port_keeps_its_address() {
 
 #[test]
 fn a_command_with_a_password_is_stored_with_the_environment() {
-    let directory = Directory::with(&[(".env", "CACHE_PASSWORD=hunter22\n")]);
+    let mut directory = Directory::with(&[]);
+    directory.variables.insert("CACHE_PASSWORD".to_owned(), "hunter22".to_owned());
     let shop = directory
         .deploy(
             "services:

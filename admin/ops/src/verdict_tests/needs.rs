@@ -88,7 +88,8 @@ fn a_database_of_an_earlier_release_is_complete_and_protected() {
     let cib = database_with_addresses();
     assert_eq!(unmet(&cib), []);
 
-    for line in ADDRESSES.lines().skip(2) {
+    // New databases no longer get the preference for a replica.
+    for line in ADDRESSES.lines().skip(2).filter(|line| !line.contains("on-replica")) {
         let id = line.split(' ').nth(1).unwrap();
         assert!(refusals(&cib, &without(&cib, &[id])).contains(id), "{id}");
     }

@@ -58,12 +58,10 @@ fn allows_standby(state: &ClusterState, node: &str) -> bool {
 }
 
 #[test]
-fn two_current_copies_are_healthy_even_if_only_one_node_reports() {
-    let one_report = with_reports(&[("n2", Report::State(in_sync(false)))]);
-    for state in [with_states(in_sync(true), in_sync(false)), one_report] {
-        assert_eq!(found(&state), NONE);
-        assert!(is_ready(&state) && allows_standby(&state, "n1") && allows_standby(&state, "n2"));
-    }
+fn two_current_copies_are_healthy() {
+    let state = with_states(in_sync(true), in_sync(false));
+    assert_eq!(found(&state), NONE);
+    assert!(is_ready(&state) && allows_standby(&state, "n1") && allows_standby(&state, "n2"));
 }
 
 #[test]

@@ -16,7 +16,7 @@ const TOO_LONG: i32 = 124;
 
 /// Pacemaker's `crm_simulate`.
 pub(crate) fn program() -> anyhow::Result<PathBuf> {
-    let in_path = which::which_all(NAME).into_iter().flatten();
+    let in_path = which::which_all_global(NAME).into_iter().flatten();
     let found = in_path.chain([Path::new("/usr/sbin").join(NAME)]).find(|file| is_pacemakers(file));
     found.context(
         "Pacemaker's crm_simulate, which runs its scheduler, is not installed: run this command on a \

@@ -53,7 +53,7 @@ fn the_fence_ends_before_the_node_is_on_again() {
 
 #[test]
 fn a_failure_to_power_on_is_retried_and_reported_and_the_fence_stands() {
-    let mut bench = bench_of("fence_systole_redfish", "", BUILT_IN);
+    let mut bench = bench_of("fence_systole_ipmi", "", BUILT_IN);
     bench.request("n3", "reboot");
     bench.settle(
         |_, line| if line == "action=on" { Err("locked".into()) } else { Ok(String::new()) },

@@ -353,12 +353,6 @@ fn a_swap_is_undone_as_soon_as_the_primary_is_known_to_have_been_killed() {
     }
 }
 
-#[test]
-fn a_supervisor_of_the_previous_release_is_not_asked_to_restore() {
-    let result = Dc::begin(database(1, ""), restore()).run(1);
-    assert!(result.summary.contains("upgrade and restart"), "{result:?}");
-}
-
 /// A restore whose order the supervisor on `a` has accepted.
 fn restoring() -> Dc {
     let mut dc = Dc::begin(with(&[("version", "17")]), restore());

@@ -119,8 +119,7 @@ fn merged(logs: Vec<NodeLog>, begun_ms: u64) -> (Vec<Line>, Vec<String>) {
 
 /// Formats the time elapsed since the start.
 fn offset(at_ms: u64, begun_ms: u64) -> String {
-    // Less than 10 ms is shown as zero.
-    let sign = if begun_ms.saturating_sub(at_ms) >= 10 { '-' } else { '+' };
+    let sign = if at_ms < begun_ms { '-' } else { '+' };
     format!("{sign}{}", duration(at_ms.abs_diff(begun_ms)))
 }
 
@@ -175,9 +174,9 @@ mod tests {
         let steps = steps(&transition);
         let places: Vec<_> = steps.iter().map(|s| (s.text.as_str(), s.begin, s.width)).collect();
         assert_eq!(places, [("stop web", 0, 10), ("start web", 500, 500)]);
-        assert_eq!(steps[1].after, "+1.00\u{a0}s");
-        assert_eq!(steps[0].after, "-0.51\u{a0}s");
-        assert_eq!(offset(9_995, 10_000), "+0.00\u{a0}s");
+        assert_eq!(steps[1].after, "+1\u{a0}s");
+        assert_eq!(steps[0].after, "-0.5\u{a0}s");
+        assert_eq!(offset(9_995, 10_000), "-5\u{a0}ms");
     }
 
     #[test]

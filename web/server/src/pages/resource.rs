@@ -344,8 +344,7 @@ mod tests {
             recovery(&record, &view.resources[0].def)
         };
         let text = told("30s").unwrap().replace('\u{a0}', " ");
-        for part in
-            ["detected within 30 s", "takes another 1.25 s", "the longest so far was 5.25 s"]
+        for part in ["detected within 30 s", "takes another 1.3 s", "the longest so far was 5.3 s"]
         {
             assert!(text.contains(part), "{part}: {text}");
         }

@@ -28,7 +28,7 @@ impl Timestamp {
 
 /// Formats a duration with appropriate precision.
 pub(super) fn duration(ms: u64) -> String {
-    common_text::format::duration(ms).replace(' ', "\u{a0}")
+    common_text::format::duration(ms).replace(".0 s", " s").replace(' ', "\u{a0}")
 }
 
 #[cfg(test)]
@@ -40,7 +40,7 @@ mod tests {
         assert_eq!(Timestamp::of(Date::now().epoch() - 9000).ago, "2\u{a0}h");
         assert_eq!(
             [42, 9_990, 20_000, 600_000].map(|ms| duration(ms).replace('\u{a0}', " ")),
-            ["42 ms", "10.0 s", "20.0 s", "10 min"]
+            ["42 ms", "10 s", "20 s", "10 min"]
         );
     }
 }

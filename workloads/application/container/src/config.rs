@@ -17,9 +17,9 @@ use super::command::{self, Command};
 use super::exits::Exits;
 use super::health::Health;
 use super::login::Login;
-use super::parameters::{Completion, LOCAL_IMAGE, completion, configured};
+use super::parameters::{Completion, LOCAL_IMAGE, completion, configured, stored_command};
 use super::runtime::Runtime;
-use super::{api, payload, secrets};
+use super::{api, secrets};
 
 #[derive(Default)]
 pub(super) struct Config {
@@ -130,7 +130,7 @@ impl Config {
             image,
             floating_address: context.parsed("floating_address", "an IP address")?,
             run_opts: words(context, "run_opts")?,
-            run_cmd: payload::command(context, words(context, "run_cmd")?, |stored| stored.command),
+            run_cmd: stored_command(context, words(context, "run_cmd")?, |stored| stored.command),
             network: context.parameter("network").map(str::to_owned),
             networks: json_list(context, NETWORKS)?,
             volumes: json_list(context, VOLUMES)?,

@@ -15,7 +15,7 @@ use resource_agents_agents::ocf::{Context, Failure};
 use resource_agents_agents::{http, overload};
 
 use super::command::{self, Command};
-use super::parameters::configured;
+use super::parameters::{configured, stored_command};
 use super::runtime::Verdict;
 
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ impl Health {
     pub(super) fn of(context: &Context, name: &str) -> Result<Option<Health>, Failure> {
         let command = command::split(context.parameter("health_cmd").unwrap_or(""))
             .ok_or_else(|| configured("health_cmd has an unterminated quote".to_owned()))?;
-        let command = super::payload::command(context, command, |stored| stored.health_command);
+        let command = stored_command(context, command, |stored| stored.health_command);
         let port = context.parsed("health_port", "a port number")?;
         let path = context.parameter("health_path");
         if let Some(path) = path {

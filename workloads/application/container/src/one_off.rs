@@ -24,7 +24,8 @@ use super::config::Config;
 use super::dependents::{self, Entries};
 use super::handover;
 use super::parameters::configured;
-use super::payload::{self, PROGRAMS};
+use super::parameters::stored_payload;
+use super::payload::PROGRAMS;
 use super::runtime::{Runtime, State};
 
 /// How often output is passed on. Writing less often keeps a chatty command within the lines of one reply.
@@ -42,7 +43,7 @@ pub(super) fn run(context: &Context) -> Result<(), Failure> {
     let mut settings: CommandSettings = serde_json::from_str(variable(COMMAND_SETTINGS))
         .map_err(|_| configured(format!("{COMMAND_SETTINGS} is not valid")))?;
     if let Some(name) = &settings.stored {
-        let stored = payload::read(context, name).ok_or_else(|| {
+        let stored = stored_payload(context, name).ok_or_else(|| {
             Failure::generic("The stored arguments of the command are incomplete")
         })?;
         settings.words = stored.command;

@@ -6,10 +6,11 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
 use std::path::{Component, Path, PathBuf};
 
 use cib_model::container::PAYLOAD;
-use resource_agents_agents::container_spec::{File, Payload, STORED_COMMAND};
+use resource_agents_agents::container_spec::{File, Payload};
 use resource_agents_agents::ocf::{Context, ExitCode, Failure};
 
 use super::config::Config;
+use super::parameters::stored_payload;
 
 /// Other files stay in memory, but `/run` is usually mounted with `noexec`.
 pub(super) const PROGRAMS: &str = "/var/lib/systole-containers";
@@ -24,32 +25,10 @@ fn directories(context: &Context, container: &str) -> [PathBuf; 2] {
     ]
 }
 
-/// `None` if the action has not been given all of its secrets.
-pub(super) fn read(context: &Context, name: &str) -> Option<Payload> {
-    let value_of = |name: &str| context.variable(&format!("OCF_RESKEY_{name}")).map(str::to_owned);
-    Payload::from_secrets(name, value_of)
-}
-
-/// A command of the configuration, or the `stored` one that it stands for. An action that gets no secrets runs no
-/// command, and keeps the placeholder.
-pub(super) fn command(
-    context: &Context,
-    words: Vec<String>,
-    stored: fn(Payload) -> Vec<String>,
-) -> Vec<String> {
-    if words == [STORED_COMMAND]
-        && let Some(name) = context.parameter(PAYLOAD)
-        && let Some(payload) = read(context, name)
-    {
-        return stored(payload);
-    }
-    words
-}
-
 /// Writes the files, and adds the options for them.
 pub(super) fn provide(context: &Context, config: &mut Config) -> Result<(), Failure> {
     let Some(name) = context.parameter(PAYLOAD) else { return Ok(()) };
-    let payload = read(context, name).ok_or_else(|| {
+    let payload = stored_payload(context, name).ok_or_else(|| {
         let reason =
             "The stored environment and files are incomplete; deploy the application again";
         Failure::new(ExitCode::Arguments, reason)

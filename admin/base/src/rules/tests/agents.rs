@@ -109,7 +109,8 @@ fn accepts_valid_configuration() {
 fn rejects_missing_agent_with_suggestion() {
     refused("ocf:t:nothing", &[], "", "the agent ocf:t:nothing is not installed");
     refused("ocf:t:vpi", &[], "", "did you mean ocf:t:vip?");
-    refused("ocf:linbit:drbd", &[], "", "the package drbd-utils");
+    let safe_scores = [("adjust_master_score", "0 10 1000 10000")];
+    refused("ocf:linbit:drbd", &safe_scores, "", "the package drbd-utils");
     refused("stonith:fence_apc_snmp", &[], "", "the package fence-agents-apc-snmp");
     refused("ocf:t:ip=10.0.0.1", &[], "", "is not installed");
 }
