@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, ErrorKind, Read};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
@@ -46,8 +47,11 @@ pub fn read_to_string(path: impl AsRef<Path>, max: u64) -> io::Result<String> {
 }
 
 /// Appends a line of standard input, and returns its length.
+///
+/// It does not read ahead: the next of several pasted answers may be for a password prompt, which reads the terminal.
 pub fn read_line(line: &mut String) -> io::Result<usize> {
-    let length = io::stdin().lock().take(LINE_MAX + 1).read_line(line)?;
+    let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let length = io::BufReader::with_capacity(1, input.take(LINE_MAX + 1)).read_line(line)?;
     if length as u64 > LINE_MAX {
         return Err(too_large(LINE_MAX));
     }

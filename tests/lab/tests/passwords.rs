@@ -63,7 +63,7 @@ fn commands_store_passwords_and_a_fence_survives_a_damaged_file() {
         "{saved}"
     );
     sh("systole secret delete r password");
-    let restore = sh("systole cluster restore --dry-run /run/backup 2>&1 || true");
+    let restore = sh("systole cluster restore --dry-run --force /run/backup 2>&1");
     assert!(restore.contains("systole secret set r password"), "{restore}");
 
     println!("No node has an intact file.");
@@ -169,8 +169,10 @@ fn a_new_certificate_is_pinned_and_a_changed_one_has_a_remedy() {
     let login = format!("ip={ip} username={BMC_USER} password={BMC_PASSWORD}");
     let device =
         |node| format!("fence_systole_redfish {login} systems_uri=/redfish/v1/Systems/{node}");
-    let said = set_up(&cluster, &format!("--fence 'node2 {}'", device("node2")));
+    let fences = ["node1", "node2"].map(|node| format!("--fence '{node} {}'", device(node)));
+    let said = set_up(&cluster, &fences.join(" "));
     assert!(said.contains("Node node2 can be fenced"), "{said}");
+    cluster.must("node1", "stonith delete fence-node1 --force");
     cluster.must(
         "node1",
         &format!("stonith create fence-node1 {} pcmk_host_list=node1", device("node1")),

@@ -161,7 +161,8 @@ fn set_while_a_node_is_away(tools: &Tools) {
 fn missing_and_changed(tools: &Tools) {
     let cluster = &tools.0;
     tools.ok("node3", &format!("rm -r {DIRECTORY}"));
-    tools.says("cibsecret sync", &["1 secret"]);
+    // The others are the passwords of the fence devices.
+    tools.says("cibsecret sync", &["4 secrets"]);
     tools.says("cibsecret check r passwd", &[]);
     tools.ok("node3", "cibsecret check r passwd");
 

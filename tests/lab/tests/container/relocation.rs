@@ -87,6 +87,7 @@ fn moved_data_stays_in_use_through_an_undo_a_rollback_and_a_failover() {
     append(&shop, IN_SERVICE, "before");
 
     assert!(deploy(&shop, "broken-2", FAILING).unwrap_err().contains("shop-web stays"));
+    shop.run("node1", "systole app rollback shop --yes --healthy-time 1s").unwrap();
     append(&shop, IN_SERVICE, "after");
     shop.run("node1", "cat files/row").unwrap_err();
     assert_eq!(shop.run("node1", "find . -name row").unwrap(), "");
