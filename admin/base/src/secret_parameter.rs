@@ -94,7 +94,11 @@ impl<'a> Parameter<'a> {
 
     pub fn delete(&self, warn: Warn<'_>) -> Result<(), ToolError> {
         // This order ensures that the CIB never refers to a deleted secret.
-        self.write(None)?;
+        match self.write(None) {
+            // A secret outlasts its resource.
+            Err(error) if error.exit == exit::NOSUCH && secrets::exists(&self.place) => {}
+            result => result?,
+        }
         distribute(&self.place, None)?;
         warn_offline_nodes(warn);
         Ok(())

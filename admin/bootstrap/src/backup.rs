@@ -11,9 +11,10 @@ use admin_ops::{Cluster, ErrorKind};
 use anyhow::{Context, anyhow};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cib_xml::Doc;
+use common_text::command;
 use crm_api::Request;
 use crm_api::secret::{Change, Place};
-use membership_conf::{Config, parse_named};
+use membership_conf::{Config, Tls, parse_named};
 
 use crate::files;
 use crate::host::Host;
@@ -94,6 +95,9 @@ impl Restore {
         }
         let restores_other_witness =
             !restore.requests.is_empty() && witness_host(&running) != witness_host(&saved);
+        let device = running.quorum.device.as_ref();
+        let tls_witness =
+            device.filter(|device| device.tls == Tls::Required).map(|device| &device.host);
 
         let saved = backup.private.as_ref().map_or(&[][..], |private| &private.secrets);
         let cib = Doc::parse(&backup.cib)?;
@@ -107,7 +111,8 @@ impl Restore {
             match saved.iter().find(|secret| secret.place == place && secret.value.is_some()) {
                 Some(secret) if secret.value != present => {
                     let verb = if present.is_some() { "replace" } else { "restore" };
-                    restore.changes.push(format!("{verb} the secret {place}"));
+                    let noun = if place == Place::of_witness() { "" } else { "the secret " };
+                    restore.changes.push(format!("{verb} {noun}{place}"));
                     restore.requests.push(Request::KeepSecret(secret.clone()));
                 }
                 None if present.is_none() && needed.contains(&place) => {
@@ -115,6 +120,15 @@ impl Restore {
                         "the secret {place} is neither in the backup nor on this node; {}",
                         remedy_for_lacking(&place)
                     ))
+                }
+                None if present.is_none() && place == Place::of_witness() => {
+                    restore.warnings.extend(tls_witness.iter().map(|host| {
+                        let setup = command!("systole quorum device setup {} --ssh", host);
+                        format!(
+                            "{place} are neither in the backup nor on this node; the witness does not vote \
+                             until you run {setup}"
+                        )
+                    }));
                 }
                 _ => {}
             }

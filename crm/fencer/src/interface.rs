@@ -236,6 +236,10 @@ pub enum Input {
     },
     /// An operator wants all devices to be tried now, including those that have rejected a login.
     Recheck,
+    /// All members replace a secret of this resource, which may be a device.
+    SecretChanged {
+        resource: String,
+    },
     /// The start or monitor of a device's resource has failed on some member.
     DeviceFailed {
         device: String,

@@ -326,6 +326,7 @@ impl Fencer {
                 self.agent_failed(now, &member, &device, &reason)
             }
             Input::Recheck => self.recheck(now),
+            Input::SecretChanged { resource } => self.secret_changed(now, &resource),
             Input::DeviceFailed { device } => self.verify_again(now, &device),
             Input::VerifyEvery(every) => self.verify_every(now, every),
             Input::Disks(announced) => self.disks_announced(now, announced),

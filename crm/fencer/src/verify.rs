@@ -71,7 +71,9 @@ const CHECKS_MAX: usize = 4096;
 /// Maximum number of messages in the [`Backlog`]. The oldest are dropped.
 const BACKLOG_MAX: usize = 256;
 /// Maximum length of a broadcast reason, in characters.
-const REASON_MAX: usize = 300;
+const REASON_MAX: usize = 600;
+/// The time for a new secret to be stored, and for the change of the CIB that may follow it. One check covers both.
+const SECRET_DELAY: Duration = Duration::from_secs(2);
 
 /// A check: a device and the node whose state is read from it. Without a node, the device itself is checked.
 pub(crate) type Key = (String, Option<String>);
@@ -263,6 +265,24 @@ impl Fencer {
         };
         if self.verified_nodes().any(has_changed) {
             self.report(now);
+        }
+    }
+
+    /// Discards all results of a device, because they were obtained with another password.
+    pub(crate) fn secret_changed(&mut self, now: Instant, device: &str) {
+        if !self.config.devices.contains_key(device) {
+            return;
+        }
+
+        self.verifier.tasks.retain(|(id, _), _| id != device);
+        self.verifier.rejections.retain(|id| id != device);
+        for checks in self.verifier.checks.values_mut() {
+            checks.retain(|check| check.device != device);
+        }
+
+        self.plan_checks(now);
+        for (_, task) in self.verifier.tasks.iter_mut().filter(|((id, _), _)| id == device) {
+            task.due = task.due.max(now + SECRET_DELAY);
         }
     }
 

@@ -92,6 +92,10 @@ impl Context<'_> {
 pub(crate) enum Effect {
     Broadcast(SecretMessage),
     Run(SecretJob),
+    /// All members are about to store a new value.
+    Changed(Place),
+    /// This node has stored a value that the other members had already.
+    CaughtUp(Place),
     /// Reply to the tool with this client id.
     Reply(u64, Response),
     Log(Level, String),
@@ -259,6 +263,7 @@ impl Secrets {
 
         self.note_recent(cx, &change);
         self.doubtful.remove(&change.place);
+        self.effects.push_back(Effect::Changed(change.place.clone()));
         let job = SecretJob::Keep { asker: sender, number, at_ms, change };
         self.effects.push_back(Effect::Run(job));
     }
@@ -554,6 +559,9 @@ impl Secrets {
         // The join stops waiting for this value even if storing it has failed, because nothing retries it.
         let was_lacking = self.lacking.remove(place);
         self.report_synced();
+        if was_lacking && error.is_none() {
+            self.effects.push_back(Effect::CaughtUp(place.clone()));
+        }
 
         let (level, text) = match error {
             None if !was_lacking => return,

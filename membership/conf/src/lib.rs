@@ -46,6 +46,7 @@ pub use config::{Config, Quorum, TotemConfig, Transport, Watchdog, parse, parse_
 pub use device::{Device, Heuristics};
 pub use keys::{KEYS, Key};
 pub use logging::{LogLevel, LogLevels, Logging, Subsystem, Timestamp};
+pub use membership_qdevice::wire::Tls;
 pub use membership_quorum::TieBreaker;
 pub use nodes::Node;
 pub use tree::{ConfError, ConfErrors, Warning};

@@ -60,7 +60,7 @@ pub(crate) struct CertLocation {
 pub(crate) const NODE: CertLocation = CertLocation {
     directory: "/etc/corosync/qdevice/net",
     name: "Cluster Cert",
-    remedy: "systole quorum device setup` or `corosync-qdevice-net-certutil -Q",
+    remedy: "systole quorum device setup HOST` or `corosync-qdevice-net-certutil -Q",
 };
 
 /// The witness's certificate.

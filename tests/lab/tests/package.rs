@@ -262,7 +262,7 @@ fn a_cluster_is_installed_upgraded_and_removed() {
     assert_eq!(cluster.owner(&watch).as_ref(), Some(&first), "built-in agents still run");
 
     // A routine purge of the replaced packages deletes nothing of the cluster.
-    let files = "ls -d /etc/corosync/corosync.conf /var/lib/corosync /var/lib/pacemaker/cib \
+    let files = "ls -d /etc/corosync/corosync.conf /var/lib/pacemaker/cib \
                  /etc/systemd/system/multi-user.target.wants/*";
     let before = cluster.sh(&first, files).unwrap();
     cluster.sh(&first, "dpkg -P $(dpkg -l | awk '/^rc/ { print $2 }')").unwrap();

@@ -63,8 +63,21 @@ fn commands_store_passwords_and_a_fence_survives_a_damaged_file() {
         "{saved}"
     );
     sh("systole secret delete r password");
-    let restore = sh("systole cluster restore --dry-run --force /run/backup 2>&1");
+    let restore = sh("systole cluster restore --dry-run --force /run/backup 2>&1 || true");
     assert!(restore.contains("systole secret set r password"), "{restore}");
+
+    println!(
+        "A device is tested again with a secret that is replaced without a change of the CIB."
+    );
+    cluster.wait_says("node1", "stonith readiness", "Node node2 can be fenced");
+    sh("echo thistle | systole secret set fence-node2 password");
+    cluster.wait_says("node1", "stonith readiness", "Node node2 cannot be fenced");
+    sh(&format!("echo {BMC_PASSWORD} | systole secret set fence-node2 password"));
+    cluster.wait_says("node1", "stonith readiness", "Node node2 can be fenced");
+
+    println!("The secret of a deleted resource can be deleted.");
+    sh("echo clover | systole secret set r password; systole resource delete r --force");
+    sh(&format!("systole secret delete r password; test ! -e {SECRETS}/r/password"));
 
     println!("No node has an intact file.");
     for node in cluster.nodes() {

@@ -22,7 +22,7 @@ pub(super) enum Syntax {
 const DESCRIPTIVE: [&str; 4] = ["_file", "-file", "-stdin", "_encryption"];
 
 /// Secrets without a name: a text that every match contains, and a pattern whose group is the secret.
-const UNNAMED: [(&str, &str); 12] = [
+const UNNAMED: [(&str, &str); 13] = [
     ("://", r"://[^/\s:]*:(\S+)@"),
     ("uthorization:", r#"uthorization: *(?:Bearer|Basic) +([^\s'"]+)"#),
     ("curl ", r#"curl (?:[^\n]{0,200}? )?(?:-u *|--user[ =])[^\s:]+:([^\s'"]+)"#),
@@ -37,6 +37,7 @@ const UNNAMED: [(&str, &str); 12] = [
         r#"(?:redis|valkey|keydb)-cli (?:[^\n;&|]{0,200}? )?(?:-a|--pass) +((?:'\\'')?['"][^'"]+['"]|[^\s'"]+)"#,
     ),
     ("mongo", r#"\bmongo(?:sh)? (?:[^\n;&|]{0,200}? )?-p +((?:'\\'')?['"][^'"]+['"]|[^\s'"]+)"#),
+    ("sqlcmd", r#"sqlcmd [^\n;&|]{0,200}?-P ?((?:'\\'')?['"][^'"]+['"]|[^\s'"]+)"#),
     // An option of mount.cifs.
     ("pass=", r#"[,=]pass=([^\s,'"]+)"#),
     ("PRIVATE KEY", r"(?s)BEGIN [A-Z ]*PRIVATE KEY-----(.+?)-----END"),

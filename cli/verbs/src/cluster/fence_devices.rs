@@ -20,11 +20,12 @@ use admin_ops::configure::resource::find;
 use admin_ops::shared::agents::named;
 use admin_ops::shared::{edit, passwords};
 use admin_ops::writing::preview;
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use cib_model::fence_obstacle::{Obstacle, PIN, offered_pin};
 use cib_model::{AgentMetadata, SUPPLIED_FENCE_PARAMETERS, is_secret_name};
 use cib_store::Operation;
 use cib_xml::{Doc, Style};
+use common_text::Lookalike;
 use crm_api::{Request, Response};
 use crm_fencer::BmcAddresses;
 
@@ -141,6 +142,9 @@ impl Source {
         let mut devices = Vec::new();
         for (number, line) in (1..).zip(text.lines()) {
             if !line.trim().is_empty() && !line.trim_start().starts_with('#') {
+                if let Some(odd) = line.split([' ', '=']).find_map(Lookalike::in_value) {
+                    bail!("{}: {}", what(), odd.in_line(number));
+                }
                 devices.push(line.parse().with_context(|| format!("{}: line {number}", what()))?);
             }
         }

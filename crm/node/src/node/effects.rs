@@ -72,6 +72,15 @@ impl Node {
             match effect {
                 E::Broadcast(message) => self.send(Message::Secret(message)),
                 E::Run(job) => self.effects.push_back(Effect::Secrets(job)),
+                E::Changed(place) => {
+                    let resource = place.resource().to_owned();
+                    self.fencer.handle(now, crm_fencer::Input::SecretChanged { resource });
+                }
+                E::CaughtUp(place) => {
+                    if self.fencer.configuration().devices.contains_key(place.resource()) {
+                        self.fencer.handle(now, crm_fencer::Input::Recheck);
+                    }
+                }
                 E::Reply(client, response) => self.reply(client, response),
                 E::Log(level, text) => self.log(level, text),
                 E::Synced(seen) => {

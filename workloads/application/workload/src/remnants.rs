@@ -42,7 +42,7 @@ pub struct MountPoint {
 /// Each node's remnants, or the reason why they are not known.
 pub type Answers = BTreeMap<String, Result<Vec<Remnant>, String>>;
 
-/// A mount whose data is new to the application.
+/// A mount that the running application does not have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewMount {
     pub at: MountPoint,
@@ -52,6 +52,8 @@ pub struct NewMount {
     pub node: Option<String>,
     /// The path or volume that Compose mounts there; `None` for an anonymous volume.
     pub of_compose: Option<String>,
+    /// The application was removed, and resumes with the data that it once took over from Compose.
+    pub is_resumed: bool,
 }
 
 /// The data with which a deployment begins.
@@ -91,12 +93,19 @@ impl Beginnings {
             found.extend(answer.iter().flatten().map(|remnant| (node.as_str(), remnant)));
         }
 
-        let mut empty = Vec::from_iter(&self.mounts);
+        let (resumed, mut empty): (Vec<_>, Vec<_>) =
+            self.mounts.iter().partition(|mount| mount.is_resumed);
         empty.retain(|mount| !found.iter().any(|(node, remnant)| mount.gets(node, remnant)));
 
         let mut losses = Vec::new();
         for (node, remnant) in found {
-            if let Some(mount) = empty.iter().find(|mount| mount.replaces(remnant)) {
+            if let Some(mount) = resumed.iter().find(|mount| mount.replaces(remnant)) {
+                losses.push(format!(
+                    "both {} on {node} and {} have data; move away the one that is outdated, and deploy on {node} \
+                     with --replicated",
+                    remnant.directory, mount.source
+                ));
+            } else if let Some(mount) = empty.iter().find(|mount| mount.replaces(remnant)) {
                 losses.push(describe(&mount.source, node, remnant));
             } else if let Some(MountPoint { service, target }) = self.image_volume(node, remnant) {
                 losses.push(describe(&format!("{target} in {service}"), node, remnant));
@@ -185,6 +194,7 @@ mod tests {
             source: "/srv/shop/data".to_owned(),
             node: Some("alpha".to_owned()),
             of_compose: Some("shop_data".to_owned()),
+            is_resumed: false,
         };
         Beginnings {
             project: "shop".to_owned(),
@@ -217,6 +227,17 @@ mod tests {
             assert_eq!(shop().losses(&answers(std::slice::from_ref(&copy), &on_beta)), [""; 0]);
         }
         assert_eq!(shop().losses(&answers(&[], &[remnant("blog_data")])), [""; 0]);
+    }
+
+    #[test]
+    fn a_removed_application_does_not_resume_once_compose_has_data_again() {
+        let mut shop = Beginnings { is_first: false, ..shop() };
+        shop.mounts[0].is_resumed = true;
+        let copy = [remnant("/srv/shop/data")];
+
+        assert_eq!(shop.losses(&answers(&copy, &[])), [""; 0]);
+        let losses = shop.losses(&answers(&copy, &[remnant("shop_data")]));
+        assert!(losses[0].starts_with("both /old on beta and /srv/shop/data"), "{losses:?}");
     }
 
     #[test]

@@ -155,7 +155,6 @@ fn surprising_values_are_reported() {
     shop.warns(&[
         "what looks like a comment is the value of A",
         "a gets the template {{.Task.Slot}} as text",
-        "the command of a contains the value of DB_PASSWORD",
     ]);
     assert_eq!(environment(&shop, "a")[0], "A=# optional");
 }

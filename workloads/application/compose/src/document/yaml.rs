@@ -556,6 +556,13 @@ fn plain(text: &str, line: usize, notes: &mut Vec<String>) -> anyhow::Result<Val
         bail!("{}. If it is intentional, put the value in straight quotes", odd.in_line(line));
     }
 
+    if let Some(dash) = text.chars().next().filter(|c| ['–', '—', '−'].contains(c)) {
+        bail!(
+            "line {line} contains a typographic dash (U+{:04X}); use '-', or put the value in straight quotes",
+            u32::from(dash)
+        );
+    }
+
     let mut words = text.split([' ', '=', ':']);
     if let Some(odd) = words.find_map(Lookalike::in_value) {
         notes.push(format!("line {line}: {odd} is kept as part of the value"));
@@ -723,6 +730,7 @@ mod tests {
             ("a:\n\u{a0}\u{a0}b: 1", "line 2 contains a non-breaking space (U+00A0)"),
             ("a:\n  b:\u{a0}1", "line 2 contains a non-breaking space"),
             ("a:\n  -\u{2003}1", "line 2 contains a typographic space (U+2003)"),
+            ("a:\n  – \"1:2\"", "line 2 contains a typographic dash (U+2013)"),
             ("a:\n  b: [“1:2”]", "line 2 contains a typographic quote (U+201C)"),
         ] {
             let error = read(text).unwrap_err().to_string();

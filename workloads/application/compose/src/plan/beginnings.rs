@@ -4,17 +4,20 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use application_workload::remnants::{MountPoint, NewMount};
-use cib_model::container::RunOptions;
+use cib_model::container::{RunOptions, bundle_of};
 use resource_agents_agents::container_spec::Volume;
 
 use super::volumes::name_for_compose;
+use super::writable_layer;
+use crate::input::Purpose;
 use crate::model::extension::Home;
 use crate::model::mount::{Mount, Origin};
 use crate::model::project::Project;
 use crate::model::service::{Ending, Service};
+use crate::names::plain;
 use crate::output::Source;
 
-/// `None` if the application has had this data before, or if the mount cannot begin empty.
+/// `None` if the application has this data already, or if the mount cannot begin empty.
 pub(super) fn new_mount(
     project: &Project<'_>,
     service: &Service,
@@ -28,7 +31,11 @@ pub(super) fn new_mount(
         // An external volume is never created, and a driver has its data elsewhere.
         Volume::Runtime { .. } => return None,
     };
-    if mount.is_read_only() || is_known(project, source) {
+    // A takeover has set the volume aside. So if it has data after a removal, Compose has used it since.
+    let is_resumed = project.previous.services.is_empty()
+        && matches!(mount.origin, Origin::Volume { .. })
+        && is_on_storage(project, source);
+    if mount.is_read_only() || (is_known(project, source) && !is_resumed) {
         return None;
     }
 
@@ -42,19 +49,20 @@ pub(super) fn new_mount(
         _ => None,
     };
     let at = MountPoint { service: service.name.clone(), target: mount.target.clone() };
-    Some(NewMount { at, source: source.clone(), node, of_compose })
+    Some(NewMount { at, source: source.clone(), node, of_compose, is_resumed })
+}
+
+fn is_on_storage(project: &Project<'_>, source: &str) -> bool {
+    project.history.replicated.as_ref().is_some_and(|replicated| {
+        let inner = source.strip_prefix(&format!("{}/", replicated.storage.directory));
+        inner.is_some_and(|path| replicated.since_s(path).is_some())
+    })
 }
 
 fn is_known(project: &Project<'_>, source: &str) -> bool {
-    let Project { previous, history, .. } = project;
-    let is_on_storage = history.replicated.as_ref().is_some_and(|replicated| {
-        let inner = source.strip_prefix(&format!("{}/", replicated.storage.directory));
-        inner.is_some_and(|path| replicated.since_s(path).is_some())
-    });
-
-    is_on_storage
-        || history.data.contains_key(source)
-        || previous.services.iter().any(|service| service.uses(source))
+    is_on_storage(project, source)
+        || project.history.data.contains_key(source)
+        || project.previous.services.iter().any(|service| service.uses(source))
 }
 
 /// Completes the beginnings in `source`. Call once the copies are planned.
@@ -74,6 +82,11 @@ pub(crate) fn complete(project: &Project<'_>, services: &[Service], source: &mut
         }
     }
 
+    // A takeover examines the containers that it replaces.
+    if beginnings.is_first && source.relocation.is_none() && project.purpose == Purpose::Deploy {
+        source.left_behind.extend(data_in_layers(project, services));
+    }
+
     // A mount of a copy has data if its origin has.
     let Some(relocation) = &source.relocation else { return };
     beginnings.taken_over_on = Some(relocation.node.clone());
@@ -85,4 +98,19 @@ pub(crate) fn complete(project: &Project<'_>, services: &[Service], source: &mut
             mount.node = Some(relocation.node.clone());
         }
     }
+}
+
+/// What the project's containers on this node have outside their volumes.
+fn data_in_layers(project: &Project<'_>, services: &[Service]) -> Vec<String> {
+    if project.cluster.local_node.is_none() {
+        return Vec::new();
+    }
+
+    let engines = project.survey.engines();
+    let replaced = engines.containers.iter().filter(|container| {
+        plain(&container.project) == project.name
+            && bundle_of(&container.plain.name).is_none()
+            && services.iter().any(|service| service.name == container.service)
+    });
+    replaced.filter_map(|container| writable_layer::loss(engines, container)).collect()
 }

@@ -54,7 +54,7 @@ pub(super) fn loss(engines: &Engines, container: &Container) -> Option<String> {
     };
     Some(format!(
         "the container {name} has written {listed} outside its volumes, which no service would get; see {}, copy \
-         what you need into a volume, and give the service a mount for it",
+         what you need into a volume, give the service a mount for it, and run 'compose up' once more",
         command!("{} diff {}", engine, name)
     ))
 }

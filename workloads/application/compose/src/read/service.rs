@@ -154,7 +154,6 @@ impl Service {
         service.read_placement(project, part).map_err(Fatal)?;
         service.read_prerequisites(project).map_err(Fatal)?;
         service.warn_of_templates();
-        service.warn_of_passwords(project);
 
         if let Some(build) = part.get("build").filter(|build| !build.is_null()) {
             build.accept();
